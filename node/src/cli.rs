@@ -50,131 +50,131 @@ const INTERRUPTED: u8 = 130;
 /// Real-time feature store: windowed features of Kafka events, served over gRPC and HTTP.
 #[derive(Debug, Parser)]
 #[command(name = "featuregrid", version)]
-struct Arguments {
+struct CliArguments {
     /// Format of log lines on stderr.
     ///
     /// FEATUREGRID_LOG selects the lines, for example `featuregrid=debug`.
     #[arg(long, global = true, value_enum, default_value = "auto")]
     log_format: LogFormat,
     #[command(subcommand)]
-    command: Command,
+    command: CliCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
+enum CliCommand {
     /// Check a definitions file.
     ///
     /// Prints all errors, or the views with their features and the largest size that the state of one entity can reach. That size
     /// follows from the windows alone: at most so many tiles of each level, raw events, the key, and the position in each partition.
     /// A view whose entities could exceed the limit is refused.
-    Validate(definitions::Validate),
+    Validate(definitions::ValidateArguments),
     /// Show what a change of definitions does and how much memory it takes.
     ///
     /// Each changed feature either has its whole history at once, starts empty when the change is applied, or is refused.
-    Plan(definitions::Change),
+    Plan(definitions::PlanArguments),
     /// Evaluate definitions on files of events, without a node.
     ///
     /// Prints one JSON object for each row of the spine, in the same order: its keys and `as_of`, then three objects with an entry
     /// for each feature: `features` (value or null), `status`, and `flags` (a list of rounded, inexact_input, partial_coverage;
     /// usually empty).
-    Eval(eval::Arguments),
+    Eval(eval::EvalArguments),
     /// Print the JSON schema of definitions files, for editors.
     Schema,
     /// Print the reference of operators and windows, or test them all on a node.
-    Ops(ops::Arguments),
+    Ops(ops::OpsArguments),
     /// Run a node.
     ///
     /// The node reads the topics of its definitions and answers reads until it gets SIGTERM or Ctrl-C. Without --brokers, a file in
     /// --data replaces the topics; `featuregrid push` appends to it.
-    Serve(serve::Arguments),
+    Serve(serve::ServeArguments),
     /// Check what a node needs before it is started.
     ///
     /// Takes the flags of `featuregrid serve` and checks definitions, topics, certificates, the object store, the clock and the
     /// addresses of other nodes. Exit code 0 if nothing is bad.
-    Doctor(doctor::Doctor),
+    Doctor(doctor::DoctorArguments),
     /// Show settings, their defaults and their origin.
     #[command(subcommand)]
-    Config(config::Command),
+    Config(config::ConfigCommand),
     /// Run a node with simulated events and show its features.
     ///
     /// With --verify, every value is compared with the reference implementation.
-    Demo(demo::Arguments),
+    Demo(demo::DemoArguments),
     /// Append simulated payments, sensor readings or clicks to a topic.
     ///
     /// Without --rate and --duration, records are appended as fast as the brokers accept them, and their event times are spread over
     /// the last two days. With one of them, records are appended at that rate with the current time.
-    Produce(produce::Arguments),
+    Produce(produce::ProduceArguments),
     /// Append one event and show the features of its entity before and after it.
-    Push(push::Arguments),
+    Push(push::PushArguments),
     /// Read the features of one entity.
-    Get(get::Arguments),
+    Get(get::GetArguments),
     /// Add point-in-time features to the rows of a spine, for training.
     ///
     /// `-o` names the file that is written. For a result in JSON on stdout use `--report json`.
-    TrainingSet(training_set::Arguments),
+    TrainingSet(training_set::TrainingSetArguments),
     /// Show how far a node has read, its state and its accounting.
     ///
     /// Exit code 0 only if the accounting holds and no partition is halted.
-    Status(status::Arguments),
+    Status(status::StatusArguments),
     /// List the nodes of a cluster.
-    Members(members::Members),
+    Members(members::MembersArguments),
     /// List the key ranges and their owners.
-    Ranges(members::Ranges),
+    Ranges(members::RangesArguments),
     /// Move a key range to another node.
     ///
     /// Reads and ingest continue.
-    Move(members::Move),
+    Move(members::MoveArguments),
     /// Move everything off a node that is to be removed.
     ///
     /// The node also gives up its place in the cluster. SIGTERM hands over the ranges too, but keeps the place free for a restart.
-    Drain(members::Drain),
+    Drain(members::DrainArguments),
     /// Apply new definitions to a running cluster.
     ///
     /// All nodes pause their log readers until each has reported its offsets; reads continue. New features count the events from the
     /// printed offsets on. To go back, apply the previous file: that is another change, and what it adds begins empty.
-    Apply(apply::Arguments),
+    Apply(apply::ApplyArguments),
     /// Print the definitions of a running cluster.
-    Definitions(apply::Definitions),
+    Definitions(apply::DefinitionsArguments),
     /// List, show and replay dead-letter records.
     #[command(subcommand)]
-    Dlq(dlq::Command),
+    Dlq(dlq::DlqCommand),
     /// List and verify snapshots, or wait for them.
     #[command(subcommand)]
-    Snapshot(snapshot::Command),
+    Snapshot(snapshot::SnapshotCommand),
     /// Compare the state of nodes by a digest.
     #[command(subcommand)]
-    State(state::Command),
+    State(state::StateCommand),
     /// Inspect the state of one entity.
     #[command(subcommand)]
-    Actor(actor::Command),
+    Actor(actor::ActorCommand),
     /// Run a load test: append records and read features at fixed rates.
     ///
     /// Each request is sent at its scheduled time, and its latency counts from then. Exit code 0 only if no read failed and no value
     /// differed.
-    Load(load::Arguments),
+    Load(load::LoadArguments),
     /// Check the object store, TLS and the cluster.
     #[command(subcommand)]
-    Selftest(selftest::Command),
+    Selftest(selftest::SelftestCommand),
     /// Run benchmarks.
     ///
     /// Each measures a limit or another system in the same run, for comparison.
     #[command(subcommand)]
-    Bench(bench::Command),
+    Bench(bench::BenchCommand),
     /// Run the deterministic cluster simulator.
     #[command(subcommand)]
-    Sim(sim::Command),
+    Sim(sim::SimulatorCommand),
     /// Print a completion script for a shell.
     ///
     /// bash: `source <(featuregrid completions bash)`. For zsh and fish, write it to the folder from which the shell loads completions.
-    Completions(completions::Arguments),
+    Completions(completions::CompletionsArguments),
     /// Print the reference of all commands.
     #[command(hide = true)]
-    Commands(commands::Arguments),
+    Commands(commands::CommandsArguments),
 }
 
 /// How results are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Report {
+enum ReportFormat {
     /// Plain text.
     #[value(alias = "table")]
     Text,
@@ -185,9 +185,9 @@ enum Report {
 /// Runs the command of this process.
 #[must_use]
 pub fn main() -> ExitCode {
-    let arguments = Arguments::parse();
+    let arguments = CliArguments::parse();
     // Log lines would disturb the demo's screen.
-    let quiet = matches!(&arguments.command, Command::Demo(demo) if demo.draws());
+    let quiet = matches!(&arguments.command, CliCommand::Demo(demo) if demo.draws());
     featuregrid_server::telemetry::logs::start(arguments.log_format, quiet);
     match run(arguments.command) {
         Ok(code) => code,
@@ -198,38 +198,38 @@ pub fn main() -> ExitCode {
     }
 }
 
-fn run(command: Command) -> anyhow::Result<ExitCode> {
+fn run(command: CliCommand) -> anyhow::Result<ExitCode> {
     match command {
-        Command::Actor(command) => block_on(actor::run(command)),
-        Command::Bench(command) => block_on(bench::run(command)),
-        Command::Completions(arguments) => completions::run(&arguments),
-        Command::Commands(arguments) => Ok(commands::run(&arguments)),
-        Command::Demo(arguments) => block_on(demo::run(arguments)),
-        Command::Eval(arguments) => eval::run(&arguments),
-        Command::Validate(arguments) => definitions::validate(&arguments),
-        Command::Plan(arguments) => definitions::plan(&arguments),
-        Command::Schema => Ok(definitions::schema()),
-        Command::Config(command) => config::run(&command),
-        Command::Sim(command) => sim::run(&command),
-        Command::TrainingSet(arguments) => training_set::run(&arguments),
-        Command::Serve(arguments) => block_on(serve::run(arguments)),
-        Command::Doctor(arguments) => block_on(doctor::run(arguments)),
-        Command::Ops(arguments) => block_on(ops::run(arguments)),
-        Command::Produce(arguments) => block_on(produce::run(arguments)),
-        Command::Get(arguments) => block_on(get::run(arguments)),
-        Command::Selftest(command) => block_on(selftest::perform(command)),
-        Command::Snapshot(command) => block_on(snapshot::run(command)),
-        Command::State(command) => block_on(state::run(command)),
-        Command::Push(arguments) => block_on(push::run(arguments)),
-        Command::Load(arguments) => block_on(load::run(arguments)),
-        Command::Apply(arguments) => block_on(apply::run(arguments)),
-        Command::Definitions(arguments) => block_on(apply::definitions(arguments)),
-        Command::Members(arguments) => block_on(members::members(arguments)),
-        Command::Ranges(arguments) => block_on(members::ranges(arguments)),
-        Command::Move(arguments) => block_on(members::move_range(arguments)),
-        Command::Drain(arguments) => block_on(members::drain(arguments)),
-        Command::Status(arguments) => block_on(status::run(arguments)),
-        Command::Dlq(command) => block_on(dlq::run(command)),
+        CliCommand::Actor(command) => block_on(actor::run(command)),
+        CliCommand::Bench(command) => block_on(bench::run(command)),
+        CliCommand::Completions(arguments) => completions::run(&arguments),
+        CliCommand::Commands(arguments) => Ok(commands::run(&arguments)),
+        CliCommand::Demo(arguments) => block_on(demo::run(arguments)),
+        CliCommand::Eval(arguments) => eval::run(&arguments),
+        CliCommand::Validate(arguments) => definitions::validate(&arguments),
+        CliCommand::Plan(arguments) => definitions::plan(&arguments),
+        CliCommand::Schema => Ok(definitions::schema()),
+        CliCommand::Config(command) => config::run(&command),
+        CliCommand::Sim(command) => sim::run(&command),
+        CliCommand::TrainingSet(arguments) => training_set::run(&arguments),
+        CliCommand::Serve(arguments) => block_on(serve::run(arguments)),
+        CliCommand::Doctor(arguments) => block_on(doctor::run(arguments)),
+        CliCommand::Ops(arguments) => block_on(ops::run(arguments)),
+        CliCommand::Produce(arguments) => block_on(produce::run(arguments)),
+        CliCommand::Get(arguments) => block_on(get::run(arguments)),
+        CliCommand::Selftest(command) => block_on(selftest::perform(command)),
+        CliCommand::Snapshot(command) => block_on(snapshot::run(command)),
+        CliCommand::State(command) => block_on(state::run(command)),
+        CliCommand::Push(arguments) => block_on(push::run(arguments)),
+        CliCommand::Load(arguments) => block_on(load::run(arguments)),
+        CliCommand::Apply(arguments) => block_on(apply::run(arguments)),
+        CliCommand::Definitions(arguments) => block_on(apply::definitions(arguments)),
+        CliCommand::Members(arguments) => block_on(members::members(arguments)),
+        CliCommand::Ranges(arguments) => block_on(members::ranges(arguments)),
+        CliCommand::Move(arguments) => block_on(members::move_range(arguments)),
+        CliCommand::Drain(arguments) => block_on(members::drain(arguments)),
+        CliCommand::Status(arguments) => block_on(status::run(arguments)),
+        CliCommand::Dlq(command) => block_on(dlq::run(command)),
     }
 }
 
@@ -242,7 +242,7 @@ fn block_on(command: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::
 }
 
 /// Completes at Ctrl-C or SIGTERM.
-async fn stopped() {
+async fn shutdown_signal() {
     let Ok(mut terminate) = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate()) else {
         return std::future::pending().await;
     };
@@ -263,7 +263,7 @@ fn duration(text: &str) -> Result<Duration, String> {
 }
 
 /// The configured budget, or half of the memory that this process may take: a container's, or the machine's.
-fn memory_budget(asked: Option<usize>) -> usize {
+fn memory_budget(configured: Option<usize>) -> usize {
     const UNKNOWN: usize = 4 << 30;
     let total = || {
         let mut system = sysinfo::System::new().ok()?;
@@ -271,28 +271,28 @@ fn memory_budget(asked: Option<usize>) -> usize {
         let container = system.cgroup_limits().map_or(u64::MAX, |limits| limits.total_memory);
         usize::try_from(system.total_memory().min(container)).ok()
     };
-    asked.unwrap_or_else(|| total().map_or(UNKNOWN, |total| total / 2))
+    configured.unwrap_or_else(|| total().map_or(UNKNOWN, |total| total / 2))
 }
 
 /// Enables a deliberate bug, if the build contains them.
-fn plant(name: Option<&str>) -> anyhow::Result<()> {
+fn enable_mutation(name: Option<&str>) -> anyhow::Result<()> {
     let Some(name) = name else { return Ok(()) };
-    let Some(plant) = Plant::ALL.iter().copied().find(|plant| plant.name() == name) else {
-        let names: Vec<&str> = Plant::ALL.iter().map(|plant| plant.name()).collect();
+    let Some(mutation) = Plant::ALL.iter().copied().find(|mutation| mutation.name() == name) else {
+        let names: Vec<&str> = Plant::ALL.iter().map(|mutation| mutation.name()).collect();
         bail!("there is no fault `{name}`; available: {}", names.join(", "));
     };
-    choose(plant)
+    set_mutation(mutation)
 }
 
 #[cfg(feature = "plants")]
-fn choose(plant: Plant) -> anyhow::Result<()> {
-    featuregrid_protocol::mutations::choose(Some(plant));
+fn set_mutation(mutation: Plant) -> anyhow::Result<()> {
+    featuregrid_protocol::mutations::choose(Some(mutation));
     Ok(())
 }
 
 #[cfg(not(feature = "plants"))]
-fn choose(plant: Plant) -> anyhow::Result<()> {
-    bail!("this build cannot enable the fault `{}`; build with --features plants", plant.name())
+fn set_mutation(mutation: Plant) -> anyhow::Result<()> {
+    bail!("this build cannot enable the fault `{}`; build with --features plants", mutation.name())
 }
 
 #[cfg(test)]
@@ -303,6 +303,6 @@ mod tests {
 
     #[test]
     fn the_command_line_is_well_formed() {
-        Arguments::command().debug_assert();
+        CliArguments::command().debug_assert();
     }
 }

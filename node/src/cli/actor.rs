@@ -11,18 +11,18 @@ use featuregrid_protocol::wire::v1::{ActorLadder, ActorView, GetActorRequest, Ge
 use serde_json::json;
 
 use super::client;
-use super::output::{Output, say, table};
+use super::output::{OutputFormat, say, table};
 
 /// `featuregrid actor`
 #[derive(Debug, Subcommand)]
-pub(super) enum Command {
+pub(super) enum ActorCommand {
     /// Show the node, range, memory, tiles and last records of one entity.
-    Show(Show),
+    Show(ActorShowArguments),
 }
 
 /// `featuregrid actor show`
 #[derive(Debug, clap::Args)]
-pub(super) struct Show {
+pub(super) struct ActorShowArguments {
     /// The entity as KEY=VALUE, and optionally one of its feature views [default: all].
     #[arg(required = true, value_name = "VIEW? KEY=VALUE")]
     what: Vec<String>,
@@ -31,11 +31,11 @@ pub(super) struct Show {
     address: String,
     /// Output format.
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Output,
+    output: OutputFormat,
 }
 
 /// Parses the positional arguments into a view and keys.
-fn wanted(what: &[String]) -> anyhow::Result<(String, HashMap<String, String>)> {
+fn parse_view_and_keys(what: &[String]) -> anyhow::Result<(String, HashMap<String, String>)> {
     let mut view = None;
     let mut keys = HashMap::new();
     for word in what {
@@ -55,22 +55,22 @@ fn wanted(what: &[String]) -> anyhow::Result<(String, HashMap<String, String>)> 
     Ok((view.unwrap_or_default(), keys))
 }
 
-pub(super) async fn run(command: Command) -> anyhow::Result<ExitCode> {
-    let Command::Show(arguments) = command;
-    let (view, keys) = wanted(&arguments.what)?;
+pub(super) async fn run(command: ActorCommand) -> anyhow::Result<ExitCode> {
+    let ActorCommand::Show(arguments) = command;
+    let (view, keys) = parse_view_and_keys(&arguments.what)?;
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
     let reply = match client.get_actor(GetActorRequest { keys, view }).await {
         Ok(reply) => reply.into_inner(),
         Err(status) => bail!("{}: {}", arguments.address, status.message()),
     };
     match arguments.output {
-        Output::Json => say!("{}", as_json(&reply)),
-        Output::Table => show(&arguments.what, &reply),
+        OutputFormat::Json => say!("{}", as_json(&reply)),
+        OutputFormat::Table => show(&arguments.what, &reply),
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn life(reply: &GetActorResponse, view: &ActorView) -> &'static str {
+fn residency(reply: &GetActorResponse, view: &ActorView) -> &'static str {
     match (view.resident, reply.passivated) {
         (false, _) => "absent",
         (true, false) => "resident",
@@ -96,7 +96,7 @@ fn as_json(reply: &GetActorResponse) -> serde_json::Value {
     };
     let views = reply.views.iter().map(|view| {
         json!({
-            "view": view.view, "entity": view.entity, "state": life(reply, view), "bytes": view.bytes,
+            "view": view.view, "entity": view.entity, "state": residency(reply, view), "bytes": view.bytes,
             "newest_event": view.newest_event_micros.map(|at| Timestamp(at).to_string()),
             "ladders": view.ladders.iter().map(ladder).collect::<Vec<_>>(),
         })
@@ -124,8 +124,8 @@ fn show(what: &[String], reply: &GetActorResponse) {
         say!("");
         let newest =
             view.newest_event_micros.map_or_else(String::new, |at| format!(", newest event {}", Timestamp(at)));
-        let life = life(reply, view).replace("passivated", "evicted to disk");
-        say!("{} ({}): {life}, {} bytes{newest}", view.view, view.entity, view.bytes);
+        let residency = residency(reply, view).replace("passivated", "evicted to disk");
+        say!("{} ({}): {residency}, {} bytes{newest}", view.view, view.entity, view.bytes);
         for ladder in &view.ladders {
             let forever = if ladder.lifetime { "; older events are in one lifetime tile" } else { "" };
             say!("  {} events are not in tiles yet{forever}", ladder.raw_rows);
@@ -156,7 +156,8 @@ mod tests {
 
     #[test]
     fn arguments_are_split_into_view_and_keys() {
-        let typed = |words: &[&str]| wanted(&words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>());
+        let typed =
+            |words: &[&str]| parse_view_and_keys(&words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>());
         let (view, keys) = typed(&["user_spend", "user_id=u=1", "card=7"]).unwrap();
         assert_eq!((view.as_str(), keys["user_id"].as_str(), keys.len()), ("user_spend", "u=1", 2));
         assert_eq!(typed(&["user_id=u1"]).unwrap().0, "");

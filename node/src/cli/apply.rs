@@ -9,12 +9,12 @@ use featuregrid_protocol::wire::v1::{ActivationOffset, ApplyRequest, ApplyRespon
 use featuregrid_server::files;
 use serde_json::{Value, json};
 
-use super::output::{Output, say, table};
+use super::output::{OutputFormat, say, table};
 use super::{client, duration};
 
 /// `featuregrid apply`
 #[derive(Debug, clap::Args)]
-pub(super) struct Arguments {
+pub(super) struct ApplyArguments {
     /// Definitions file (YAML); `featuregrid plan` shows beforehand what it changes.
     definitions: PathBuf,
     /// Address of any node of the cluster.
@@ -25,12 +25,12 @@ pub(super) struct Arguments {
     wait: Duration,
     /// Output format.
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Output,
+    output: OutputFormat,
 }
 
 /// `featuregrid definitions`
 #[derive(Debug, clap::Args)]
-pub(super) struct Definitions {
+pub(super) struct DefinitionsArguments {
     /// Address of any node of the cluster.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
@@ -38,12 +38,12 @@ pub(super) struct Definitions {
     ///
     /// `table` prints the text of the latest version, `json` an object for each version with the offsets from which it applies.
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Output,
+    output: OutputFormat,
 }
 
 /// The exit code is 0 only if the definitions became active.
-pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
-    let Arguments { definitions, address, wait, output } = arguments;
+pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
+    let ApplyArguments { definitions, address, wait, output } = arguments;
     let file = definitions.display().to_string();
     let definitions = files::definitions(&definitions)?;
     let mut client = client::admin(&address, Duration::ZERO).await?;
@@ -54,8 +54,8 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Err(status) => bail!("{}", status.message()),
     };
     let paused_ms = paused_micros as f64 / 1000.0;
-    if output == Output::Json {
-        say!("{}", json!({ "control_index": control_index, "paused_ms": paused_ms, "at": places(&at) }));
+    if output == OutputFormat::Json {
+        say!("{}", json!({ "control_index": control_index, "paused_ms": paused_ms, "at": offsets_json(&at) }));
         return Ok(ExitCode::SUCCESS);
     }
     say!("definitions {control_index} are active; ingest was paused for {paused_ms} ms");
@@ -64,22 +64,22 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn places(at: &[ActivationOffset]) -> Vec<Value> {
+fn offsets_json(at: &[ActivationOffset]) -> Vec<Value> {
     at.iter().map(|at| json!({ "source": at.source, "partition": at.partition, "offset": at.offset })).collect()
 }
 
-pub(super) async fn definitions(arguments: Definitions) -> anyhow::Result<ExitCode> {
+pub(super) async fn definitions(arguments: DefinitionsArguments) -> anyhow::Result<ExitCode> {
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
     let versions = match client.get_definitions(GetDefinitionsRequest {}).await {
         Ok(reply) => reply.into_inner().versions,
         Err(status) => bail!("{}", status.message()),
     };
     match arguments.output {
-        Output::Json => versions.iter().for_each(|it| {
-            let at = places(&it.at);
+        OutputFormat::Json => versions.iter().for_each(|it| {
+            let at = offsets_json(&it.at);
             say!("{}", json!({ "control_index": it.control_index, "at": at, "definitions": it.text }));
         }),
-        Output::Table => versions.last().into_iter().for_each(|it| say!("{}", it.text.trim_end())),
+        OutputFormat::Table => versions.last().into_iter().for_each(|it| say!("{}", it.text.trim_end())),
     }
     Ok(ExitCode::SUCCESS)
 }

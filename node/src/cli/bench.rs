@@ -30,23 +30,23 @@ use featuregrid_server::node::{Node, NodeSettings};
 use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 use serde_json::{Value, json};
 
-use super::Report;
+use super::ReportFormat;
 use super::output::say;
 
 /// `featuregrid bench`
 #[derive(Debug, Subcommand)]
-pub(super) enum Command {
+pub(super) enum BenchCommand {
     /// Measure the memory of an entity.
     ///
     /// Uses the features of the payments workload, or with --zipf two sets of features over six windows.
-    Memory(memory::Arguments),
+    Memory(memory::MemoryBenchArguments),
     /// Measure the CPU time of window reads, aggregates and expressions.
     ///
     /// Each is compared with a loop that does only the necessary work.
     Windows {
         /// Output format.
         #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
-        report: Report,
+        report: ReportFormat,
     },
     /// Measure the time to apply one event to an entity.
     ///
@@ -60,12 +60,12 @@ pub(super) enum Command {
         events: u64,
         /// Output format.
         #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
-        report: Report,
+        report: ReportFormat,
     },
     /// Measure the CPU time per event from a Kafka topic to features.
     ///
     /// The limit is a loop that only reads the topic.
-    Ingest(IngestArguments),
+    Ingest(IngestBenchArguments),
     /// Measure how fast a training set is built on one core.
     ///
     /// Reads and writes Parquet. The limit is decoding the events alone.
@@ -78,7 +78,7 @@ pub(super) enum Command {
         rows: u64,
         /// Output format.
         #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
-        report: Report,
+        report: ReportFormat,
     },
     /// Measure the CPU time and size of an event in the event history.
     ///
@@ -89,25 +89,26 @@ pub(super) enum Command {
         events: u64,
         /// Output format.
         #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
-        report: Report,
+        report: ReportFormat,
     },
     /// Measure the latency of gRPC reads.
     ///
     /// Reads alone and while the node ingests at half of its maximum rate, compared with MGET of Redis.
-    Read(read::Arguments),
+    Read(read::ReadBenchArguments),
     /// Measure the cost of snapshots and the time of a recovery.
     ///
     /// Measures ingest and reads with and without snapshots, requests and bytes of the object store, and how soon a node with an empty
     /// --data folder serves again.
-    Durable(durable::Arguments),
+    Durable(durable::DurableBenchArguments),
     /// Measure clusters of one, two and three nodes.
     ///
     /// Measures CPU time per event and read, latency, the moves when a node joins, and how soon a lost node is detected and replaced.
-    Grid(grid::Arguments),
+    #[command(name = "grid")]
+    Cluster(grid::ClusterBenchArguments),
 }
 
 #[derive(Debug, clap::Args)]
-pub(super) struct IngestArguments {
+pub(super) struct IngestBenchArguments {
     /// Kafka bootstrap servers.
     #[arg(long)]
     brokers: String,
@@ -122,13 +123,13 @@ pub(super) struct IngestArguments {
     stage: Option<IngestBenchStage>,
     /// Output format.
     #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
-    report: Report,
+    report: ReportFormat,
 }
 
-pub(super) async fn run(command: Command) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(command: BenchCommand) -> anyhow::Result<ExitCode> {
     match command {
-        Command::Memory(arguments) => memory::run(arguments)?,
-        Command::Windows { report } => {
+        BenchCommand::Memory(arguments) => memory::run(arguments)?,
+        BenchCommand::Windows { report } => {
             let cases = windows(1_000)?.into_iter().map(|WindowBenchCase { case, workload, value, limit }| {
                 json!({
                     "case": case,
@@ -141,7 +142,7 @@ pub(super) async fn run(command: Command) -> anyhow::Result<ExitCode> {
             });
             print(report, &json!({ "cases": cases.collect::<Value>() }));
         }
-        Command::Fold { keys, events, report } => {
+        BenchCommand::Fold { keys, events, report } => {
             let mut cases = Vec::new();
             for entities in keys {
                 let measured = fold(bench::plan()?, entities, events);
@@ -157,7 +158,7 @@ pub(super) async fn run(command: Command) -> anyhow::Result<ExitCode> {
             }
             print(report, &json!({ "cases": cases }));
         }
-        Command::Training { events, rows, report } => {
+        BenchCommand::Training { events, rows, report } => {
             let mut cases = Vec::new();
             for (known, measured) in training(&Arc::new(bench::plan()?), events, rows)? {
                 let seconds = measured.whole.as_secs_f64();
@@ -178,39 +179,39 @@ pub(super) async fn run(command: Command) -> anyhow::Result<ExitCode> {
             }
             print(report, &json!({ "cases": cases }));
         }
-        Command::History { events, report } => {
-            let HistoryBenchReport { write_time: kept, decode_time: read, file_bytes, payload_bytes } =
+        BenchCommand::History { events, report } => {
+            let HistoryBenchReport { write_time, decode_time: read, file_bytes, payload_bytes } =
                 history(&Arc::new(bench::plan()?), events)?;
             let each = |all: f64| round(all / events as f64, 3);
             let result = json!({
                 "workload": "W1 into Parquet files, one partition on one core",
                 "events": events,
-                "value": each(kept.as_secs_f64() * 1e6),
+                "value": each(write_time.as_secs_f64() * 1e6),
                 "unit": "cpu us/event",
                 "limit": each(read.as_secs_f64() * 1e6),
-                "ratio": round(kept.as_secs_f64() / read.as_secs_f64().max(f64::MIN_POSITIVE), 2),
+                "ratio": round(write_time.as_secs_f64() / read.as_secs_f64().max(f64::MIN_POSITIVE), 2),
                 "bytes_per_event": each(file_bytes as f64),
                 "payload_bytes_per_event": each(payload_bytes as f64),
             });
             print(report, &result);
         }
-        Command::Ingest(arguments) => return ingest(arguments).await,
-        Command::Read(arguments) => return read::run(arguments).await,
-        Command::Durable(arguments) => return durable::run(arguments).await,
-        Command::Grid(arguments) => return grid::run(arguments).await,
+        BenchCommand::Ingest(arguments) => return ingest(arguments).await,
+        BenchCommand::Read(arguments) => return read::run(arguments).await,
+        BenchCommand::Durable(arguments) => return durable::run(arguments).await,
+        BenchCommand::Cluster(arguments) => return grid::run(arguments).await,
     }
     Ok(ExitCode::SUCCESS)
 }
 
-async fn ingest(arguments: IngestArguments) -> anyhow::Result<ExitCode> {
+async fn ingest(arguments: IngestBenchArguments) -> anyhow::Result<ExitCode> {
     let brokers = &arguments.brokers;
     if let (Some(stage), Some(topic)) = (arguments.stage, &arguments.topic) {
-        say!("{}", serde_json::to_string(&stage_of(brokers, topic, stage).await?)?);
+        say!("{}", serde_json::to_string(&run_stage(brokers, topic, stage).await?)?);
         return Ok(ExitCode::SUCCESS);
     }
     let topic = match &arguments.topic {
         Some(topic) => topic.clone(),
-        None => fill(brokers, arguments.events).await?,
+        None => create_filled_topic(brokers, arguments.events).await?,
     };
     let mut used = Vec::new();
     for stage in [
@@ -220,7 +221,7 @@ async fn ingest(arguments: IngestArguments) -> anyhow::Result<ExitCode> {
         IngestBenchStage::Feed,
         IngestBenchStage::Node,
     ] {
-        used.push(child(brokers, &topic, stage).await?);
+        used.push(spawn_stage(brokers, &topic, stage).await?);
     }
     let [limit, poll, decode, feed, node] = used[..] else { bail!("a stage has no result") };
     let value = node.cpu_us_per_event;
@@ -252,7 +253,7 @@ async fn ingest(arguments: IngestArguments) -> anyhow::Result<ExitCode> {
 }
 
 /// Creates a topic filled with W1 events and returns its name.
-pub(in crate::cli) async fn fill(brokers: &str, events: u64) -> anyhow::Result<String> {
+pub(in crate::cli) async fn create_filled_topic(brokers: &str, events: u64) -> anyhow::Result<String> {
     let topic = format!("featuregrid-bench-{:016x}", entropy::number());
     create_topic(brokers, &topic, PARTITIONS).await?;
     let log = KafkaLog::new(brokers, SourceTopics::one(&topic))?;
@@ -263,7 +264,7 @@ pub(in crate::cli) async fn fill(brokers: &str, events: u64) -> anyhow::Result<S
 }
 
 /// Runs one stage in a process of its own.
-async fn child(brokers: &str, topic: &str, stage: IngestBenchStage) -> anyhow::Result<ResourceUsage> {
+async fn spawn_stage(brokers: &str, topic: &str, stage: IngestBenchStage) -> anyhow::Result<ResourceUsage> {
     let program: PathBuf = std::env::current_exe().context("cannot find the path of this program")?;
     let name = format!("{stage:?}").to_lowercase();
     let output = tokio::process::Command::new(program)
@@ -279,7 +280,7 @@ async fn child(brokers: &str, topic: &str, stage: IngestBenchStage) -> anyhow::R
     Ok(used)
 }
 
-async fn stage_of(brokers: &str, topic: &str, stage: IngestBenchStage) -> anyhow::Result<ResourceUsage> {
+async fn run_stage(brokers: &str, topic: &str, stage: IngestBenchStage) -> anyhow::Result<ResourceUsage> {
     match stage {
         IngestBenchStage::Limit => ingest::limit(brokers, topic),
         IngestBenchStage::Poll | IngestBenchStage::Decode | IngestBenchStage::Feed => {
@@ -307,9 +308,9 @@ async fn stage_of(brokers: &str, topic: &str, stage: IngestBenchStage) -> anyhow
     }
 }
 
-fn print(how: Report, result: &Value) {
+fn print(how: ReportFormat, result: &Value) {
     match (how, result) {
-        (Report::Text, Value::Object(fields)) => {
+        (ReportFormat::Text, Value::Object(fields)) => {
             for (name, value) in fields {
                 say!("{name:<28} {value}");
             }

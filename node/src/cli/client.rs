@@ -16,13 +16,13 @@ use super::node::effective;
 const REPLY_BYTES_MAX: usize = 64 << 20;
 
 /// Like [`connect`], for the admin service.
-pub(super) async fn admin(address: &str, patience: Duration) -> anyhow::Result<AdminClient<Channel>> {
-    Ok(AdminClient::new(channel(address, patience).await?).max_decoding_message_size(REPLY_BYTES_MAX))
+pub(super) async fn admin(address: &str, timeout: Duration) -> anyhow::Result<AdminClient<Channel>> {
+    Ok(AdminClient::new(channel(address, timeout).await?).max_decoding_message_size(REPLY_BYTES_MAX))
 }
 
-/// Connects to a node, retrying for `patience` in case it is still starting.
-pub(super) async fn connect(address: &str, patience: Duration) -> anyhow::Result<FeatureGridClient<Channel>> {
-    Ok(FeatureGridClient::new(channel(address, patience).await?).max_decoding_message_size(REPLY_BYTES_MAX))
+/// Connects to a node, retrying for `timeout` in case it is still starting.
+pub(super) async fn connect(address: &str, timeout: Duration) -> anyhow::Result<FeatureGridClient<Channel>> {
+    Ok(FeatureGridClient::new(channel(address, timeout).await?).max_decoding_message_size(REPLY_BYTES_MAX))
 }
 
 /// Parses each `NAME=VALUE` into a single-value column. The node converts the text to the declared type.
@@ -44,7 +44,7 @@ pub(super) fn dial() -> anyhow::Result<NodeDialer> {
     Ok(NodeDialer::new(tls.context("cannot load the certificates of `tls`")?))
 }
 
-async fn channel(address: &str, patience: Duration) -> anyhow::Result<Channel> {
+async fn channel(address: &str, timeout: Duration) -> anyhow::Result<Channel> {
     let dial = dial()?;
     let uri = if address.contains("://") { address.to_owned() } else { format!("http://{address}") };
     let endpoint =
@@ -62,9 +62,9 @@ async fn channel(address: &str, patience: Duration) -> anyhow::Result<Channel> {
         if let Some(why) = tls::explain_tls_error(&error) {
             bail!("{address}: {why}");
         }
-        if begin.elapsed() >= patience {
-            let way_out = "start one with `featuregrid serve` or `featuregrid demo`, or set --address";
-            return Err(error).with_context(|| format!("no node answers at {address}: {way_out}"));
+        if begin.elapsed() >= timeout {
+            let hint = "start one with `featuregrid serve` or `featuregrid demo`, or set --address";
+            return Err(error).with_context(|| format!("no node answers at {address}: {hint}"));
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }

@@ -24,20 +24,20 @@ const SERVE: &str = "serve";
 
 /// `featuregrid commands`
 #[derive(Debug, clap::Args)]
-pub(super) struct Arguments {
+pub(super) struct CommandsArguments {
     /// Print the reference in Markdown; this is the default.
     #[arg(long)]
     markdown: bool,
 }
 
-pub(super) fn run(_: &Arguments) -> ExitCode {
+pub(super) fn run(_: &CommandsArguments) -> ExitCode {
     say!("{}", markdown().trim_end());
     ExitCode::SUCCESS
 }
 
 /// The page node/COMMANDS.md.
 fn markdown() -> String {
-    let program = super::Arguments::command();
+    let program = super::CliArguments::command();
     let mut page = String::from(
         "# Commands
 
@@ -124,7 +124,7 @@ fn name_of(arg: &Arg) -> String {
 /// The help text with the possible values, and the default, which some help texts contain.
 fn meaning(arg: &Arg) -> (String, String) {
     let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
-    let (mut meaning, told) = match help.split_once(" [default: ") {
+    let (mut meaning, documented_default) = match help.split_once(" [default: ") {
         Some((meaning, default)) => (meaning.to_owned(), default.trim_end_matches(']').to_owned()),
         None => (help, String::new()),
     };
@@ -139,8 +139,8 @@ fn meaning(arg: &Arg) -> (String, String) {
         return (meaning, "required".to_owned());
     }
     if !takes_value || defaults.is_empty() {
-        let is_value = !told.is_empty() && !told.contains(' ');
-        return (meaning, if is_value { format!("`{told}`") } else { told });
+        let is_value = !documented_default.is_empty() && !documented_default.contains(' ');
+        return (meaning, if is_value { format!("`{documented_default}`") } else { documented_default });
     }
     (meaning, defaults.iter().map(|value| format!("`{}`", value.to_string_lossy())).collect::<Vec<_>>().join(", "))
 }
@@ -157,7 +157,7 @@ mod tests {
 
     #[test]
     fn every_command_is_listed_on_the_page() {
-        let program = super::super::Arguments::command();
+        let program = super::super::CliArguments::command();
         let mut commands: Vec<&str> =
             program.get_subcommands().filter(|it| !it.is_hide_set()).map(Command::get_name).collect();
         let mut listed: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();

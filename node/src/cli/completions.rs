@@ -12,15 +12,15 @@ use super::output::say;
 ///
 /// bash: source <(featuregrid completions bash); zsh and fish alike, or into the folder your shell reads.
 #[derive(Debug, clap::Args)]
-pub(super) struct Arguments {
+pub(super) struct CompletionsArguments {
     /// Shell.
     #[arg(value_enum)]
     shell: Shell,
 }
 
-pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+pub(super) fn run(arguments: &CompletionsArguments) -> anyhow::Result<ExitCode> {
     let mut script = Vec::new();
-    clap_complete::generate(arguments.shell, &mut super::Arguments::command(), "featuregrid", &mut script);
+    clap_complete::generate(arguments.shell, &mut super::CliArguments::command(), "featuregrid", &mut script);
     let script = String::from_utf8(script).context("the completion script is not UTF-8")?;
     say!("{}", script.trim_end());
     Ok(ExitCode::SUCCESS)

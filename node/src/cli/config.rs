@@ -6,37 +6,37 @@ use clap::Subcommand;
 use featuregrid_server::config::{EffectiveSettings, reference, schema};
 use serde_json::json;
 
-use super::output::{Output, say, table};
+use super::output::{OutputFormat, say, table};
 use super::serve;
 
 /// `featuregrid config`
 #[derive(Debug, Subcommand)]
-pub(super) enum Command {
+pub(super) enum ConfigCommand {
     /// Print the reference configuration, or the effective settings.
     ///
     /// The reference is a configuration file with every setting, its meaning, range and default. With --effective, takes the flags of
     /// `featuregrid serve`; exit code 0 only if they are valid.
-    Show(Box<Show>),
+    Show(Box<ConfigShowArguments>),
     /// Print the JSON schema of configuration files, for editors.
     Schema,
 }
 
 /// `featuregrid config show`
 #[derive(Debug, clap::Args)]
-pub(super) struct Show {
+pub(super) struct ConfigShowArguments {
     /// Print the effective value of each setting and its origin: default, file, environment or flag.
     #[arg(long)]
     effective: bool,
     /// Output format, with --effective.
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Output,
+    output: OutputFormat,
     #[command(flatten)]
-    serve: serve::Arguments,
+    serve: serve::ServeArguments,
 }
 
 /// Exit code 0 only if `featuregrid serve` would take the settings.
-pub(super) fn run(command: &Command) -> anyhow::Result<ExitCode> {
-    let Command::Show(show) = command else {
+pub(super) fn run(command: &ConfigCommand) -> anyhow::Result<ExitCode> {
+    let ConfigCommand::Show(show) = command else {
         say!("{:#}", schema());
         return Ok(ExitCode::SUCCESS);
     };
@@ -46,8 +46,8 @@ pub(super) fn run(command: &Command) -> anyhow::Result<ExitCode> {
     }
     let effective = show.serve.effective()?;
     match show.output {
-        Output::Json => say!("{}", as_json(&effective)),
-        Output::Table => {
+        OutputFormat::Json => say!("{}", as_json(&effective)),
+        OutputFormat::Table => {
             let row = |(name, layer): (String, &featuregrid_server::config::SettingValue)| {
                 vec![name, layer.display(), layer.origin.to_string()]
             };

@@ -14,56 +14,56 @@ use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_server::files;
 use serde_json::json;
 
-use super::output::{Output, say, table};
+use super::output::{OutputFormat, say, table};
 
 /// `featuregrid validate`
 #[derive(Debug, clap::Args)]
-pub(super) struct Validate {
+pub(super) struct ValidateArguments {
     /// Definitions file (YAML).
     definitions: PathBuf,
     /// Output format.
     #[arg(short, long, visible_alias = "report", value_enum, default_value = "table")]
-    output: Output,
+    output: OutputFormat,
 }
 
 /// `featuregrid plan`
 #[derive(Debug, clap::Args)]
-pub(super) struct Change {
+pub(super) struct PlanArguments {
     /// Definitions file in use (YAML).
     old: PathBuf,
     /// New definitions file.
     new: PathBuf,
     /// Output format.
     #[arg(short, long, visible_alias = "report", value_enum, default_value = "table")]
-    output: Output,
+    output: OutputFormat,
 }
 
 /// Exit code 0 only if the definitions can be used.
-pub(super) fn validate(arguments: &Validate) -> anyhow::Result<ExitCode> {
+pub(super) fn validate(arguments: &ValidateArguments) -> anyhow::Result<ExitCode> {
     match compile(&arguments.definitions, None)? {
         Ok(plan) => match arguments.output {
-            Output::Json => say!("{}", as_json(&plan)),
-            Output::Table => show(&plan),
+            OutputFormat::Json => say!("{}", as_json(&plan)),
+            OutputFormat::Table => show(&plan),
         },
-        Err(mistakes) => return Ok(refused(&mistakes, "valid", arguments.output)),
+        Err(mistakes) => return Ok(print_errors(&mistakes, "valid", arguments.output)),
     }
     Ok(ExitCode::SUCCESS)
 }
 
 /// Exit code 0 only if the change is possible.
-pub(super) fn plan(arguments: &Change) -> anyhow::Result<ExitCode> {
+pub(super) fn plan(arguments: &PlanArguments) -> anyhow::Result<ExitCode> {
     let old = match compile(&arguments.old, None)? {
         Ok(plan) => plan,
-        Err(mistakes) => return Ok(refused(&mistakes, "possible", arguments.output)),
+        Err(mistakes) => return Ok(print_errors(&mistakes, "possible", arguments.output)),
     };
     let new = match compile(&arguments.new, Some(&old))? {
         Ok(plan) => plan,
-        Err(mistakes) => return Ok(refused(&mistakes, "possible", arguments.output)),
+        Err(mistakes) => return Ok(print_errors(&mistakes, "possible", arguments.output)),
     };
     let changes = definition::changes(&old, &new);
     let memory = memory(&old, &new);
     match arguments.output {
-        Output::Json => {
+        OutputFormat::Json => {
             let changes = changes.iter().map(|change| {
                 json!({"change": change.kind.name(), "subject": change.subject, "effect": change.effect.name()})
             });
@@ -77,7 +77,7 @@ pub(super) fn plan(arguments: &Change) -> anyhow::Result<ExitCode> {
             let memory: Vec<_> = memory.collect();
             say!("{}", json!({"possible": true, "changes": changes, "memory": memory}));
         }
-        Output::Table => {
+        OutputFormat::Table => {
             let rows = changes
                 .iter()
                 .map(|change| vec![change.kind.name().to_owned(), change.subject.clone(), change.effect.to_string()]);
@@ -111,16 +111,16 @@ fn compile(path: &Path, previous: Option<&Plan>) -> anyhow::Result<Result<Plan, 
     Ok(definition::compile(&text, &path.display().to_string(), previous, index))
 }
 
-fn refused(mistakes: &DefinitionErrors, question: &str, output: Output) -> ExitCode {
+fn print_errors(mistakes: &DefinitionErrors, result_key: &str, output: OutputFormat) -> ExitCode {
     match output {
-        Output::Table => eprintln!("{mistakes}"),
-        Output::Json => {
+        OutputFormat::Table => eprintln!("{mistakes}"),
+        OutputFormat::Json => {
             let list = mistakes
                 .list
                 .iter()
                 .map(|mistake| json!({"line": mistake.line, "column": mistake.column, "message": mistake.message}));
             let list: Vec<_> = list.collect();
-            say!("{}", json!({question: false, "file": mistakes.file, "mistakes": list, "more": mistakes.more}));
+            say!("{}", json!({result_key: false, "file": mistakes.file, "mistakes": list, "more": mistakes.more}));
         }
     }
     ExitCode::FAILURE

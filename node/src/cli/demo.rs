@@ -29,17 +29,17 @@ use featuregrid_server::node::{Node, NodeSettings};
 use featuregrid_server::object_store::object::ObjectStore;
 use featuregrid_server::object_store::open::open as open_store;
 
-use super::output::Output;
+use super::output::OutputFormat;
 use super::store::StoreArguments;
-use super::style::Style;
-use super::{INTERRUPTED, duration, plant, stopped};
+use super::style::TerminalStyle;
+use super::{INTERRUPTED, duration, enable_mutation, shutdown_signal};
 
 /// How long a node may take to read the workload.
-const READ_MAX: Duration = Duration::from_secs(600);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Simulated workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Played {
+enum DemoWorkload {
     /// Payments of users.
     Fraud,
     /// Readings of sensors.
@@ -48,7 +48,7 @@ enum Played {
     Reco,
 }
 
-impl Played {
+impl DemoWorkload {
     fn workload(self) -> SimulatedWorkload {
         match self {
             Self::Fraud => SimulatedWorkload::Payments,
@@ -60,10 +60,10 @@ impl Played {
 
 /// `featuregrid demo`
 #[derive(Debug, clap::Args)]
-pub(super) struct Arguments {
+pub(super) struct DemoArguments {
     /// Simulated workload.
     #[arg(value_enum, default_value = "fraud")]
-    workload: Played,
+    workload: DemoWorkload,
     /// Number of records at the start [default: 20000, or 100000 with --verify].
     #[arg(long)]
     events: Option<u64>,
@@ -102,18 +102,18 @@ pub(super) struct Arguments {
     #[arg(long = "for", value_parser = duration)]
     lasts: Option<Duration>,
     /// Enable a known bug, to test that it is detected; needs a build with `--features plants`.
-    #[arg(long)]
-    plant: Option<String>,
+    #[arg(long = "plant")]
+    mutation: Option<String>,
     /// Output format [default: table on a terminal and with --verify, else json].
     #[arg(short, long, visible_alias = "report", value_enum)]
-    output: Option<Output>,
+    output: Option<OutputFormat>,
 }
 
-impl Arguments {
+impl DemoArguments {
     /// Whether the demo redraws a table in the terminal.
     pub(super) fn draws(&self) -> bool {
-        let style = Style::stdout();
-        !self.verify && style.redraws && self.output != Some(Output::Json)
+        let style = TerminalStyle::stdout();
+        !self.verify && style.redraws && self.output != Some(OutputFormat::Json)
     }
 
     fn topic(&self) -> &str {
@@ -126,60 +126,60 @@ impl Arguments {
 }
 
 /// The data directory, log and object store of a demo.
-struct Stage {
+struct DemoResources {
     data: Arc<DataDir>,
     log: Arc<dyn EventLog>,
     /// The object store, if one was configured.
     objects: Option<Arc<dyn ObjectStore>>,
 }
 
-pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
-    plant(arguments.plant.as_deref())?;
+pub(super) async fn run(arguments: DemoArguments) -> anyhow::Result<ExitCode> {
+    enable_mutation(arguments.mutation.as_deref())?;
     let folder = WorkFolder::open(arguments.data.as_deref())?;
     let data = Arc::new(DataDir::open(folder.path())?);
-    let log = open(&arguments, &data).await?;
-    let objects = match arguments.store.named()? {
+    let log = open_log(&arguments, &data).await?;
+    let objects = match arguments.store.optional_settings()? {
         Some(store) => Some(open_store(&store).await?),
         None => None,
     };
-    let stage = Stage { data, log, objects };
+    let resources = DemoResources { data, log, objects };
     if let Some(nodes) = arguments.nodes {
         let done = tokio::select! {
-            done = nodes::run(&arguments, stage, nodes) => done,
-            () = stopped() => Ok(INTERRUPTED.into()),
+            done = nodes::run(&arguments, resources, nodes) => done,
+            () = shutdown_signal() => Ok(INTERRUPTED.into()),
         };
         return folder.keep_on_error(done);
     }
     if !arguments.verify {
-        return live::run(&arguments, stage).await;
+        return live::run(&arguments, resources).await;
     }
-    if !is_empty(&*stage.log)? {
-        bail!("`{}` already has records; choose another --topic or --data", stage.log.name(PartitionId(0)));
+    if !is_empty(&*resources.log)? {
+        bail!("`{}` already has records; choose another --topic or --data", resources.log.name(PartitionId(0)));
     }
     let verifying = async {
         match arguments.kills {
-            Some(kills) => killed(&arguments, stage, kills).await,
-            None => verify::run(&arguments, stage).await,
+            Some(kills) => run_with_kills(&arguments, resources, kills).await,
+            None => verify::run(&arguments, resources).await,
         }
     };
     tokio::select! {
         done = verifying => done,
-        () = stopped() => Ok(INTERRUPTED.into()),
+        () = shutdown_signal() => Ok(INTERRUPTED.into()),
     }
 }
 
 #[cfg(feature = "plants")]
-async fn killed(arguments: &Arguments, stage: Stage, kills: u32) -> anyhow::Result<ExitCode> {
-    kills::run(arguments, stage, kills).await
+async fn run_with_kills(arguments: &DemoArguments, resources: DemoResources, kills: u32) -> anyhow::Result<ExitCode> {
+    kills::run(arguments, resources, kills).await
 }
 
 #[cfg(not(feature = "plants"))]
-async fn killed(_: &Arguments, _: Stage, _: u32) -> anyhow::Result<ExitCode> {
+async fn run_with_kills(_: &DemoArguments, _: DemoResources, _: u32) -> anyhow::Result<ExitCode> {
     bail!("--kills needs a build with --features plants")
 }
 
 /// Opens the log, creating it if necessary.
-async fn open(arguments: &Arguments, data: &DataDir) -> anyhow::Result<Arc<dyn EventLog>> {
+async fn open_log(arguments: &DemoArguments, data: &DataDir) -> anyhow::Result<Arc<dyn EventLog>> {
     let Some(brokers) = &arguments.brokers else {
         let log = EmbeddedLog::open(&data.log(), 1)?;
         return Ok(Arc::new(log));
@@ -195,9 +195,9 @@ async fn open(arguments: &Arguments, data: &DataDir) -> anyhow::Result<Arc<dyn E
     Ok(Arc::new(log))
 }
 
-async fn start(definitions: String, Stage { data, log, objects }: Stage) -> anyhow::Result<Arc<Node>> {
-    let open = Box::new(move |_: &_| Ok(Arc::clone(&log)));
-    let settings = NodeSettings::new(definitions, "the demo's definitions", open, data, super::RANGES);
+async fn start(definitions: String, DemoResources { data, log, objects }: DemoResources) -> anyhow::Result<Arc<Node>> {
+    let open_log = Box::new(move |_: &_| Ok(Arc::clone(&log)));
+    let settings = NodeSettings::new(definitions, "the demo's definitions", open_log, data, super::RANGES);
     let settings = NodeSettings { memory_budget: super::memory_budget(None), objects, ..settings };
     Ok(Arc::new(Node::start(settings).await?))
 }

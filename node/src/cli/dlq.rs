@@ -11,7 +11,7 @@ use featuregrid_server::ingest::dead_letters::topic::explain;
 use serde_json::json;
 
 use super::client;
-use super::output::{Output, say, table};
+use super::output::{OutputFormat, say, table};
 
 /// Maximum number of records in table output.
 const TABLE_ROWS: u64 = 1000;
@@ -20,17 +20,17 @@ const EXCERPT: usize = 60;
 
 /// `featuregrid dlq`
 #[derive(Debug, Subcommand)]
-pub(super) enum Command {
+pub(super) enum DlqCommand {
     /// List dead-letter records.
-    Ls(Arguments),
+    Ls(DlqArguments),
     /// Show one dead-letter record, selected by --partition and --offset.
-    Show(Arguments),
+    Show(DlqArguments),
     /// Append dead-letter records to their topics again.
     ///
     /// Replayed records are not checked for lateness. Each record is replayed once.
     Replay {
         #[command(flatten)]
-        arguments: Arguments,
+        arguments: DlqArguments,
         /// Only count the records.
         #[arg(long)]
         dry_run: bool,
@@ -38,7 +38,7 @@ pub(super) enum Command {
 }
 
 #[derive(Debug, clap::Args)]
-pub(super) struct Arguments {
+pub(super) struct DlqArguments {
     /// Only records of this source.
     #[arg(long)]
     source: Option<String>,
@@ -56,40 +56,40 @@ pub(super) struct Arguments {
     address: String,
     /// Output format.
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Output,
+    output: OutputFormat,
 }
 
-impl Arguments {
+impl DlqArguments {
     fn filter(&self) -> DeadLetterFilter {
         let Self { source, reason, partition, offset, .. } = self;
         DeadLetterFilter { source: source.clone(), reason: reason.clone(), partition: *partition, offset: *offset }
     }
 }
 
-pub(super) async fn run(command: Command) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(command: DlqCommand) -> anyhow::Result<ExitCode> {
     match command {
-        Command::Ls(arguments) => list(&arguments).await,
-        Command::Show(arguments) => show(&arguments).await,
-        Command::Replay { arguments, dry_run } => replay(&arguments, dry_run).await,
+        DlqCommand::Ls(arguments) => list(&arguments).await,
+        DlqCommand::Show(arguments) => show(&arguments).await,
+        DlqCommand::Replay { arguments, dry_run } => replay(&arguments, dry_run).await,
     }
 }
 
-async fn list(arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let limit = if arguments.output == Output::Table { TABLE_ROWS } else { 0 };
+async fn list(arguments: &DlqArguments) -> anyhow::Result<ExitCode> {
+    let limit = if arguments.output == OutputFormat::Table { TABLE_ROWS } else { 0 };
     let mut rows = Vec::new();
-    each(arguments, limit, |letter| match arguments.output {
-        Output::Json => say!("{}", as_json(&letter)),
-        Output::Table => rows.push(vec![
-            format!("{} {}", letter.source, letter.partition),
-            letter.offset.to_string(),
-            letter.reason.clone(),
-            Timestamp(letter.timestamp_micros).to_string(),
-            if letter.replayed { "yes" } else { "" }.to_owned(),
-            excerpt(&letter),
+    for_each_dead_letter(arguments, limit, |dead_letter| match arguments.output {
+        OutputFormat::Json => say!("{}", as_json(&dead_letter)),
+        OutputFormat::Table => rows.push(vec![
+            format!("{} {}", dead_letter.source, dead_letter.partition),
+            dead_letter.offset.to_string(),
+            dead_letter.reason.clone(),
+            Timestamp(dead_letter.timestamp_micros).to_string(),
+            if dead_letter.replayed { "yes" } else { "" }.to_owned(),
+            excerpt(&dead_letter),
         ]),
     })
     .await?;
-    if arguments.output == Output::Table {
+    if arguments.output == OutputFormat::Table {
         table(&["partition", "offset", "reason", "appended", "replayed", "payload"], &rows);
         if rows.len() as u64 == limit {
             say!("... only the first {limit} are shown; add filters, or print all with -o json");
@@ -98,22 +98,25 @@ async fn list(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-async fn show(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+async fn show(arguments: &DlqArguments) -> anyhow::Result<ExitCode> {
     if arguments.partition.is_none() || arguments.offset.is_none() {
         bail!("select the record with --partition N and --offset N, as printed by `featuregrid dlq ls`");
     }
     let mut found = false;
-    each(arguments, 1, |letter| {
+    for_each_dead_letter(arguments, 1, |dead_letter| {
         found = true;
         match arguments.output {
-            Output::Json => say!("{}", as_json(&letter)),
-            Output::Table => {
-                let (stage, why) = explain(&letter.reason);
-                say!("{} partition {} offset {}", letter.source, letter.partition, letter.offset);
-                say!("{} ({stage}): {why}", letter.reason);
-                say!("appended {}", Timestamp(letter.timestamp_micros));
-                say!("key {}", letter.key.as_deref().map_or("-".into(), String::from_utf8_lossy));
-                say!("{}", letter.payload.as_deref().map_or("(only in the topic)".into(), String::from_utf8_lossy));
+            OutputFormat::Json => say!("{}", as_json(&dead_letter)),
+            OutputFormat::Table => {
+                let (stage, why) = explain(&dead_letter.reason);
+                say!("{} partition {} offset {}", dead_letter.source, dead_letter.partition, dead_letter.offset);
+                say!("{} ({stage}): {why}", dead_letter.reason);
+                say!("appended {}", Timestamp(dead_letter.timestamp_micros));
+                say!("key {}", dead_letter.key.as_deref().map_or("-".into(), String::from_utf8_lossy));
+                say!(
+                    "{}",
+                    dead_letter.payload.as_deref().map_or("(only in the topic)".into(), String::from_utf8_lossy)
+                );
             }
         }
     })
@@ -124,7 +127,7 @@ async fn show(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-async fn replay(arguments: &Arguments, dry_run: bool) -> anyhow::Result<ExitCode> {
+async fn replay(arguments: &DlqArguments, dry_run: bool) -> anyhow::Result<ExitCode> {
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
     let request = ReplayDeadLettersRequest { filter: Some(arguments.filter()), dry_run };
     let reply = match client.replay_dead_letters(request).await {
@@ -132,39 +135,43 @@ async fn replay(arguments: &Arguments, dry_run: bool) -> anyhow::Result<ExitCode
         Err(status) => bail!("{}: {}", arguments.address, status.message()),
     };
     match (arguments.output, dry_run) {
-        (Output::Json, true) => say!("{}", json!({ "would_replay": reply.matched })),
-        (Output::Json, false) => say!("{}", json!({ "matched": reply.matched, "replayed": reply.replayed })),
-        (Output::Table, true) => say!("{} records would be replayed", reply.matched),
-        (Output::Table, false) => say!("{} records were replayed", reply.replayed),
+        (OutputFormat::Json, true) => say!("{}", json!({ "would_replay": reply.matched })),
+        (OutputFormat::Json, false) => say!("{}", json!({ "matched": reply.matched, "replayed": reply.replayed })),
+        (OutputFormat::Table, true) => say!("{} records would be replayed", reply.matched),
+        (OutputFormat::Table, false) => say!("{} records were replayed", reply.replayed),
     }
     Ok(ExitCode::SUCCESS)
 }
 
-async fn each(arguments: &Arguments, limit: u64, mut take: impl FnMut(DeadLetter)) -> anyhow::Result<()> {
+async fn for_each_dead_letter(
+    arguments: &DlqArguments,
+    limit: u64,
+    mut take: impl FnMut(DeadLetter),
+) -> anyhow::Result<()> {
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
     let request = ListDeadLettersRequest { filter: Some(arguments.filter()), limit };
-    let mut letters = match client.list_dead_letters(request).await {
-        Ok(letters) => letters.into_inner(),
+    let mut dead_letters = match client.list_dead_letters(request).await {
+        Ok(dead_letters) => dead_letters.into_inner(),
         Err(status) => bail!("{}: {}", arguments.address, status.message()),
     };
-    while let Some(letter) = letters.message().await.with_context(|| arguments.address.clone())? {
-        take(letter);
+    while let Some(dead_letter) = dead_letters.message().await.with_context(|| arguments.address.clone())? {
+        take(dead_letter);
     }
     Ok(())
 }
 
-fn as_json(letter: &DeadLetter) -> serde_json::Value {
+fn as_json(dead_letter: &DeadLetter) -> serde_json::Value {
     let text = |bytes: &Option<Vec<u8>>| bytes.as_deref().map(|bytes| String::from_utf8_lossy(bytes).into_owned());
     json!({
-        "source": letter.source, "partition": letter.partition, "offset": letter.offset, "reason": letter.reason,
-        "timestamp": Timestamp(letter.timestamp_micros).to_string(), "key": text(&letter.key),
-        "payload": text(&letter.payload), "replayed": letter.replayed,
+        "source": dead_letter.source, "partition": dead_letter.partition, "offset": dead_letter.offset, "reason": dead_letter.reason,
+        "timestamp": Timestamp(dead_letter.timestamp_micros).to_string(), "key": text(&dead_letter.key),
+        "payload": text(&dead_letter.payload), "replayed": dead_letter.replayed,
     })
 }
 
 /// The beginning of the payload, on one line.
-fn excerpt(letter: &DeadLetter) -> String {
-    let Some(payload) = &letter.payload else { return "(only in the topic)".to_owned() };
+fn excerpt(dead_letter: &DeadLetter) -> String {
+    let Some(payload) = &dead_letter.payload else { return "(only in the topic)".to_owned() };
     let text = String::from_utf8_lossy(&payload[..payload.len().min(EXCERPT)]);
     let text: String = text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
     if payload.len() > EXCERPT { format!("{text}... {} bytes", payload.len()) } else { text }

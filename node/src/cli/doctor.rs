@@ -17,24 +17,24 @@ use featuregrid_server::tls::TlsContext;
 use rustix::process::{Resource, getrlimit};
 use serde_json::json;
 
-use super::output::{Output, say, table};
+use super::output::{OutputFormat, say, table};
 use super::serve;
 
 /// With a lower limit, a node may run out of file descriptors for its connections and state files.
 const FILES_MIN: u64 = 4096;
 /// The store reports its time in whole seconds, so only a larger skew causes a warning.
-const CLOCK_APART_MAX: Span = Span::seconds(2);
-const NODE_ANSWERS: Duration = Duration::from_secs(2);
+const CLOCK_SKEW_MAX: Span = Span::seconds(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// `featuregrid doctor`
 #[derive(Debug, clap::Args)]
-pub(super) struct Doctor {
+pub(super) struct DoctorArguments {
     /// As of `featuregrid serve`.
     #[command(flatten)]
-    serve: serve::Arguments,
+    serve: serve::ServeArguments,
     /// Output format.
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Output,
+    output: OutputFormat,
 }
 
 /// The result of one check.
@@ -68,7 +68,7 @@ fn finding(what: &'static str, verdict: Verdict, found: impl Into<String>) -> Fi
 }
 
 /// Exit code 0 only if nothing is bad.
-pub(super) async fn run(arguments: Doctor) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(arguments: DoctorArguments) -> anyhow::Result<ExitCode> {
     let config = NodeConfig::of(&arguments.serve.effective()?)?;
     let (definitions, plan) = definitions(&config);
     let mut findings = vec![definitions, open_files()];
@@ -79,17 +79,17 @@ pub(super) async fn run(arguments: Doctor) -> anyhow::Result<ExitCode> {
         findings.extend(nodes(grid).await);
     }
     match arguments.output {
-        Output::Json => findings.iter().for_each(|it| {
+        OutputFormat::Json => findings.iter().for_each(|it| {
             say!("{}", json!({ "what": it.what, "verdict": it.verdict.name().to_lowercase(), "found": it.found }));
         }),
-        Output::Table => {
+        OutputFormat::Table => {
             let row =
                 |it: &Finding| vec![it.verdict.name().to_owned(), it.what.to_owned(), it.found.replace('\n', "; ")];
             table(&["", "what", "found"], &findings.iter().map(row).collect::<Vec<_>>());
         }
     }
-    let is_well = findings.iter().all(|it| it.verdict != Verdict::Bad);
-    Ok(if is_well { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let passed = findings.iter().all(|it| it.verdict != Verdict::Bad);
+    Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 fn definitions(config: &NodeConfig) -> (Finding, Option<Plan>) {
@@ -181,7 +181,7 @@ async fn bucket(config: &NodeConfig) -> Vec<Finding> {
     };
     let clock = store.usage().clock_ahead.map(|ahead| {
         let seconds = ahead.0.unsigned_abs() as f64 / 1e6;
-        if ahead.0.abs() <= CLOCK_APART_MAX.0 {
+        if ahead.0.abs() <= CLOCK_SKEW_MAX.0 {
             return finding("clock", Verdict::Good, "at most 2 s apart from the object store");
         }
         let side = if ahead.0 > 0 { "behind" } else { "ahead of" };
@@ -201,13 +201,14 @@ async fn nodes(grid: &ClusterSettings) -> Vec<Finding> {
             Err(error) => finding(WHAT, Verdict::Doubtful, format!("cannot resolve {seed}: {error}")),
             Ok(addresses) => {
                 let addresses: Vec<_> = addresses.collect();
-                let mut there = 0;
+                let mut reachable = 0;
                 for address in &addresses {
-                    let connected = tokio::time::timeout(NODE_ANSWERS, tokio::net::TcpStream::connect(address)).await;
-                    there += usize::from(matches!(connected, Ok(Ok(_))));
+                    let connected =
+                        tokio::time::timeout(CONNECT_TIMEOUT, tokio::net::TcpStream::connect(address)).await;
+                    reachable += usize::from(matches!(connected, Ok(Ok(_))));
                 }
-                let verdict = if there == 0 { Verdict::Doubtful } else { Verdict::Good };
-                finding(WHAT, verdict, format!("{seed}: {there} of {} addresses answer", addresses.len()))
+                let verdict = if reachable == 0 { Verdict::Doubtful } else { Verdict::Good };
+                finding(WHAT, verdict, format!("{seed}: {reachable} of {} addresses answer", addresses.len()))
             }
         };
         findings.push(found);

@@ -35,7 +35,7 @@ use serde_json::{Map, Value as Json};
 
 /// `featuregrid eval`
 #[derive(Debug, clap::Args)]
-pub(super) struct Arguments {
+pub(super) struct EvalArguments {
     /// The definitions (YAML).
     definitions: PathBuf,
     /// Events, one JSON object per line, in order of arrival; with several sources SOURCE=FILE, once for each.
@@ -49,35 +49,35 @@ pub(super) struct Arguments {
 
 /// One line of the output.
 #[derive(Serialize)]
-struct Evaluated<'a> {
+struct OutputLine<'a> {
     #[serde(flatten)]
     keys: &'a Map<String, Json>,
-    features: Ordered<Box<RawValue>>,
-    status: Ordered<&'static str>,
+    features: OrderedObject<Box<RawValue>>,
+    status: OrderedObject<&'static str>,
     /// The flags of each result; usually empty.
-    flags: Ordered<Vec<&'static str>>,
+    flags: OrderedObject<Vec<&'static str>>,
 }
 
 /// A JSON object in the order of its definition.
-struct Ordered<T>(Vec<(String, T)>);
+struct OrderedObject<T>(Vec<(String, T)>);
 
-impl<T: Serialize> Serialize for Ordered<T> {
+impl<T: Serialize> Serialize for OrderedObject<T> {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_map(self.0.iter().map(|(name, value)| (name, value)))
     }
 }
 
 /// A row of the spine.
-struct Asked {
+struct EvalSpineRow {
     line: usize,
     keys: Map<String, Json>,
     /// The same columns as verbatim JSON.
-    written: BTreeMap<String, Box<RawValue>>,
+    raw: BTreeMap<String, Box<RawValue>>,
     as_of: Timestamp,
 }
 
-pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let Answers { lines, counters, applied, duplicate } = answers(arguments)?;
+pub(super) fn run(arguments: &EvalArguments) -> anyhow::Result<ExitCode> {
+    let EvalOutput { lines, counters, applied, duplicate } = evaluate_files(arguments)?;
     let mut stdout = std::io::stdout().lock();
     for line in lines {
         writeln!(stdout, "{line}")?;
@@ -93,7 +93,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-struct Answers {
+struct EvalOutput {
     /// In the order of the spine.
     lines: Vec<String>,
     counters: PartitionCounters,
@@ -103,7 +103,7 @@ struct Answers {
     duplicate: u64,
 }
 
-fn answers(arguments: &Arguments) -> anyhow::Result<Answers> {
+fn evaluate_files(arguments: &EvalArguments) -> anyhow::Result<EvalOutput> {
     let plan = Arc::new(files::plan(&arguments.definitions)?);
     let mut counters = PartitionCounters::default();
     let mut duplicate = 0;
@@ -111,19 +111,19 @@ fn answers(arguments: &Arguments) -> anyhow::Result<Answers> {
     for (partition, path) in files_of(&plan, &arguments.events)? {
         read_events(&plan, partition, &path, &mut rows, (&mut counters, &mut duplicate))?;
     }
-    rows.sort_by_key(|row: &Arrived| (row.ts, row.line, row.partition));
+    rows.sort_by_key(|row: &EventRows| (row.ts, row.line, row.partition));
     let lines = evaluate(&plan, &rows, &read_spine(&arguments.spine)?)?;
     let applied = rows.iter().map(|arrived| arrived.rows.len()).sum();
-    Ok(Answers { lines, counters, applied, duplicate })
+    Ok(EvalOutput { lines, counters, applied, duplicate })
 }
 
 /// Assigns each `--events` file to the partition of its source.
 fn files_of(plan: &Plan, events: &[String]) -> anyhow::Result<Vec<(PartitionId, PathBuf)>> {
-    let alone = |source: SourceId| PartitionId::of(source, 0).context("too many sources");
+    let only_partition = |source: SourceId| PartitionId::of(source, 0).context("too many sources");
     if let ([file], [_]) = (events, plan.sources.as_slice())
         && !file.starts_with(&format!("{}=", plan.sources[0].name))
     {
-        return Ok(vec![(alone(SourceId(0))?, PathBuf::from(file))]);
+        return Ok(vec![(only_partition(SourceId(0))?, PathBuf::from(file))]);
     }
     let mut files = Vec::new();
     for given in events {
@@ -133,7 +133,7 @@ fn files_of(plan: &Plan, events: &[String]) -> anyhow::Result<Vec<(PartitionId, 
         let Some(source) = plan.source_id(name) else {
             bail!("--events {given}: there is no source `{name}`; available: {}", plan.source_names());
         };
-        let partition = alone(source)?;
+        let partition = only_partition(source)?;
         if files.iter().any(|(known, _)| *known == partition) {
             bail!("--events {given}: `{name}` already has a file");
         }
@@ -143,7 +143,7 @@ fn files_of(plan: &Plan, events: &[String]) -> anyhow::Result<Vec<(PartitionId, 
 }
 
 /// The rows of one event.
-struct Arrived {
+struct EventRows {
     ts: Timestamp,
     line: usize,
     partition: PartitionId,
@@ -155,7 +155,7 @@ fn read_events(
     plan: &Arc<Plan>,
     partition: PartitionId,
     path: &Path,
-    arrived: &mut Vec<Arrived>,
+    arrived: &mut Vec<EventRows>,
     (counters, duplicate): (&mut PartitionCounters, &mut u64),
 ) -> anyhow::Result<()> {
     let source = plan.source(partition.source());
@@ -182,13 +182,13 @@ fn read_events(
             }
         }
         let ts = rows.heads().first().map(|head| head.ts);
-        arrived.extend(ts.map(|ts| Arrived { ts, line, partition, rows }));
+        arrived.extend(ts.map(|ts| EventRows { ts, line, partition, rows }));
     }
     *counters += &interpreter.position().counters;
     Ok(())
 }
 
-fn read_spine(path: &Path) -> anyhow::Result<Vec<Asked>> {
+fn read_spine(path: &Path) -> anyhow::Result<Vec<EvalSpineRow>> {
     let mut spine = Vec::new();
     for line in lines(path)? {
         let (line, text) = line?;
@@ -198,24 +198,24 @@ fn read_spine(path: &Path) -> anyhow::Result<Vec<Asked>> {
             bail!("{}: add `as_of`, for example \"as_of\": \"2026-01-01T12:00:00Z\"", place());
         };
         let as_of = files::parse_timestamp(as_of).with_context(|| format!("{}: as_of", place()))?;
-        let written = serde_json::from_str(&text).with_context(place)?;
-        spine.push(Asked { line, keys, written, as_of });
+        let raw = serde_json::from_str(&text).with_context(place)?;
+        spine.push(EvalSpineRow { line, keys, raw, as_of });
     }
     Ok(spine)
 }
 
 /// One line of output per row of the spine, in its order.
-fn evaluate(plan: &Arc<Plan>, arrived: &[Arrived], spine: &[Asked]) -> anyhow::Result<Vec<String>> {
+fn evaluate(plan: &Arc<Plan>, arrived: &[EventRows], spine: &[EvalSpineRow]) -> anyhow::Result<Vec<String>> {
     let mut shard = Shard::new(Arc::clone(plan));
     shard.add_range(RangeId::WHOLE, PartitionPositions::new());
-    let mut applier = Applier { plan, shard, arrived, at: 0, stands: BTreeMap::new() };
+    let mut applier = Applier { plan, shard, arrived, at: 0, positions: BTreeMap::new() };
     let mut order: Vec<usize> = (0..spine.len()).collect();
     order.sort_by_key(|row| spine[*row].as_of);
     let mut output = vec![String::new(); spine.len()];
     for row in order {
-        let asked = &spine[row];
-        applier.advance(asked.as_of);
-        output[row] = answer(plan, &mut applier.shard, asked)?;
+        let spine_row = &spine[row];
+        applier.advance(spine_row.as_of);
+        output[row] = evaluate_row(plan, &mut applier.shard, spine_row)?;
     }
     Ok(output)
 }
@@ -224,10 +224,10 @@ fn evaluate(plan: &Arc<Plan>, arrived: &[Arrived], spine: &[Asked]) -> anyhow::R
 struct Applier<'a> {
     plan: &'a Plan,
     shard: Shard,
-    arrived: &'a [Arrived],
+    arrived: &'a [EventRows],
     at: usize,
     /// Next offset and maximum event time of each partition.
-    stands: BTreeMap<PartitionId, (u64, Timestamp)>,
+    positions: BTreeMap<PartitionId, (u64, Timestamp)>,
 }
 
 impl Applier<'_> {
@@ -235,7 +235,7 @@ impl Applier<'_> {
     fn advance(&mut self, until: Timestamp) {
         while let Some(first) = self.arrived.get(self.at).filter(|first| first.ts < until) {
             let partition = first.partition;
-            let (from, max_before) = self.stands.get(&partition).copied().unwrap_or((0, Timestamp::MIN));
+            let (from, max_before) = self.positions.get(&partition).copied().unwrap_or((0, Timestamp::MIN));
             let mut to = from;
             let mut max_after = max_before;
             let mut batch = RowBatch::default();
@@ -251,7 +251,7 @@ impl Applier<'_> {
                 (to, max_after) = (to + 1, max_after.max(next.ts));
                 self.at += 1;
             }
-            self.stands.insert(partition, (to, max_after));
+            self.positions.insert(partition, (to, max_after));
             let frame = Frame {
                 topic: TopicId::default(),
                 partition,
@@ -270,17 +270,18 @@ impl Applier<'_> {
     }
 }
 
-fn answer(plan: &Plan, shard: &mut Shard, asked: &Asked) -> anyhow::Result<String> {
+fn evaluate_row(plan: &Plan, shard: &mut Shard, spine_row: &EvalSpineRow) -> anyhow::Result<String> {
     let mut readings: Vec<(usize, ViewReading)> = Vec::new();
     for (index, view) in plan.views.iter().enumerate() {
-        let parts: Option<Vec<String>> = view.keys.iter().map(|(name, _)| key_text(asked.keys.get(name)?)).collect();
+        let parts: Option<Vec<String>> =
+            view.keys.iter().map(|(name, _)| key_text(spine_row.keys.get(name)?)).collect();
         let Some(parts) = parts else { continue };
         let mut bytes = Vec::new();
         key::encode(parts.iter().map(String::as_str), &mut bytes);
         // All other columns of a spine row are labels and the like.
-        let sent = request::of_row(plan, index, |name| asked.written.get(name).map(|value| json::written(value)))
-            .with_context(|| format!("line {} of the spine", asked.line))?;
-        let reading = shard.read_with(index, &bytes, AsOf::At(asked.as_of), sent.row(0));
+        let sent = request::of_row(plan, index, |name| spine_row.raw.get(name).map(|value| json::written(value)))
+            .with_context(|| format!("line {} of the spine", spine_row.line))?;
+        let reading = shard.read_with(index, &bytes, AsOf::At(spine_row.as_of), sent.row(0));
         readings.extend(reading.map(|reading| (index, reading)));
     }
     if readings.is_empty() {
@@ -289,12 +290,12 @@ fn answer(plan: &Plan, shard: &mut Shard, asked: &Asked) -> anyhow::Result<Strin
             .iter()
             .map(|view| view.keys.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", "))
             .collect();
-        bail!("line {} of the spine has the join keys of no view; they are: {}", asked.line, wanted.join("; "));
+        bail!("line {} of the spine has the join keys of no view; they are: {}", spine_row.line, wanted.join("; "));
     }
     let views: Vec<usize> = readings.iter().map(|(index, _)| *index).collect();
-    let mut features = Ordered(Vec::new());
-    let mut status = Ordered(Vec::new());
-    let mut flags = Ordered(Vec::new());
+    let mut features = OrderedObject(Vec::new());
+    let mut status = OrderedObject(Vec::new());
+    let mut flags = OrderedObject(Vec::new());
     for (names, (_, ViewReading { readings, edge, .. })) in plan.result_names(&views).into_iter().zip(&readings) {
         for (name, reading) in names.into_iter().zip(readings) {
             features.0.push((name.clone(), to_json(&reading.value)));
@@ -302,7 +303,7 @@ fn answer(plan: &Plan, shard: &mut Shard, asked: &Asked) -> anyhow::Result<Strin
             flags.0.push((name, FeatureColumn::flag_names(encode::flags(reading, *edge)).collect()));
         }
     }
-    Ok(serde_json::to_string(&Evaluated { keys: &asked.keys, features, status, flags })?)
+    Ok(serde_json::to_string(&OutputLine { keys: &spine_row.keys, features, status, flags })?)
 }
 
 /// A join key as the decoder accepts it: text, or the digits of a number.

@@ -9,12 +9,12 @@ use featuregrid_protocol::wire::v1::{EntityKey, FeatureColumn, GetFeaturesReques
 use featuregrid_server::telemetry::traceparent::HEADER;
 use serde_json::json;
 
-use super::output::{Output, Shown, first_entity, say, table, values_json};
+use super::output::{DisplayedFeature, OutputFormat, first_entity, say, table, values_json};
 use super::{client, duration};
 
 /// `featuregrid get`
 #[derive(Debug, clap::Args)]
-pub(super) struct Arguments {
+pub(super) struct GetArguments {
     /// Feature view.
     view: String,
     /// Entity: KEY=VALUE for each join key, in the order of the definitions.
@@ -39,10 +39,10 @@ pub(super) struct Arguments {
     address: String,
     /// Output format.
     #[arg(short, long, visible_alias = "report", value_enum, default_value = "table")]
-    output: Output,
+    output: OutputFormat,
 }
 
-pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
     let part = |pair: &String| pair.split_once('=').map(|(_, value)| value.to_owned());
     let parts: Option<Vec<String>> = arguments.keys.iter().map(part).collect();
     let Some(parts) = parts else { bail!("write the entity as KEY=VALUE, for example user_id=u1") };
@@ -67,25 +67,26 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Err(status) => bail!("{}: {}", arguments.address, status.message()),
     };
     let view = response.views.first().context("the reply is empty")?;
-    let instant = Timestamp(*view.effective_instants_micros.first().context("the reply has no evaluation time")?);
+    let evaluation_time =
+        Timestamp(*view.effective_instants_micros.first().context("the reply has no evaluation time")?);
     // `i64::MAX` means unknown.
     let staleness_ms = view.staleness_micros.first().filter(|micros| **micros < i64::MAX).map(|micros| micros / 1000);
     let features = first_entity(&response);
     match arguments.output {
-        Output::Table => {
+        OutputFormat::Table => {
             let keys = arguments.keys.join(" ");
             let index = response.control_index;
             let age = staleness_ms.map_or_else(String::new, |ms| format!(", from state at most {ms} ms old"));
-            say!("{keys} at {instant}, control index {index}{age}");
-            let row = |Shown { feature, value, status, flags }: Shown<'_>| {
+            say!("{keys} at {evaluation_time}, control index {index}{age}");
+            let row = |DisplayedFeature { feature, value, status, flags }: DisplayedFeature<'_>| {
                 vec![feature.to_owned(), value, status.as_str_name().to_owned(), flags_text(flags)]
             };
             table(&["feature", "value", "status", ""], &features.into_iter().map(row).collect::<Vec<_>>());
         }
-        Output::Json => {
-            let status = |shown: &Shown<'_>| (shown.feature.to_owned(), json!(shown.status.as_str_name()));
+        OutputFormat::Json => {
+            let status = |shown: &DisplayedFeature<'_>| (shown.feature.to_owned(), json!(shown.status.as_str_name()));
             let statuses: serde_json::Map<String, serde_json::Value> = features.iter().map(status).collect();
-            let flags = |shown: &Shown<'_>| {
+            let flags = |shown: &DisplayedFeature<'_>| {
                 (shown.feature.to_owned(), FeatureColumn::flag_names(shown.flags).collect::<Vec<_>>().into())
             };
             let flags: serde_json::Map<String, serde_json::Value> = features.iter().map(flags).collect();
@@ -97,7 +98,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
                 "{}",
                 json!({
                     "features": values_json(&features), "status": statuses, "flags": flags,
-                    "effective_instant": instant.to_string(),
+                    "effective_instant": evaluation_time.to_string(),
                     "epoch": view.epochs.first(), "control_index": response.control_index, "token": token,
                     "staleness_ms": staleness_ms,
                 })

@@ -12,16 +12,16 @@ use featuregrid_protocol::client::ClientTimeouts;
 use featuregrid_protocol::limits::READ_ENTITIES_MAX;
 use featuregrid_server::ingest::kafka::{KafkaCluster, KafkaLog, KafkaSettings, SourceTopics};
 
-use super::output::{self, Output, say};
-use super::produce::{Produced, rate};
+use super::output::{self, OutputFormat, say};
+use super::produce::{ProduceWorkload, rate};
 use super::{ADDRESS, client, duration};
 
 /// `featuregrid load`
 #[derive(Debug, clap::Args)]
-pub(super) struct Arguments {
+pub(super) struct LoadArguments {
     /// Simulated workload.
     #[arg(value_enum, default_value = "payments")]
-    what: Produced,
+    what: ProduceWorkload,
     /// Addresses of some nodes; the client finds the others.
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', default_value = ADDRESS)]
     addresses: Vec<String>,
@@ -63,7 +63,7 @@ pub(super) struct Arguments {
     seed: u64,
     /// Output format.
     #[arg(short, long, visible_alias = "report", value_enum, default_value = "table")]
-    output: Output,
+    output: OutputFormat,
 }
 
 /// `250ms`, `1s`.
@@ -74,7 +74,7 @@ fn millis(text: &str) -> Result<Duration, String> {
     }
 }
 
-pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(arguments: LoadArguments) -> anyhow::Result<ExitCode> {
     let workload = arguments.what.workload();
     let dial = client::dial()?;
     let plan = Arc::clone(&definitions::fetch(&dial, &arguments.addresses).await?.latest().plan);
@@ -103,7 +103,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     for it in &comparison.mismatches {
         say!("{it}");
     }
-    let held = report.reads.failed == 0 && comparison.differing == 0;
+    let passed = report.reads.failed == 0 && comparison.differing == 0;
     output::report(arguments.output, &serde_json::to_value(report)?);
-    Ok(if held { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -12,29 +12,29 @@ use serde_json::json;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use super::output::{Output, say, table};
+use super::output::{OutputFormat, say, table};
 use super::{client, duration};
 
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A move request is repeated after this time if the range has not moved.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The node to query and the output format.
 #[derive(Debug, clap::Args)]
-struct Asked {
+struct QueryArguments {
     /// Address of any node of the cluster.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
     /// Output format.
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Output,
+    output: OutputFormat,
 }
 
 /// `featuregrid members`
 #[derive(Debug, clap::Args)]
-pub(super) struct Members {
+pub(super) struct MembersArguments {
     #[command(flatten)]
-    asked: Asked,
+    query: QueryArguments,
     /// Wait until this many nodes answer reads and every range has an owner.
     #[arg(long, value_name = "NODES")]
     wait_for: Option<usize>,
@@ -45,9 +45,9 @@ pub(super) struct Members {
 
 /// `featuregrid ranges`
 #[derive(Debug, clap::Args)]
-pub(super) struct Ranges {
+pub(super) struct RangesArguments {
     #[command(flatten)]
-    asked: Asked,
+    query: QueryArguments,
     /// Only ranges that are still to move to another owner.
     #[arg(long)]
     misplaced: bool,
@@ -58,7 +58,7 @@ pub(super) struct Ranges {
 
 /// `featuregrid move`
 #[derive(Debug, clap::Args)]
-pub(super) struct Move {
+pub(super) struct MoveArguments {
     /// Range as printed by `featuregrid ranges`, for example 2a/8.
     range: String,
     /// Name of the new owner.
@@ -73,7 +73,7 @@ pub(super) struct Move {
 
 /// `featuregrid drain`
 #[derive(Debug, clap::Args)]
-pub(super) struct Drain {
+pub(super) struct DrainArguments {
     /// Name of the node [default: the node at --address].
     node: Option<String>,
     /// Address of any node of the cluster.
@@ -101,10 +101,10 @@ pub(super) async fn all_ranges(client: &mut AdminClient<Channel>, busy: bool) ->
     }
 }
 
-pub(super) async fn members(arguments: Members) -> anyhow::Result<ExitCode> {
-    let late = Instant::now() + arguments.wait;
-    let patience = if arguments.wait_for.is_some() { arguments.wait } else { Duration::ZERO };
-    let mut client = client::admin(&arguments.asked.address, patience).await?;
+pub(super) async fn members(arguments: MembersArguments) -> anyhow::Result<ExitCode> {
+    let deadline = Instant::now() + arguments.wait;
+    let connect_timeout = if arguments.wait_for.is_some() { arguments.wait } else { Duration::ZERO };
+    let mut client = client::admin(&arguments.query.address, connect_timeout).await?;
     let members = loop {
         let members = all_members(&mut client).await?;
         let Some(wanted) = arguments.wait_for else { break members };
@@ -116,15 +116,15 @@ pub(super) async fn members(arguments: Members) -> anyhow::Result<ExitCode> {
         if serving >= wanted && is_owned {
             break members;
         }
-        if Instant::now() >= late {
+        if Instant::now() >= deadline {
             bail!(
                 "{serving} of {wanted} nodes answer reads; {}",
                 if is_owned { "every range has an owner" } else { "some ranges have no owner" }
             );
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     };
-    if arguments.asked.output == Output::Json {
+    if arguments.query.output == OutputFormat::Json {
         for it in &members {
             say!(
                 "{}",
@@ -159,11 +159,11 @@ pub(super) async fn members(arguments: Members) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-pub(super) async fn ranges(arguments: Ranges) -> anyhow::Result<ExitCode> {
-    let mut client = client::admin(&arguments.asked.address, Duration::ZERO).await?;
+pub(super) async fn ranges(arguments: RangesArguments) -> anyhow::Result<ExitCode> {
+    let mut client = client::admin(&arguments.query.address, Duration::ZERO).await?;
     let mut ranges = all_ranges(&mut client, arguments.busy).await?;
     ranges.retain(|range| !arguments.misplaced || range.is_misplaced());
-    if arguments.asked.output == Output::Json {
+    if arguments.query.output == OutputFormat::Json {
         for it in &ranges {
             let busy = |busy: &BusyKey| json!({ "key": busy.parts, "share": f64::from(busy.per_mille) / 1000.0 });
             let mut line = json!({ "range": it.range, "owner": it.owner, "epoch": it.epoch, "placed": it.placed });
@@ -185,43 +185,43 @@ pub(super) async fn ranges(arguments: Ranges) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-pub(super) async fn move_range(arguments: Move) -> anyhow::Result<ExitCode> {
-    let Move { range, node, address, wait } = arguments;
+pub(super) async fn move_range(arguments: MoveArguments) -> anyhow::Result<ExitCode> {
+    let MoveArguments { range, node, address, wait } = arguments;
     let mut client = client::admin(&address, Duration::ZERO).await?;
-    let late = Instant::now() + wait.unwrap_or_default();
+    let deadline = Instant::now() + wait.unwrap_or_default();
     loop {
-        let asked = client.move_range(MoveRangeRequest { range: range.clone(), node: node.clone() }).await;
+        let reply = client.move_range(MoveRangeRequest { range: range.clone(), node: node.clone() }).await;
         // The owner refuses while it is already transferring the range; retry in that case.
-        let is_passing = |status: &Status| matches!(status.code(), Code::FailedPrecondition | Code::Unavailable);
-        match &asked {
-            Err(status) if wait.is_none() || !is_passing(status) => bail!("{}", status.message()),
+        let is_transient = |status: &Status| matches!(status.code(), Code::FailedPrecondition | Code::Unavailable);
+        match &reply {
+            Err(status) if wait.is_none() || !is_transient(status) => bail!("{}", status.message()),
             Ok(_) if wait.is_none() => return Ok(ExitCode::SUCCESS),
             _ => {}
         }
-        let again = late.min(Instant::now() + ASK_AGAIN);
-        while Instant::now() < again {
-            tokio::time::sleep(LOOK_EVERY).await;
+        let retry_at = deadline.min(Instant::now() + RETRY_INTERVAL);
+        while Instant::now() < retry_at {
+            tokio::time::sleep(POLL_INTERVAL).await;
             if all_ranges(&mut client, false).await?.iter().any(|it| it.range == range && it.owner == node) {
                 say!("{range} is owned by {node}");
                 return Ok(ExitCode::SUCCESS);
             }
         }
-        if Instant::now() >= late {
-            let why = asked.err().map(|status| format!(": {}", status.message())).unwrap_or_default();
+        if Instant::now() >= deadline {
+            let why = reply.err().map(|status| format!(": {}", status.message())).unwrap_or_default();
             bail!("{range} has not moved to {node} yet{why}; `featuregrid ranges` shows its owner");
         }
     }
 }
 
-pub(super) async fn drain(arguments: Drain) -> anyhow::Result<ExitCode> {
-    let Drain { node, address, wait, undo } = arguments;
+pub(super) async fn drain(arguments: DrainArguments) -> anyhow::Result<ExitCode> {
+    let DrainArguments { node, address, wait, undo } = arguments;
     let mut client = client::admin(&address, Duration::ZERO).await?;
     let request = DrainRequest { node: node.clone().unwrap_or_default(), undo };
     if let Err(status) = client.drain(request).await {
         bail!("{}", status.message());
     }
     let (Some(wait), false) = (wait, undo) else { return Ok(ExitCode::SUCCESS) };
-    let late = Instant::now() + wait;
+    let deadline = Instant::now() + wait;
     loop {
         let members = all_members(&mut client).await?;
         let found = members.into_iter().find(|it| node.as_ref().map_or(it.is_self, |node| it.name == *node));
@@ -230,9 +230,9 @@ pub(super) async fn drain(arguments: Drain) -> anyhow::Result<ExitCode> {
             say!("{} owns no ranges and can be stopped", member.name);
             return Ok(ExitCode::SUCCESS);
         }
-        if Instant::now() >= late {
+        if Instant::now() >= deadline {
             bail!("{} still owns {} ranges; `featuregrid ranges` lists them", member.name, member.ranges);
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

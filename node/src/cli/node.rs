@@ -23,7 +23,7 @@ use featuregrid_server::tls::TlsContext;
 
 use super::setting_flags::{HasFlagGroup, SettingFlags};
 
-const TOPICS_AGAIN: Duration = Duration::from_millis(500);
+const TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Flags of a node. Unset ones come from the environment, the configuration file or the defaults.
 #[derive(Debug, clap::Args)]
@@ -76,7 +76,7 @@ fn read(path: &Path) -> anyhow::Result<(String, String)> {
 
 /// A node whose definitions, Kafka settings and certificates are validated. Nothing is written to disk until it starts,
 /// so a configuration error leaves nothing behind.
-pub(super) struct Prepared<'c> {
+pub(super) struct PreparedNode<'c> {
     config: &'c NodeConfig,
     /// The name of the definitions file.
     file: String,
@@ -87,7 +87,7 @@ pub(super) struct Prepared<'c> {
     pub(super) tls: Option<Arc<TlsContext>>,
 }
 
-impl<'c> Prepared<'c> {
+impl<'c> PreparedNode<'c> {
     pub(super) fn new(config: &'c NodeConfig) -> anyhow::Result<Self> {
         let Some(definitions) = &config.definitions else {
             bail!("no definitions; set --definitions FILE, or node.definitions in the configuration file");
@@ -104,7 +104,7 @@ impl<'c> Prepared<'c> {
     pub(super) async fn wait_for_topics(&self) -> anyhow::Result<()> {
         let Some(cluster) = &self.cluster else { return Ok(()) };
         let topics: Vec<String> = self.plan.sources.iter().map(|source| source.topic.clone()).collect();
-        let mut said = None;
+        let mut last_logged = None;
         loop {
             let cluster = cluster.clone();
             let topics = topics.clone();
@@ -112,12 +112,12 @@ impl<'c> Prepared<'c> {
             if missing.is_empty() {
                 return Ok(());
             }
-            if said.as_ref() != Some(&missing) {
+            if last_logged.as_ref() != Some(&missing) {
                 let topics = missing.join(", ");
                 tracing::warn!(topics, "waiting for missing topics; create them, or correct `kafka: {{ topic: ... }}`");
-                said = Some(missing);
+                last_logged = Some(missing);
             }
-            tokio::time::sleep(TOPICS_AGAIN).await;
+            tokio::time::sleep(TOPIC_POLL_INTERVAL).await;
         }
     }
 
@@ -145,7 +145,7 @@ impl<'c> Prepared<'c> {
             Some(cluster) => KafkaLog::for_plans(cluster, config.group.clone()),
             None => EmbeddedLog::open(&data.log(), plan.sources.len())?.for_plans(),
         };
-        let neighbours = match &config.grid {
+        let cluster_members = match &config.grid {
             None => None,
             Some(grid) => {
                 let keyring =
@@ -154,7 +154,7 @@ impl<'c> Prepared<'c> {
             }
         };
         let settings = NodeSettings {
-            cluster_members: neighbours,
+            cluster_members,
             definitions: text,
             file,
             log: Arc::from(log),
@@ -164,7 +164,7 @@ impl<'c> Prepared<'c> {
             memory_budget: super::memory_budget(config.memory_budget),
             eviction_disk_bytes: disk,
             sequential_partitions: config.one_after_the_other,
-            dead_letters: letter_topic(config, cluster).await?,
+            dead_letters: dead_letter_topic(config, cluster).await?,
             snapshot_interval: config.snapshot_interval,
             history: config.history,
         };
@@ -173,8 +173,8 @@ impl<'c> Prepared<'c> {
 }
 
 /// The disk budget in bytes.
-fn disk_budget(asked: DiskBudget, data: &DataDir) -> anyhow::Result<u64> {
-    Ok(match asked {
+fn disk_budget(configured: DiskBudget, data: &DataDir) -> anyhow::Result<u64> {
+    Ok(match configured {
         DiskBudget::Off => 0,
         DiskBudget::Bytes(bytes) => bytes,
         DiskBudget::Half => {
@@ -185,7 +185,7 @@ fn disk_budget(asked: DiskBudget, data: &DataDir) -> anyhow::Result<u64> {
     })
 }
 
-async fn letter_topic(
+async fn dead_letter_topic(
     config: &NodeConfig,
     cluster: Option<KafkaCluster>,
 ) -> anyhow::Result<Option<DeadLetterTopicName>> {

@@ -6,11 +6,11 @@ use featuregrid_lab::operators::{WINDOW_TYPES, combinations, markdown, verify};
 use featuregrid_protocol::plan::Operator;
 use serde_json::Value as Json;
 
-use super::output::{Output, say};
+use super::output::{OutputFormat, say};
 
 /// `featuregrid ops`
 #[derive(Debug, clap::Args)]
-pub(super) struct Arguments {
+pub(super) struct OpsArguments {
     /// Print the reference in Markdown; this is the default.
     #[arg(long, conflicts_with = "verify")]
     markdown: bool,
@@ -25,10 +25,10 @@ pub(super) struct Arguments {
     seed: u64,
     /// Output format of --verify.
     #[arg(short, long, visible_alias = "report", value_enum, default_value = "table")]
-    output: Output,
+    output: OutputFormat,
 }
 
-pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(arguments: OpsArguments) -> anyhow::Result<ExitCode> {
     if !arguments.verify {
         say!("{}", markdown().trim_end());
         return Ok(ExitCode::SUCCESS);
@@ -38,7 +38,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         eprintln!("{mismatch}");
     }
     let cells = combinations().count();
-    let told = [
+    let summary = [
         ("ops", Operator::ALL.len() as u64),
         ("windows", WINDOW_TYPES.len() as u64),
         ("cells", cells as u64),
@@ -49,9 +49,9 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         ("restarts", verified.restarts),
     ];
     match arguments.output {
-        Output::Json => say!("{}", Json::from_iter(told)),
-        Output::Table => say!("{}", told.map(|(name, count)| format!("{name}={count}")).join(" ")),
+        OutputFormat::Json => say!("{}", Json::from_iter(summary)),
+        OutputFormat::Table => say!("{}", summary.map(|(name, count)| format!("{name}={count}")).join(" ")),
     }
-    let held = verified.tested == cells && verified.differing == 0 && verified.late > 0;
-    Ok(if held { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let passed = verified.tested == cells && verified.differing == 0 && verified.late > 0;
+    Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

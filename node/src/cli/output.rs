@@ -6,7 +6,7 @@ use clap::ValueEnum;
 use featuregrid_protocol::wire::v1;
 use serde_json::{Map, json};
 
-use super::style::Style;
+use super::style::TerminalStyle;
 
 /// Prints a line to stdout. Exits silently if the pipe is closed, as with `| head`.
 macro_rules! say {
@@ -27,7 +27,7 @@ pub(super) fn print_line(text: std::fmt::Arguments<'_>) {
 
 /// The output format of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum Output {
+pub(super) enum OutputFormat {
     /// A table or plain text.
     #[value(alias = "text")]
     Table,
@@ -36,7 +36,7 @@ pub(super) enum Output {
 }
 
 /// One feature of one entity.
-pub(super) struct Shown<'r> {
+pub(super) struct DisplayedFeature<'r> {
     pub(super) feature: &'r str,
     pub(super) value: String,
     pub(super) status: v1::Status,
@@ -45,9 +45,9 @@ pub(super) struct Shown<'r> {
 }
 
 /// The features of the first entity of a reply.
-pub(super) fn first_entity(reply: &v1::GetFeaturesResponse) -> Vec<Shown<'_>> {
+pub(super) fn first_entity(reply: &v1::GetFeaturesResponse) -> Vec<DisplayedFeature<'_>> {
     let columns = reply.features.iter();
-    let shown = columns.map(|column| Shown {
+    let shown = columns.map(|column| DisplayedFeature {
         feature: &column.feature,
         value: column.value(0).to_string(),
         status: column.status(0),
@@ -57,17 +57,17 @@ pub(super) fn first_entity(reply: &v1::GetFeaturesResponse) -> Vec<Shown<'_>> {
 }
 
 /// The feature values as a JSON object.
-pub(super) fn values_json(features: &[Shown<'_>]) -> serde_json::Value {
-    let value = |shown: &Shown<'_>| serde_json::from_str(&shown.value).unwrap_or(json!(shown.value));
+pub(super) fn values_json(features: &[DisplayedFeature<'_>]) -> serde_json::Value {
+    let value = |shown: &DisplayedFeature<'_>| serde_json::from_str(&shown.value).unwrap_or(json!(shown.value));
     let values: Map<String, serde_json::Value> =
         features.iter().map(|shown| (shown.feature.to_owned(), value(shown))).collect();
     values.into()
 }
 
 /// Prints a report as JSON, or as one line per non-null field.
-pub(super) fn report(output: Output, report: &serde_json::Value) {
+pub(super) fn report(output: OutputFormat, report: &serde_json::Value) {
     match (output, report.as_object()) {
-        (Output::Table, Some(fields)) => {
+        (OutputFormat::Table, Some(fields)) => {
             fields.iter().filter(|(_, value)| !value.is_null()).for_each(|(name, value)| say!("{name:<20} {value}"));
         }
         _ => say!("{report}"),
@@ -76,7 +76,7 @@ pub(super) fn report(output: Output, report: &serde_json::Value) {
 
 /// Prints a table. Each column is as wide as its widest cell; numeric columns are right-aligned.
 pub(super) fn table(heading: &[&str], rows: &[Vec<String>]) {
-    let style = Style::stdout();
+    let style = TerminalStyle::stdout();
     for (at, line) in lines(heading, rows).into_iter().enumerate() {
         match at {
             0 => say!("{}", style.bold(&line)),

@@ -14,9 +14,9 @@ use featuregrid_server::ingest::EventLog;
 use featuregrid_server::ingest::kafka::{KafkaCluster, KafkaLog, KafkaSettings, SourceTopics, create_topic};
 use serde_json::json;
 
-use super::output::{Output, say};
+use super::output::{OutputFormat, say};
 use super::style::thousands;
-use super::{duration, stopped};
+use super::{duration, shutdown_signal};
 
 /// Default number of records if no count, rate or duration is given.
 const COUNT: u64 = 10_000;
@@ -29,7 +29,7 @@ const TICK: Duration = Duration::from_millis(100);
 
 /// Simulated workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum Produced {
+pub(super) enum ProduceWorkload {
     /// Payments of users, as in `featuregrid demo fraud`.
     Payments,
     /// Readings of sensors, as in `featuregrid demo iot`.
@@ -38,7 +38,7 @@ pub(super) enum Produced {
     Clicks,
 }
 
-impl Produced {
+impl ProduceWorkload {
     pub(super) fn workload(self) -> SimulatedWorkload {
         match self {
             Self::Payments => SimulatedWorkload::Payments,
@@ -50,10 +50,10 @@ impl Produced {
 
 /// `featuregrid produce`
 #[derive(Debug, clap::Args)]
-pub(super) struct Arguments {
+pub(super) struct ProduceArguments {
     /// Simulated workload.
     #[arg(value_enum)]
-    what: Produced,
+    what: ProduceWorkload,
     /// Kafka bootstrap servers.
     #[arg(long)]
     brokers: String,
@@ -80,7 +80,7 @@ pub(super) struct Arguments {
     seed: u64,
     /// Output format.
     #[arg(short, long, visible_alias = "report", value_enum, default_value = "table")]
-    output: Output,
+    output: OutputFormat,
 }
 
 /// `500/s` or `500`.
@@ -91,7 +91,7 @@ pub(super) fn rate(text: &str) -> Result<u64, String> {
 }
 
 /// Derives the number of records and the rate per second. No rate means full speed.
-fn amount(count: Option<u64>, rate: Option<u64>, duration: Option<Duration>) -> (u64, Option<u64>) {
+fn count_and_rate(count: Option<u64>, rate: Option<u64>, duration: Option<Duration>) -> (u64, Option<u64>) {
     let seconds = |duration: Duration| duration.as_secs_f64();
     match (count, rate, duration) {
         (count, None, None) => (count.unwrap_or(COUNT), None),
@@ -107,16 +107,16 @@ fn amount(count: Option<u64>, rate: Option<u64>, duration: Option<Duration>) -> 
     }
 }
 
-pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
-    let mut stop = std::pin::pin!(stopped());
+pub(super) async fn run(arguments: ProduceArguments) -> anyhow::Result<ExitCode> {
+    let mut stop = std::pin::pin!(shutdown_signal());
     let workload = arguments.what.workload();
     let topic = arguments.topic.as_deref().unwrap_or(workload.topic());
     let (log, partitions) = tokio::select! {
         opened = open(&arguments, topic) => opened?,
         () = &mut stop => return Ok(ExitCode::SUCCESS),
     };
-    let (count, rate) = amount(arguments.count, arguments.rate, arguments.duration);
-    let (play, pace) = match rate {
+    let (count, rate) = count_and_rate(arguments.count, arguments.rate, arguments.duration);
+    let (generator, pace) = match rate {
         None => (GeneratorSettings::history(arguments.seed, count, partitions, clock::wall()), ProducerPace::FullSpeed),
         Some(rate) => (
             GeneratorSettings::real_time(arguments.seed, count, partitions, clock::wall(), rate),
@@ -124,23 +124,23 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         ),
     };
     let begin = Instant::now();
-    let player = WorkloadProducer::start(workload.records(play), pace, log)?;
-    let mut progress = Progress::new(count);
-    while !player.is_done() {
+    let producer = WorkloadProducer::start(workload.records(generator), pace, log)?;
+    let mut progress = ProgressLine::new(count);
+    while !producer.is_done() {
         tokio::select! {
             () = &mut stop => break,
-            () = tokio::time::sleep(TICK) => progress.show(player.records(), begin.elapsed()),
+            () = tokio::time::sleep(TICK) => progress.show(producer.records(), begin.elapsed()),
         }
     }
     progress.clear();
-    let ended = tokio::task::spawn_blocking(move || player.stop()).await.context("the producer panicked")?;
+    let ended = tokio::task::spawn_blocking(move || producer.stop()).await.context("the producer panicked")?;
     let took = begin.elapsed();
     report(arguments.output, topic, ended.records, ended.bytes, took);
     ended.result.with_context(|| format!("appending to `{topic}` at {}", arguments.brokers))?;
     Ok(ExitCode::SUCCESS)
 }
 
-async fn open(arguments: &Arguments, topic: &str) -> anyhow::Result<(Arc<dyn EventLog>, u32)> {
+async fn open(arguments: &ProduceArguments, topic: &str) -> anyhow::Result<(Arc<dyn EventLog>, u32)> {
     let settings = KafkaSettings::parse(arguments.kafka_settings.iter().map(String::as_str))?;
     let cluster = KafkaCluster::new(&arguments.brokers, settings)?;
     if let Some(partitions) = arguments.create
@@ -149,29 +149,29 @@ async fn open(arguments: &Arguments, topic: &str) -> anyhow::Result<(Arc<dyn Eve
         eprintln!("created topic `{topic}` with {partitions} partitions");
     }
     let log = KafkaLog::new(&cluster, SourceTopics::one(topic))?;
-    let asked = Arc::new(log);
-    let own = Arc::clone(&asked);
+    let shared = Arc::new(log);
+    let own = Arc::clone(&shared);
     let partitions =
         tokio::task::spawn_blocking(move || own.partitions()).await.context("cannot read the partitions")?;
     match partitions {
-        Ok(partitions) => Ok((asked, partitions.len() as u32)),
+        Ok(partitions) => Ok((shared, partitions.len() as u32)),
         Err(error) if arguments.create.is_none() => bail!("{error} (--create 4 creates a missing topic)"),
         Err(error) => Err(error.into()),
     }
 }
 
-fn report(output: Output, topic: &str, records: u64, bytes: u64, took: Duration) {
+fn report(output: OutputFormat, topic: &str, records: u64, bytes: u64, took: Duration) {
     let seconds = took.as_secs_f64();
     let per_second = (records as f64 / seconds.max(1e-3)).round();
     match output {
-        Output::Json => say!(
+        OutputFormat::Json => say!(
             "{}",
             json!({
                 "topic": topic, "records": records, "seconds": (seconds * 1000.0).round() / 1000.0,
                 "records_per_second": per_second, "bytes": bytes,
             })
         ),
-        Output::Table => say!(
+        OutputFormat::Table => say!(
             "{} records ({:.1} MiB) written to topic {topic} in {seconds:.1} s: {} per second",
             thousands(records),
             bytes as f64 / f64::from(1 << 20),
@@ -181,20 +181,19 @@ fn report(output: Output, topic: &str, records: u64, bytes: u64, took: Duration)
 }
 
 /// A progress line on stderr, updated in place. Disabled unless stderr is a terminal.
-struct Progress {
-    wanted: u64,
+struct ProgressLine {
+    total: u64,
     terminal: bool,
 }
 
-impl Progress {
-    fn new(wanted: u64) -> Self {
-        Self { wanted, terminal: std::io::stderr().is_terminal() }
+impl ProgressLine {
+    fn new(total: u64) -> Self {
+        Self { total, terminal: std::io::stderr().is_terminal() }
     }
 
     fn show(&mut self, records: u64, took: Duration) {
         let per_second = (records as f64 / took.as_secs_f64().max(1e-3)) as u64;
-        let of =
-            if self.wanted == UNLIMITED_RECORDS { String::new() } else { format!(" of {}", thousands(self.wanted)) };
+        let of = if self.total == UNLIMITED_RECORDS { String::new() } else { format!(" of {}", thousands(self.total)) };
         self.write(&format!("{}{of} records, {} per second", thousands(records), thousands(per_second)));
     }
 
@@ -224,13 +223,13 @@ mod tests {
     #[test]
     fn count_rate_and_duration_are_derived_from_each_other() {
         let minute = Some(Duration::from_secs(60));
-        assert_eq!(amount(None, None, None), (COUNT, None));
-        assert_eq!(amount(Some(300_000), None, None), (300_000, None));
-        assert_eq!(amount(None, Some(50), None), (UNLIMITED_RECORDS, Some(50)));
-        assert_eq!(amount(Some(600), None, minute), (600, Some(10)));
-        assert_eq!(amount(None, Some(20), minute), (1200, Some(20)));
-        assert_eq!(amount(None, None, minute), (6000, Some(RATE)));
-        assert_eq!(amount(Some(10), Some(20), minute), (10, Some(20)));
-        assert_eq!(amount(Some(10_000), Some(20), minute), (1200, Some(20)));
+        assert_eq!(count_and_rate(None, None, None), (COUNT, None));
+        assert_eq!(count_and_rate(Some(300_000), None, None), (300_000, None));
+        assert_eq!(count_and_rate(None, Some(50), None), (UNLIMITED_RECORDS, Some(50)));
+        assert_eq!(count_and_rate(Some(600), None, minute), (600, Some(10)));
+        assert_eq!(count_and_rate(None, Some(20), minute), (1200, Some(20)));
+        assert_eq!(count_and_rate(None, None, minute), (6000, Some(RATE)));
+        assert_eq!(count_and_rate(Some(10), Some(20), minute), (10, Some(20)));
+        assert_eq!(count_and_rate(Some(10_000), Some(20), minute), (1200, Some(20)));
     }
 }

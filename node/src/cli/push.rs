@@ -10,11 +10,11 @@ use featuregrid_protocol::wire::v1::PushRequest;
 use serde_json::json;
 
 use super::client;
-use super::output::{Output, Shown, first_entity, say, table, values_json};
+use super::output::{DisplayedFeature, OutputFormat, first_entity, say, table, values_json};
 
 /// `featuregrid push`
 #[derive(Debug, clap::Args)]
-pub(super) struct Arguments {
+pub(super) struct PushArguments {
     /// Source of the event, as in the definitions.
     source: String,
     /// The event in the format of the source; `-` reads it from standard input.
@@ -36,10 +36,10 @@ pub(super) struct Arguments {
     address: String,
     /// Output format.
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Output,
+    output: OutputFormat,
 }
 
-pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
     let mut payload = arguments.event.into_bytes();
     if payload == b"-" {
         payload.clear();
@@ -64,7 +64,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let before = first_entity(&before);
     let after = first_entity(&after);
     match arguments.output {
-        Output::Json => say!(
+        OutputFormat::Json => say!(
             "{}",
             json!({
                 "partition": reply.partition, "offset": reply.offset,
@@ -72,10 +72,10 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
                 "before": values_json(&before), "after": values_json(&after),
             })
         ),
-        Output::Table => {
+        OutputFormat::Table => {
             let at = Timestamp(reply.event_micros);
             say!("partition {} offset {}, event time {at}", reply.partition, reply.offset);
-            let text = |shown: &Shown<'_>| match shown.value.as_str() {
+            let text = |shown: &DisplayedFeature<'_>| match shown.value.as_str() {
                 "null" => shown.status.as_str_name().to_owned(),
                 value => value.to_owned(),
             };

@@ -13,32 +13,33 @@ use featuregrid_server::object_store::open::open;
 use featuregrid_server::object_store::selftest::{RoundTally, SelftestSettings, run};
 use serde_json::json;
 
-use super::Report;
+use super::ReportFormat;
 use super::output::say;
 use super::store::StoreArguments;
 
 /// `featuregrid selftest`
 #[derive(Debug, Subcommand)]
-pub(super) enum Command {
+pub(super) enum SelftestCommand {
     /// Check that all nodes of a running cluster return the same values.
     ///
     /// Also checks that the accounting of each node holds, no partition is halted, and each range has an owner.
-    Grid(grid::Grid),
+    #[command(name = "grid")]
+    Cluster(grid::ClusterSelftestArguments),
     /// Check that an object store supports conditional writes.
     ///
     /// In each round, concurrent writers create the same object (If-None-Match), then replace the same version of it (If-Match); exactly
     /// one may succeed. A node runs a short form of this check when it starts. The test objects are removed.
-    Store(Store),
+    Store(StoreSelftestArguments),
     /// Check TLS with two nodes on this machine.
     ///
     /// Checks that clients with a wrong certificate are refused with the reason, and that certificates can be replaced while clients read.
     /// Also measures the CPU time of a read with and without TLS.
-    Tls(tls::Arguments),
+    Tls(tls::TlsSelftestArguments),
 }
 
 /// `featuregrid selftest store`
 #[derive(Debug, clap::Args)]
-pub(super) struct Store {
+pub(super) struct StoreSelftestArguments {
     #[command(flatten)]
     store: StoreArguments,
     /// Number of concurrent writers.
@@ -49,30 +50,30 @@ pub(super) struct Store {
     rounds: u32,
     /// Output format.
     #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
-    report: Report,
+    report: ReportFormat,
 }
 
-pub(super) async fn perform(command: Command) -> anyhow::Result<ExitCode> {
+pub(super) async fn perform(command: SelftestCommand) -> anyhow::Result<ExitCode> {
     match command {
-        Command::Grid(arguments) => grid::run(arguments).await,
-        Command::Store(arguments) => race(arguments).await,
-        Command::Tls(arguments) => tls::run(arguments).await,
+        SelftestCommand::Cluster(arguments) => grid::run(arguments).await,
+        SelftestCommand::Store(arguments) => check_store(arguments).await,
+        SelftestCommand::Tls(arguments) => tls::run(arguments).await,
     }
 }
 
 /// Exit code 0 only if every round had one winner.
-async fn race(arguments: Store) -> anyhow::Result<ExitCode> {
-    let Store { store, writers, rounds, report } = arguments;
+async fn check_store(arguments: StoreSelftestArguments) -> anyhow::Result<ExitCode> {
+    let StoreSelftestArguments { store, writers, rounds, report } = arguments;
     let store = open(&store.settings()?).await?;
     let begin = Instant::now();
     let found = run(&store, SelftestSettings { writers, rounds }).await?;
     let seconds = begin.elapsed().as_secs_f64();
     match report {
-        Report::Text => {
-            say!("absent: {}", told(found.absent));
-            say!("etag: {}", told(found.etag));
+        ReportFormat::Text => {
+            say!("absent: {}", as_text(found.absent));
+            say!("etag: {}", as_text(found.etag));
         }
-        Report::Json => say!(
+        ReportFormat::Json => say!(
             "{}",
             json!({
                 "store": store.location(), "writers": writers, "rounds": rounds, "absent": as_json(found.absent),
@@ -84,7 +85,7 @@ async fn race(arguments: Store) -> anyhow::Result<ExitCode> {
 }
 
 /// `winners_per_round=1 (1000/1000)`
-fn told(tally: RoundTally) -> String {
+fn as_text(tally: RoundTally) -> String {
     let RoundTally { rounds, held, mismatched: astray, fewest, most } = tally;
     let winners = if fewest == most { most.to_string() } else { format!("{fewest}..{most}") };
     let astray = if astray == 0 { String::new() } else { format!(" astray={astray}") };
@@ -103,9 +104,9 @@ mod tests {
     #[test]
     fn summary_shows_winners_per_round() {
         let tally = RoundTally { rounds: 10, held: 10, mismatched: 0, fewest: 1, most: 1 };
-        assert_eq!(told(tally), "winners_per_round=1 (10/10)");
+        assert_eq!(as_text(tally), "winners_per_round=1 (10/10)");
         assert_eq!(
-            told(RoundTally { held: 7, mismatched: 1, most: 4, ..tally }),
+            as_text(RoundTally { held: 7, mismatched: 1, most: 4, ..tally }),
             "winners_per_round=1..4 (7/10) astray=1"
         );
     }

@@ -14,14 +14,14 @@ use featuregrid_server::serve::{FeastServer, GrpcServer};
 use featuregrid_server::telemetry::traces::TraceExporter;
 use featuregrid_server::tls::TlsContext;
 
-use super::node::{NodeArguments, Prepared};
+use super::node::{NodeArguments, PreparedNode};
 use super::setting_flags::{HasFlagGroup, SettingFlags};
 use super::store::StoreArguments;
-use super::{plant, stopped};
+use super::{enable_mutation, shutdown_signal};
 
 /// `featuregrid serve`
 #[derive(Debug, clap::Args)]
-pub(super) struct Arguments {
+pub(super) struct ServeArguments {
     #[command(flatten)]
     node: NodeArguments,
     #[command(flatten)]
@@ -29,22 +29,22 @@ pub(super) struct Arguments {
     #[command(flatten)]
     flags: SettingFlags<Self>,
     /// Enable a fault, to test that it is handled; needs a build with `--features plants`.
-    #[arg(long, hide = true)]
-    plant: Option<String>,
+    #[arg(long = "plant", hide = true)]
+    mutation: Option<String>,
 }
 
-impl HasFlagGroup for Arguments {
+impl HasFlagGroup for ServeArguments {
     const GROUP: FlagGroup = FlagGroup::Serve;
 }
 
-impl Arguments {
+impl ServeArguments {
     pub(super) fn effective(&self) -> anyhow::Result<EffectiveSettings> {
-        self.node.effective(&[self.flags.values.clone(), self.store.given()].concat())
+        self.node.effective(&[self.flags.values.clone(), self.store.overrides()].concat())
     }
 }
 
-pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
-    plant(arguments.plant.as_deref())?;
+pub(super) async fn run(arguments: ServeArguments) -> anyhow::Result<ExitCode> {
+    enable_mutation(arguments.mutation.as_deref())?;
     exit_with_parent()?;
     let effective = arguments.effective()?;
     let config = NodeConfig::of(&effective)?;
@@ -56,8 +56,8 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         None => None,
         Some(listen) => optional_server(listen, MonitoringServer::start(&listen.address).await)?,
     };
-    let stop = stopped();
-    let prepared = Prepared::new(&config)?;
+    let stop = shutdown_signal();
+    let prepared = PreparedNode::new(&config)?;
     let tls = prepared.tls.clone();
     let starting = async {
         prepared.wait_for_topics().await?;
@@ -105,7 +105,7 @@ async fn serve(
             return Err(error.into());
         }
     };
-    let gave_up = node.take_fatal_error();
+    let fatal_error = node.take_fatal_error();
     let serving = async {
         let ends = node.log_ends()?;
         // A halted partition is in the log and in GetStatus, and does not block the others.
@@ -114,8 +114,8 @@ async fn serve(
         tracing::info!("the state is rebuilt; the node answers reads");
         node.freshness.reset();
         server.set_serving().await;
-        if let Some(neighbours) = &node.cluster_members {
-            neighbours.set_serving(server.address());
+        if let Some(cluster_members) = &node.cluster_members {
+            cluster_members.set_serving(server.address());
         }
         if let Some(feast) = &feast {
             feast.set_serving();
@@ -126,11 +126,11 @@ async fn serve(
         std::future::pending::<anyhow::Result<()>>().await
     };
     let served = tokio::select! {
-        () = stopped() => {
+        () = shutdown_signal() => {
             node.leave().await;
             Ok(ExitCode::SUCCESS)
         }
-        why = gave_up => {
+        why = fatal_error => {
             tracing::error!(error = why.unwrap_or_default(), "the node stops because of an error");
             Ok(ExitCode::FAILURE)
         }

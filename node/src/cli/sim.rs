@@ -9,12 +9,12 @@ use featuregrid_server::history::HistoryReader;
 use featuregrid_simulations::served::{self, ServingCoverage};
 use serde_json::json;
 
-use super::Report;
+use super::ReportFormat;
 use super::output::say;
 
 /// `featuregrid sim`
 #[derive(Debug, Subcommand)]
-pub(super) enum Command {
+pub(super) enum SimulatorCommand {
     /// Simulate a node with late events and crashes, and write what it served.
     ///
     /// A training set of these events must reproduce the served values.
@@ -30,28 +30,28 @@ pub(super) enum Command {
         history: Option<String>,
         /// Output format.
         #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
-        report: Report,
+        report: ReportFormat,
     },
     #[command(flatten)]
     World(featuregrid_simulations::cli::SimSubcommand),
 }
 
-pub(super) fn run(command: &Command) -> anyhow::Result<ExitCode> {
+pub(super) fn run(command: &SimulatorCommand) -> anyhow::Result<ExitCode> {
     let (seed, out, history, report) = match command {
-        Command::World(what) => return Ok(featuregrid_simulations::cli::execute(what)),
-        Command::Served { seed, out, history, report } => (*seed, out, history, *report),
+        SimulatorCommand::World(what) => return Ok(featuregrid_simulations::cli::execute(what)),
+        SimulatorCommand::Served { seed, out, history, report } => (*seed, out, history, *report),
     };
     let run = served::run(seed)?;
     write(&run, out)?;
     if let Some(url) = history {
-        write_history(&run, &HistoryReader::open(&super::store::named(url, "--history")?)?)?;
+        write_history(&run, &HistoryReader::open(&super::store::settings_from_url(url, "--history")?)?)?;
     }
     let ServingCoverage { rounded, out_of_range, corrected } = run.marks();
     let served = run.reads.len();
     let restarts = run.restarts;
     let late_corrections = run.late_corrections;
     match report {
-        Report::Json => say!(
+        ReportFormat::Json => say!(
             "{}",
             json!({
                 "seed": seed, "records": run.log.len(), "late": run.late, "served": served, "restarts": restarts,
@@ -59,7 +59,7 @@ pub(super) fn run(command: &Command) -> anyhow::Result<ExitCode> {
                 "corrected": corrected,
             })
         ),
-        Report::Text => say!(
+        ReportFormat::Text => say!(
             "{served} reads served of {} records, {restarts} crashes, {late_corrections} late corrections; {corrected} reads differ as happened; {}",
             run.log.len(),
             out.display()

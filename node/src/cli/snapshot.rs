@@ -10,24 +10,24 @@ use clap::Subcommand;
 
 /// `featuregrid snapshot`
 #[derive(Debug, Subcommand)]
-pub(super) enum Command {
+pub(super) enum SnapshotCommand {
     /// List the latest snapshot of each range.
     ///
     /// Reads the object store; no node needs to run.
-    Ls(ls::Arguments),
+    Ls(ls::SnapshotListArguments),
     /// Check the checksums of all snapshots.
     ///
     /// Reads the object store, also while nodes run, and writes nothing. Prints a line with range, part and bytes for each damage; exit code
     /// 0 only if there is none.
-    Verify(verify::Arguments),
+    Verify(verify::SnapshotVerifyArguments),
     /// Wait until the latest snapshots contain everything that is in the log now.
-    Wait(wait::Arguments),
+    Wait(wait::SnapshotWaitArguments),
 }
 
-pub(super) async fn run(command: Command) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(command: SnapshotCommand) -> anyhow::Result<ExitCode> {
     match command {
-        Command::Ls(arguments) => ls::run(arguments).await,
-        Command::Verify(arguments) => verify::run(arguments).await,
-        Command::Wait(arguments) => wait::run(arguments).await,
+        SnapshotCommand::Ls(arguments) => ls::run(arguments).await,
+        SnapshotCommand::Verify(arguments) => verify::run(arguments).await,
+        SnapshotCommand::Wait(arguments) => wait::run(arguments).await,
     }
 }

@@ -13,23 +13,23 @@ use featuregrid_server::disk::WorkFolder;
 use featuregrid_server::node::digest::digest;
 use serde_json::json;
 
-use super::node::{NodeArguments, Prepared};
-use super::output::{Output, say};
-use super::{INTERRUPTED, client, duration, stopped};
+use super::node::{NodeArguments, PreparedNode};
+use super::output::{OutputFormat, say};
+use super::{INTERRUPTED, client, duration, shutdown_signal};
 
 /// `featuregrid state`
 #[derive(Debug, Subcommand)]
-pub(super) enum Command {
+pub(super) enum StateCommand {
     /// Print a SHA-256 digest of the state of all entities.
     ///
     /// Equal state has the same digest, whatever the number of ranges, the order in which partitions were read, and restarts. With
     /// --address, a running node is asked; with --definitions, the command reads the log itself.
-    Digest(Arguments),
+    Digest(StateDigestArguments),
 }
 
 /// `featuregrid state digest`
 #[derive(Debug, clap::Args)]
-pub(super) struct Arguments {
+pub(super) struct StateDigestArguments {
     /// Address of a running node.
     #[arg(long, conflicts_with_all = ["config", "definitions", "brokers", "data"])]
     address: Option<String>,
@@ -43,32 +43,32 @@ pub(super) struct Arguments {
     node: NodeArguments,
     /// Output format.
     #[arg(short, long, visible_alias = "report", value_enum, default_value = "table")]
-    output: Output,
+    output: OutputFormat,
 }
 
-pub(super) async fn run(command: Command) -> anyhow::Result<ExitCode> {
-    let Command::Digest(arguments) = command;
+pub(super) async fn run(command: StateCommand) -> anyhow::Result<ExitCode> {
+    let StateCommand::Digest(arguments) = command;
     tokio::select! {
-        done = digested(&arguments) => done,
-        () = stopped() => Ok(INTERRUPTED.into()),
+        done = print_digest(&arguments) => done,
+        () = shutdown_signal() => Ok(INTERRUPTED.into()),
     }
 }
 
-async fn digested(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+async fn print_digest(arguments: &StateDigestArguments) -> anyhow::Result<ExitCode> {
     let (sha256, pages, v) = match &arguments.address {
-        Some(address) => of_running(address, arguments.wait).await?,
-        None => of_log(arguments).await?,
+        Some(address) => digest_from_node(address, arguments.wait).await?,
+        None => digest_from_log(arguments).await?,
     };
     match arguments.output {
-        Output::Table => say!("{sha256}  {pages} pages at {}", serde_json::to_string(&v)?),
-        Output::Json => say!("{}", json!({"sha256": sha256, "pages": pages, "v": v})),
+        OutputFormat::Table => say!("{sha256}  {pages} pages at {}", serde_json::to_string(&v)?),
+        OutputFormat::Json => say!("{}", json!({"sha256": sha256, "pages": pages, "v": v})),
     }
     Ok(ExitCode::SUCCESS)
 }
 
-type Digested = (String, u64, std::collections::BTreeMap<String, u64>);
+type DigestResult = (String, u64, std::collections::BTreeMap<String, u64>);
 
-async fn of_running(address: &str, wait: Duration) -> anyhow::Result<Digested> {
+async fn digest_from_node(address: &str, wait: Duration) -> anyhow::Result<DigestResult> {
     let begin = Instant::now();
     let mut client = client::admin(address, wait).await?;
     loop {
@@ -89,7 +89,7 @@ async fn of_running(address: &str, wait: Duration) -> anyhow::Result<Digested> {
     }
 }
 
-async fn of_log(arguments: &Arguments) -> anyhow::Result<Digested> {
+async fn digest_from_log(arguments: &StateDigestArguments) -> anyhow::Result<DigestResult> {
     let data = arguments.data.as_ref().map(|data| FlagValue {
         name: "node.data",
         flag: "--data",
@@ -101,7 +101,7 @@ async fn of_log(arguments: &Arguments) -> anyhow::Result<Digested> {
     }
     let folder = WorkFolder::open(config.data.as_deref())?;
     let deadline = Instant::now() + arguments.wait;
-    let node = Prepared::new(&config)?.start(folder.path()).await?;
+    let node = PreparedNode::new(&config)?.start(folder.path()).await?;
     let ends = node.log_ends()?;
     let reached = node.reaches(&ends, deadline).await;
     let halted = node.progress.any_halted();

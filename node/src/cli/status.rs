@@ -11,32 +11,32 @@ use featuregrid_protocol::wire::v1::{
 use serde_json::json;
 
 use super::client;
-use super::output::{Output, say, table};
+use super::output::{OutputFormat, say, table};
 
 /// `featuregrid status`
 #[derive(Debug, clap::Args)]
-pub(super) struct Arguments {
+pub(super) struct StatusArguments {
     /// Address of the node.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
     /// Output format.
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Output,
+    output: OutputFormat,
 }
 
 /// Exit code 0 only if the accounting holds and no partition is halted.
-pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(arguments: StatusArguments) -> anyhow::Result<ExitCode> {
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
     let state = match client.get_status(GetStatusRequest {}).await {
         Ok(reply) => reply.into_inner(),
         Err(status) => bail!("{}: {}", arguments.address, status.message()),
     };
     match arguments.output {
-        Output::Json => say!("{}", as_json(&state)),
-        Output::Table => show(&state),
+        OutputFormat::Json => say!("{}", as_json(&state)),
+        OutputFormat::Table => show(&state),
     }
-    let stands = state.partitions.iter().any(|partition| !partition.halted.is_empty());
-    Ok(if state.accounting_holds && !stands { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let is_halted = state.partitions.iter().any(|partition| !partition.halted.is_empty());
+    Ok(if state.accounting_holds && !is_halted { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 fn accounting(state: &GetStatusResponse) -> &'static str {
@@ -102,7 +102,7 @@ fn history_as_json(history: &HistoryStatus) -> serde_json::Value {
     })
 }
 
-fn kept(history: &HistoryStatus) -> String {
+fn history_line(history: &HistoryStatus) -> String {
     let mut line = format!(
         "event history: {} events in {} files, {:.2} MiB; {} offsets not written yet",
         history.events,
@@ -123,18 +123,18 @@ fn recovery_as_json(recovery: &RecoveryStatus) -> serde_json::Value {
     })
 }
 
-fn recovered(recovery: &RecoveryStatus) -> String {
+fn recovery_line(recovery: &RecoveryStatus) -> String {
     let RecoveryStatus { from, ranges, bytes, replayed_records, millis, done } = recovery;
-    let durable = match from.as_str() {
+    let restored = match from.as_str() {
         "manifest" => format!("{ranges} ranges ({:.2} MiB) and ", *bytes as f64 / f64::from(1 << 20)),
         _ => String::new(),
     };
     let seconds = *millis as f64 / 1000.0;
     let time = if *done { format!("in {seconds:.1} s") } else { format!("so far, for {seconds:.1} s") };
-    format!("recovered from {from}: {durable}{replayed_records} records of the log {time}")
+    format!("recovered from {from}: {restored}{replayed_records} records of the log {time}")
 }
 
-fn durable(durability: &DurabilityStatus) -> String {
+fn snapshot_line(durability: &DurabilityStatus) -> String {
     let mut line = format!(
         "oldest snapshot {:.1} s ago: {} full, {} incremental, {} unchanged, {} failed; {:.2} MiB",
         durability.oldest_micros as f64 / 1e6,
@@ -157,7 +157,7 @@ fn durable(durability: &DurabilityStatus) -> String {
 }
 
 /// The object store's requests, traffic and cost.
-fn cost(store: &StoreStatus) -> String {
+fn store_line(store: &StoreStatus) -> String {
     let requests: u64 = store.requests.iter().map(|it| it.count).sum();
     let mib = |bytes: f64| bytes / f64::from(1 << 20);
     let mut line = format!(
@@ -197,16 +197,16 @@ fn show(state: &GetStatusResponse) {
         say!("freshness p50 {:.1} ms, p99 {:.1} ms", p50 as f64 / 1000.0, p99 as f64 / 1000.0);
     }
     if let Some(store) = &state.store {
-        say!("{}", cost(store));
+        say!("{}", store_line(store));
     }
     if let Some(durability) = &state.durability {
-        say!("{}", durable(durability));
+        say!("{}", snapshot_line(durability));
     }
     if let Some(history) = &state.history {
-        say!("{}", kept(history));
+        say!("{}", history_line(history));
     }
     if let Some(recovery) = &state.recovery {
-        say!("{}", recovered(recovery));
+        say!("{}", recovery_line(recovery));
     }
     say!("");
     let heading =
@@ -265,7 +265,7 @@ mod tests {
             ..StoreStatus::default()
         };
         let line = "object store file:///data/objects: 243 requests (121.5 per minute), 1.00 MiB read and 3.00 MiB written (2.000 MiB per minute)";
-        assert_eq!(cost(&folder), line);
+        assert_eq!(store_line(&folder), line);
         let bucket = StoreStatus {
             billed_writes: 243,
             billed_reads: 5,
@@ -276,7 +276,7 @@ mod tests {
         };
         let price =
             "; $0.0012 so far, $26.29 per month at this rate for 243 writes and 5 reads (S3 Standard, us-east-1)";
-        assert_eq!(cost(&bucket), format!("{line}{price}"));
+        assert_eq!(store_line(&bucket), format!("{line}{price}"));
         assert_eq!(store_as_json(&bucket)["requests"]["put_done"], 240);
     }
 
@@ -291,14 +291,14 @@ mod tests {
             done: true,
         };
         let line = "recovered from manifest: 250 ranges (3.00 MiB) and 1200 records of the log in 2.3 s";
-        assert_eq!(recovered(&recovery), line);
+        assert_eq!(recovery_line(&recovery), line);
         let log = RecoveryStatus { from: "log".to_owned(), done: false, ..recovery };
-        assert_eq!(recovered(&log), "recovered from log: 1200 records of the log so far, for 2.3 s");
+        assert_eq!(recovery_line(&log), "recovered from log: 1200 records of the log so far, for 2.3 s");
         let debt = DurabilityStatus { debt_bytes: 1 << 20, debt_bytes_max: 1 << 30, ..DurabilityStatus::default() };
         assert!(
-            durable(&debt).ends_with("0.00 MiB; 1.00 MiB are waiting for upload, of at most 1024"),
+            snapshot_line(&debt).ends_with("0.00 MiB; 1.00 MiB are waiting for upload, of at most 1024"),
             "{}",
-            durable(&debt)
+            snapshot_line(&debt)
         );
     }
 }

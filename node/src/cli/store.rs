@@ -21,24 +21,24 @@ impl HasFlagGroup for StoreArguments {
 
 impl StoreArguments {
     /// The flags that were set, as overrides of settings.
-    pub(super) fn given(&self) -> Vec<FlagValue> {
+    pub(super) fn overrides(&self) -> Vec<FlagValue> {
         self.flags.values.clone()
     }
 
     /// The configured store, for commands that require one.
     pub(super) fn settings(&self) -> anyhow::Result<StoreSettings> {
-        required(self.named()?)
+        required(self.optional_settings()?)
     }
 
     /// The configured store, if any.
-    pub(super) fn named(&self) -> anyhow::Result<Option<StoreSettings>> {
-        settings(&self.given())
+    pub(super) fn optional_settings(&self) -> anyhow::Result<Option<StoreSettings>> {
+        settings(&self.overrides())
     }
 }
 
 /// The store at a URL from a flag other than `--store`. Its access settings come from the environment or the
 /// configuration file.
-pub(super) fn named(url: &str, flag: &'static str) -> anyhow::Result<StoreSettings> {
+pub(super) fn settings_from_url(url: &str, flag: &'static str) -> anyhow::Result<StoreSettings> {
     required(settings(&[FlagValue { name: "store.url", flag, value: url.to_owned() }])?)
 }
 

@@ -4,13 +4,13 @@ use std::io::IsTerminal as _;
 
 /// The capabilities of standard output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Style {
+pub(super) struct TerminalStyle {
     pub(super) colours: bool,
     /// Whether output can be redrawn in place.
     pub(super) redraws: bool,
 }
 
-impl Style {
+impl TerminalStyle {
     pub(super) fn stdout() -> Self {
         let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
         let capable = std::io::stdout().is_terminal() && variable("TERM").is_none_or(|term| term != "dumb");
@@ -63,8 +63,8 @@ mod tests {
 
     #[test]
     fn a_pipe_gets_no_escapes() {
-        let plain = Style { colours: false, redraws: false };
+        let plain = TerminalStyle { colours: false, redraws: false };
         assert_eq!((plain.bold("x"), plain.dim("y")), ("x".to_owned(), "y".to_owned()));
-        assert_eq!(Style { colours: true, redraws: true }.bold("x"), "\x1b[1mx\x1b[0m");
+        assert_eq!(TerminalStyle { colours: true, redraws: true }.bold("x"), "\x1b[1mx\x1b[0m");
     }
 }

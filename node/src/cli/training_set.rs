@@ -15,12 +15,12 @@ use featuregrid_server::training::spine::Spine;
 use featuregrid_server::training::{TrainingOptions, TrainingSet, build, table};
 use serde_json::json;
 
-use super::Report;
+use super::ReportFormat;
 use super::output::say;
 
 /// `featuregrid training-set`
 #[derive(Debug, clap::Args)]
-pub(super) struct Arguments {
+pub(super) struct TrainingSetArguments {
     /// Definitions file (YAML).
     definitions: PathBuf,
     /// Event files (Parquet or JSON lines), or the object store of a cluster with its event history.
@@ -41,7 +41,7 @@ pub(super) struct Arguments {
     output: PathBuf,
     /// Events that count.
     #[arg(long, value_enum, default_value = "as-known")]
-    known: Which,
+    known: KnownArgument,
     /// Memory to use, for example 8GiB [default: half of the memory].
     ///
     /// If the events of all keys do not fit, the files are read several times, each time for another part of the keys.
@@ -52,25 +52,25 @@ pub(super) struct Arguments {
     compare: Option<PathBuf>,
     /// Output format of the summary on stdout.
     #[arg(long, value_enum, default_value = "text")]
-    report: Report,
+    report: ReportFormat,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Which {
+enum KnownArgument {
     /// Events that were visible at the time of the read: the features that were served, or would have been.
     AsKnown,
     /// All events before `as_of`, late ones included.
     AsHappened,
 }
 
-pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+pub(super) fn run(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCode> {
     let plan = Arc::new(files::plan(&arguments.definitions)?);
     let memory = super::memory_budget(arguments.memory);
     let spine = Spine::read(&arguments.spine, &plan, memory)?;
     table::check(&plan, &spine, &arguments.output)?;
     let known = match arguments.known {
-        Which::AsKnown => TrainingMode::AsKnown,
-        Which::AsHappened => TrainingMode::AsHappened,
+        KnownArgument::AsKnown => TrainingMode::AsKnown,
+        KnownArgument::AsHappened => TrainingMode::AsHappened,
     };
     let events = arguments.events.iter().map(|given| events(given)).collect::<anyhow::Result<Vec<_>>>()?;
     let set = build(&plan, spine, &events, TrainingOptions { known, memory })?;
@@ -83,18 +83,18 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
 
 fn events(given: &str) -> anyhow::Result<EventInput> {
     if given.starts_with("s3://") || given.starts_with("file://") {
-        return HistoryReader::open(&super::store::named(given, "--events")?).map(EventInput::History);
+        return HistoryReader::open(&super::store::settings_from_url(given, "--events")?).map(EventInput::History);
     }
     Ok(EventInput::File(given.to_owned()))
 }
 
-fn print(report: Report, set: &TrainingSet, found: Option<&TrainingComparison>) {
+fn print(report: ReportFormat, set: &TrainingSet, found: Option<&TrainingComparison>) {
     let TrainingSet { answers, counters, applied, duplicate, parts, .. } = set;
     let PartitionCounters { records, late, dead_lettered, tombstones, unmatched, routed, .. } = counters;
     for line in found.iter().flat_map(|found| &found.shown) {
         eprintln!("{line}");
     }
-    if report == Report::Text {
+    if report == ReportFormat::Text {
         say!("{} rows with {} results", answers.rows(), answers.columns.len());
         say!(
             "records {records} = late {late} + dead_lettered {dead_lettered} + tombstones {tombstones} + unmatched \

@@ -6,13 +6,13 @@ use std::time::Duration;
 use featuregrid_lab::bench::durable::{DurableBenchSettings, durable};
 use featuregrid_protocol::time::Span;
 
-use super::{Report, print};
+use super::{ReportFormat, print};
 use crate::cli::store::StoreArguments;
-use crate::cli::{INTERRUPTED, stopped};
+use crate::cli::{INTERRUPTED, shutdown_signal};
 
 /// `featuregrid bench durable`
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Arguments {
+pub(in crate::cli) struct DurableBenchArguments {
     #[command(flatten)]
     store: StoreArguments,
     /// Number of entities of the node whose reads and recovery are measured.
@@ -35,10 +35,10 @@ pub(in crate::cli) struct Arguments {
     seconds: u64,
     /// Output format.
     #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
-    report: Report,
+    report: ReportFormat,
 }
 
-pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(arguments: DurableBenchArguments) -> anyhow::Result<ExitCode> {
     let plan = DurableBenchSettings {
         store: arguments.store.settings()?,
         entities: arguments.entities,
@@ -51,7 +51,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     };
     tokio::select! {
         report = durable(&plan) => print(arguments.report, &report?),
-        () = stopped() => return Ok(INTERRUPTED.into()),
+        () = shutdown_signal() => return Ok(INTERRUPTED.into()),
     }
     Ok(ExitCode::SUCCESS)
 }

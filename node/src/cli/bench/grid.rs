@@ -26,10 +26,10 @@ use featuregrid_server::ingest::embedded::PARTITIONS;
 use featuregrid_server::ingest::kafka::{KafkaLog, SourceTopics};
 use serde_json::{Value, json};
 
-use super::{Report, fill, print};
+use super::{ReportFormat, create_filled_topic, print};
 use crate::cli::members::all_ranges;
 use crate::cli::store::StoreArguments;
-use crate::cli::{INTERRUPTED, client, stopped};
+use crate::cli::{INTERRUPTED, client, shutdown_signal};
 
 /// Number of events in the topic before a cluster starts.
 const HISTORY: u64 = 200_000;
@@ -38,7 +38,7 @@ const NODES: usize = 3;
 
 /// `featuregrid bench grid`
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Arguments {
+pub(in crate::cli) struct ClusterBenchArguments {
     /// Kafka bootstrap servers.
     #[arg(long)]
     brokers: String,
@@ -52,42 +52,42 @@ pub(in crate::cli) struct Arguments {
     seconds: u64,
     /// Output format.
     #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
-    report: Report,
+    report: ReportFormat,
 }
 
-pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(arguments: ClusterBenchArguments) -> anyhow::Result<ExitCode> {
     let folder = WorkFolder::open(None)?;
     let measured = tokio::select! {
         report = measure(&arguments, folder.path()) => report,
-        () = stopped() => return Ok(INTERRUPTED.into()),
+        () = shutdown_signal() => return Ok(INTERRUPTED.into()),
     };
     print(arguments.report, &folder.keep_on_error(measured)?);
     Ok(ExitCode::SUCCESS)
 }
 
-async fn measure(arguments: &Arguments, folder: &Path) -> anyhow::Result<Value> {
-    let topic = fill(&arguments.brokers, HISTORY).await?;
-    let bench = Bench {
+async fn measure(arguments: &ClusterBenchArguments, folder: &Path) -> anyhow::Result<Value> {
+    let topic = create_filled_topic(&arguments.brokers, HISTORY).await?;
+    let bench = ClusterBench {
         definitions: SimulatedWorkload::Payments.definitions_for_topic(&topic),
         log: Arc::new(KafkaLog::new(&arguments.brokers, SourceTopics::one(&topic))?),
         folder,
-        lasts: Duration::from_secs(arguments.seconds),
+        duration: Duration::from_secs(arguments.seconds),
         arguments,
     };
     let mut report = json!({
         "workload": format!("W1, {} events/s, reads of 1 x 30 features, {RANGES} ranges, 2 copies", arguments.rate),
     });
     for nodes in 1..=NODES {
-        let mut grid = bench.begin(nodes).await?;
-        let events = bench.cpu_per_event(&grid).await?;
-        let client = Client::connect(&grid.addresses(), ClientTimeouts::default())?;
-        let reads = cpu_per_read(&grid, &client, bench.lasts).await?;
+        let mut cluster = bench.start_cluster(nodes).await?;
+        let events = bench.cpu_per_event(&cluster).await?;
+        let client = Client::connect(&cluster.addresses(), ClientTimeouts::default())?;
+        let reads = cpu_per_read(&cluster, &client, bench.duration).await?;
         report[format!("nodes_{nodes}")] =
             json!({ "cpu_us_per_event": round(events, 2), "cpu_us_per_read": round(reads, 1) });
         if nodes == NODES {
-            report["read_ms"] = bench.hops(&grid).await?;
-            report["join"] = join(&mut grid).await?;
-            let (detection, takeover) = lose(&mut grid).await?;
+            report["read_ms"] = bench.read_latencies(&cluster).await?;
+            report["join"] = join(&mut cluster).await?;
+            let (detection, takeover) = kill_node(&mut cluster).await?;
             report["detection_ms"] = round(detection.as_secs_f64() * 1e3, 0).into();
             report["takeover_ms"] = round(takeover.as_secs_f64() * 1e3, 0).into();
         }
@@ -95,112 +95,116 @@ async fn measure(arguments: &Arguments, folder: &Path) -> anyhow::Result<Value> 
     Ok(report)
 }
 
-struct Bench<'a> {
+struct ClusterBench<'a> {
     definitions: String,
     log: Arc<dyn EventLog>,
     folder: &'a Path,
-    lasts: Duration,
-    arguments: &'a Arguments,
+    duration: Duration,
+    arguments: &'a ClusterBenchArguments,
 }
 
-impl Bench<'_> {
+impl ClusterBench<'_> {
     /// Starts a cluster and waits until it has caught up.
-    async fn begin(&self, nodes: usize) -> anyhow::Result<LocalCluster> {
+    async fn start_cluster(&self, nodes: usize) -> anyhow::Result<LocalCluster> {
         let below = |given: FlagValue| match given.name {
             "store.url" => FlagValue { value: format!("{}/{nodes}", given.value), ..given },
             _ => given,
         };
-        let common = LocalClusterSettings {
+        let settings = LocalClusterSettings {
             folder: &self.folder.join(nodes.to_string()),
             definitions: &self.definitions,
             brokers: &self.arguments.brokers,
-            store: self.arguments.store.given().into_iter().map(below).collect(),
+            store: self.arguments.store.overrides().into_iter().map(below).collect(),
             tls: None,
         };
-        let mut grid = LocalCluster::new(common, nodes)?;
-        (1..=nodes).try_for_each(|node| grid.start(node))?;
-        grid.settle().await?;
-        grid.wait_for_placement().await?;
+        let mut cluster = LocalCluster::new(settings, nodes)?;
+        (1..=nodes).try_for_each(|node| cluster.start(node))?;
+        cluster.settle().await?;
+        cluster.wait_for_placement().await?;
         // Wait for the initial snapshots, which cost more than later ones.
-        tokio::time::sleep(self.lasts).await;
-        Ok(grid)
+        tokio::time::sleep(self.duration).await;
+        Ok(cluster)
     }
 
     /// CPU microseconds of all nodes per event, minus their idle usage.
-    async fn cpu_per_event(&self, grid: &LocalCluster) -> anyhow::Result<f64> {
-        let idle = idle(grid, self.lasts).await;
-        let play = GeneratorSettings::real_time(
-            grid.nodes().len() as u64,
+    async fn cpu_per_event(&self, cluster: &LocalCluster) -> anyhow::Result<f64> {
+        let idle = idle(cluster, self.duration).await;
+        let generator = GeneratorSettings::real_time(
+            cluster.nodes().len() as u64,
             UNLIMITED_RECORDS,
             PARTITIONS,
             clock::wall(),
             self.arguments.rate,
         );
-        let before = grid.cpu();
-        let player = WorkloadProducer::start(
-            SimulatedWorkload::Payments.records(play),
+        let before = cluster.cpu();
+        let producer = WorkloadProducer::start(
+            SimulatedWorkload::Payments.records(generator),
             ProducerPace::RealTime,
             Arc::clone(&self.log),
         )?;
-        tokio::time::sleep(self.lasts).await;
-        let played =
-            tokio::task::spawn_blocking(move || player.stop()).await.context("the record generator panicked")?;
-        played.result?;
-        let used = (grid.cpu() - before).saturating_sub(idle);
-        Ok(used.as_secs_f64() * 1e6 / played.records.max(1) as f64)
+        tokio::time::sleep(self.duration).await;
+        let produced =
+            tokio::task::spawn_blocking(move || producer.stop()).await.context("the record generator panicked")?;
+        produced.result?;
+        let used = (cluster.cpu() - before).saturating_sub(idle);
+        Ok(used.as_secs_f64() * 1e6 / produced.records.max(1) as f64)
     }
 
     /// Read latency at a node with a replica of the key, at a node that forwards the read, and with the routing client.
-    async fn hops(&self, grid: &LocalCluster) -> anyhow::Result<Value> {
-        let addresses = grid.addresses();
+    async fn read_latencies(&self, cluster: &LocalCluster) -> anyhow::Result<Value> {
+        let addresses = cluster.addresses();
         let placed = ranges(&addresses[0]).await?;
         let mut node: FeatureGridClient<_> = client::connect(&addresses[0], Duration::ZERO).await?;
         let smart = Client::connect(&addresses, ClientTimeouts::default())?;
         let mut held = Vec::new();
-        let mut elsewhere = Vec::new();
+        let mut forwarded = Vec::new();
         let mut routed = Vec::new();
         let begin = Instant::now();
         for number in 0.. {
-            if begin.elapsed() >= self.lasts {
+            if begin.elapsed() >= self.duration {
                 break;
             }
-            let asked = question(number);
-            let of_range = placed.get(&range_of(&asked)).context("a range has no owner")?;
+            let request = read_request(number);
+            let of_range = placed.get(&range_of(&request)).context("a range has no owner")?;
             let sent = Instant::now();
-            node.get_features(asked.clone()).await?;
+            node.get_features(request.clone()).await?;
             let is_held = of_range.placed.contains(&name(1));
-            if is_held { &mut held } else { &mut elsewhere }.push(sent.elapsed());
+            if is_held { &mut held } else { &mut forwarded }.push(sent.elapsed());
             let sent = Instant::now();
-            smart.get_features(asked).await?;
+            smart.get_features(request).await?;
             routed.push(sent.elapsed());
         }
-        let [held, elsewhere, routed] = [held, elsewhere, routed].map(LatencyPercentiles::of);
-        Ok(json!({ "at_a_holder": held, "one_hop": elsewhere, "smart_client": routed }))
+        let [held, forwarded, routed] = [held, forwarded, routed].map(LatencyPercentiles::of);
+        Ok(json!({ "at_a_holder": held, "one_hop": forwarded, "smart_client": routed }))
     }
 }
 
-async fn idle(grid: &LocalCluster, lasts: Duration) -> Duration {
-    let before = grid.cpu();
-    tokio::time::sleep(lasts).await;
-    grid.cpu() - before
+async fn idle(cluster: &LocalCluster, duration: Duration) -> Duration {
+    let before = cluster.cpu();
+    tokio::time::sleep(duration).await;
+    cluster.cpu() - before
 }
 
 /// CPU microseconds of all nodes per single-entity read, minus their idle usage.
-pub(in crate::cli) async fn cpu_per_read(grid: &LocalCluster, client: &Client, lasts: Duration) -> anyhow::Result<f64> {
-    let idle = idle(grid, lasts).await;
-    let before = grid.cpu();
+pub(in crate::cli) async fn cpu_per_read(
+    cluster: &LocalCluster,
+    client: &Client,
+    duration: Duration,
+) -> anyhow::Result<f64> {
+    let idle = idle(cluster, duration).await;
+    let before = cluster.cpu();
     let begin = Instant::now();
     let mut reads = 0_u64;
-    while begin.elapsed() < lasts {
-        client.get_features(question(reads)).await?;
+    while begin.elapsed() < duration {
+        client.get_features(read_request(reads)).await?;
         reads += 1;
     }
-    let used = (grid.cpu() - before).saturating_sub(idle);
+    let used = (cluster.cpu() - before).saturating_sub(idle);
     Ok(used.as_secs_f64() * 1e6 / reads.max(1) as f64)
 }
 
 /// A read request for one of W1's users.
-pub(in crate::cli) fn question(number: u64) -> GetFeaturesRequest {
+pub(in crate::cli) fn read_request(number: u64) -> GetFeaturesRequest {
     let workload = SimulatedWorkload::Payments;
     let shown = workload.display();
     let keys = u64::from(workload.keys());
@@ -212,9 +216,9 @@ pub(in crate::cli) fn question(number: u64) -> GetFeaturesRequest {
     }
 }
 
-fn range_of(asked: &GetFeaturesRequest) -> String {
+fn range_of(request: &GetFeaturesRequest) -> String {
     let mut bytes = Vec::new();
-    key::encode(asked.entities.iter().flat_map(|entity| entity.parts.iter().map(String::as_str)), &mut bytes);
+    key::encode(request.entities.iter().flat_map(|entity| entity.parts.iter().map(String::as_str)), &mut bytes);
     RangeId::of(KeyHash::of(&bytes), RANGES.ilog2() as u8).to_string()
 }
 
@@ -224,13 +228,13 @@ async fn ranges(address: &str) -> anyhow::Result<BTreeMap<String, Range>> {
 }
 
 /// Adds a node, and compares the number of moved ranges with the minimum.
-async fn join(grid: &mut LocalCluster) -> anyhow::Result<Value> {
-    let address = grid.addresses().swap_remove(0);
+async fn join(cluster: &mut LocalCluster) -> anyhow::Result<Value> {
+    let address = cluster.addresses().swap_remove(0);
     let before = ranges(&address).await?;
     let begin = Instant::now();
-    grid.start(NODES + 1)?;
-    grid.settle().await?;
-    grid.wait_for_placement().await?;
+    cluster.start(NODES + 1)?;
+    cluster.settle().await?;
+    cluster.wait_for_placement().await?;
     let took = begin.elapsed();
     let after = ranges(&address).await?;
     let moved = after.values().filter(|it| before.get(&it.range).is_none_or(|was| was.owner != it.owner)).count();
@@ -241,11 +245,11 @@ async fn join(grid: &mut LocalCluster) -> anyhow::Result<Value> {
 }
 
 /// Kills a node with SIGKILL. Returns the times until the failure is detected and until all its ranges are taken over.
-async fn lose(grid: &mut LocalCluster) -> anyhow::Result<(Duration, Duration)> {
+async fn kill_node(cluster: &mut LocalCluster) -> anyhow::Result<(Duration, Duration)> {
     let begin = Instant::now();
-    grid.kill(2).await?;
-    grid.wait_for_failure_detection(2).await?;
+    cluster.kill(2).await?;
+    cluster.wait_for_failure_detection(2).await?;
     let noticed = begin.elapsed();
-    grid.wait_for_takeover(2).await?;
+    cluster.wait_for_takeover(2).await?;
     Ok((noticed, begin.elapsed()))
 }

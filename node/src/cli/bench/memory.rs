@@ -9,7 +9,7 @@ use featuregrid_simulations::workload::zipf::ZipfSampler;
 use serde_json::{Value, json};
 
 use super::print;
-use crate::cli::Report;
+use crate::cli::ReportFormat;
 
 /// Design targets for the size of an entity with six windows.
 const COUNT_AND_SUM_BYTES: usize = 1_700;
@@ -17,7 +17,7 @@ const FULL_BYTES: usize = 5_000;
 
 /// `featuregrid bench memory`
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Arguments {
+pub(in crate::cli) struct MemoryBenchArguments {
     /// Number of entities.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     keys: u64,
@@ -40,7 +40,7 @@ pub(in crate::cli) struct Arguments {
     span: Span,
     /// Output format.
     #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
-    report: Report,
+    report: ReportFormat,
 }
 
 pub(super) fn span(text: &str) -> Result<Span, String> {
@@ -52,18 +52,18 @@ fn exponent(text: &str) -> Result<f64, String> {
     parsed.ok_or_else(|| format!("`{text}` is not an exponent; write a number from 0 to 10, for example 1.0"))
 }
 
-pub(super) fn run(arguments: Arguments) -> anyhow::Result<()> {
+pub(super) fn run(arguments: MemoryBenchArguments) -> anyhow::Result<()> {
     let report = arguments.report;
     let result = match (arguments.ids, arguments.zipf) {
-        (Some(count), _) => of_ids(count)?,
-        (None, Some(exponent)) => of_six_windows(&arguments, exponent)?,
-        (None, None) => of_w1(&arguments)?,
+        (Some(count), _) => measure_ids(count)?,
+        (None, Some(exponent)) => measure_six_windows(&arguments, exponent)?,
+        (None, None) => measure_w1(&arguments)?,
     };
     print(report, &result);
     Ok(())
 }
 
-fn of_ids(count: u64) -> anyhow::Result<Value> {
+fn measure_ids(count: u64) -> anyhow::Result<Value> {
     let measured = ids(count)?;
     Ok(json!({
         "workload": format!(
@@ -79,7 +79,7 @@ fn of_ids(count: u64) -> anyhow::Result<Value> {
     }))
 }
 
-fn of_w1(&Arguments { keys, events, span, .. }: &Arguments) -> anyhow::Result<Value> {
+fn measure_w1(&MemoryBenchArguments { keys, events, span, .. }: &MemoryBenchArguments) -> anyhow::Result<Value> {
     let measured = memory(plan()?, keys, events, span, |event| event % keys, |_| {});
     Ok(json!({
         "workload": format!("W1's view, {keys} keys, {events} events over {span}"),
@@ -93,13 +93,16 @@ fn of_w1(&Arguments { keys, events, span, .. }: &Arguments) -> anyhow::Result<Va
     }))
 }
 
-fn of_six_windows(&Arguments { keys, events, span, .. }: &Arguments, exponent: f64) -> anyhow::Result<Value> {
+fn measure_six_windows(
+    &MemoryBenchArguments { keys, events, span, .. }: &MemoryBenchArguments,
+    exponent: f64,
+) -> anyhow::Result<Value> {
     let zipf = ZipfSampler::with_exponent(u32::try_from(keys).unwrap_or(u32::MAX), exponent);
     let mut cases = Vec::new();
     let mut measure = |case: &str, features: &[&str], limit: usize| -> anyhow::Result<MemoryBenchReport> {
         let mut random = RandomStream::new(2);
-        let told = |done: u64| eprintln!("{case}: {done} of {events} events");
-        let measured = memory(six::plan(features)?, keys, events, span, |_| zipf.draw(&mut random).into(), told);
+        let on_progress = |done: u64| eprintln!("{case}: {done} of {events} events");
+        let measured = memory(six::plan(features)?, keys, events, span, |_| zipf.draw(&mut random).into(), on_progress);
         let tiles = measured.tiles_per_entity.iter();
         cases.push(json!({
             "case": case,

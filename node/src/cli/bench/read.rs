@@ -11,12 +11,12 @@ use featuregrid_server::ingest::embedded::{EmbeddedLog, PARTITIONS};
 use featuregrid_server::ingest::kafka::{KafkaLog, SourceTopics, create_topic};
 use featuregrid_server::ingest::{EventLog, OpenLog};
 
-use super::{Report, print};
-use crate::cli::{INTERRUPTED, stopped};
+use super::{ReportFormat, print};
+use crate::cli::{INTERRUPTED, shutdown_signal};
 
 /// `featuregrid bench read`
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Arguments {
+pub(in crate::cli) struct ReadBenchArguments {
     /// Kafka bootstrap servers; without them, the log is a local file.
     #[arg(long)]
     brokers: Option<String>,
@@ -37,10 +37,10 @@ pub(in crate::cli) struct Arguments {
     no_redis: bool,
     /// Output format.
     #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
-    report: Report,
+    report: ReportFormat,
 }
 
-pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(arguments: ReadBenchArguments) -> anyhow::Result<ExitCode> {
     let folder = WorkFolder::open(None)?;
     let data = Arc::new(DataDir::open(folder.path())?);
     let log: Box<OpenLog> = match &arguments.brokers {
@@ -71,7 +71,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     tokio::select! {
         report = read(plan) => print(arguments.report, &report?),
         // Dropping the benchmark stops its Redis server and removes its folder.
-        () = stopped() => return Ok(INTERRUPTED.into()),
+        () = shutdown_signal() => return Ok(INTERRUPTED.into()),
     }
     Ok(ExitCode::SUCCESS)
 }

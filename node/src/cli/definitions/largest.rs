@@ -89,8 +89,8 @@ mod tests {
             let parts = rows[..sum].iter().map(|row| row[4].parse::<u64>().unwrap());
             assert_eq!((parts.sum::<u64>(), rows[sum][4].parse()), (bytes, Ok(bytes)));
 
-            let told = as_json(plan, view);
-            assert_eq!(told["ladders"].as_array().map(Vec::len), Some(ladders));
+            let report = as_json(plan, view);
+            assert_eq!(report["ladders"].as_array().map(Vec::len), Some(ladders));
             let number = |page: &Json, key: &str| page[key].as_u64().unwrap();
             let page = |page: &Json| {
                 let tiles: u64 =
@@ -99,9 +99,9 @@ mod tests {
                 let rest = ["lifetime_bytes", "head_bytes", "bytes_per_position"].map(|key| number(page, key));
                 tiles * number(page, "bytes_per_tile") + rows + rest.iter().sum::<u64>()
             };
-            assert_eq!(told["ladders"].as_array().unwrap().iter().map(page).sum::<u64>(), number(&told, "bytes"));
-            assert!(number(&told, "bytes") <= number(&told, "max_entity_bytes"));
-            assert_eq!(number(&told["event_ids"], "bytes_per_id"), ID_BYTES_MAX);
+            assert_eq!(report["ladders"].as_array().unwrap().iter().map(page).sum::<u64>(), number(&report, "bytes"));
+            assert!(number(&report, "bytes") <= number(&report, "max_entity_bytes"));
+            assert_eq!(number(&report["event_ids"], "bytes_per_id"), ID_BYTES_MAX);
         }
     }
 }

@@ -26,29 +26,31 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::interval;
 
-use self::clients::{Clients, Told};
-use self::lives::Lives;
-use super::verify::{EVENTS, Verified, bulk, percentile};
-use super::{Arguments, READ_MAX, Stage, start};
+use self::clients::{ClientResults, RetryingClients};
+use self::lives::CrashingNode;
+use super::verify::{DemoVerification, EVENTS, bulk, percentile};
+use super::{CATCH_UP_TIMEOUT, DemoArguments, DemoResources, start};
 
-pub(super) async fn run(arguments: &Arguments, stage: Stage, kills: u32) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(arguments: &DemoArguments, resources: DemoResources, kills: u32) -> anyhow::Result<ExitCode> {
     let events = arguments.events.unwrap_or(EVENTS);
     let workload = arguments.workload.workload();
     let records = workload.verification_records(arguments.seed, events);
     let mut schedule = KillSchedule::new(arguments.seed, kills);
-    let lives = Lives::new(arguments, &stage.data)?;
-    let clients = Clients::start(&lives.endpoint()?, workload, arguments.seed);
+    let process = CrashingNode::new(arguments, &resources.data)?;
+    let clients = RetryingClients::start(&process.endpoint()?, workload, arguments.seed);
 
-    let open = Arc::new(AtomicUsize::new(schedule.pending()));
+    let pending_kills = Arc::new(AtomicUsize::new(schedule.pending()));
     let mut playing = JoinSet::new();
-    playing.spawn(play(Arc::clone(&stage.log), records, bulk(events), Arc::clone(&open)));
+    playing.spawn(play(Arc::clone(&resources.log), records, bulk(events), Arc::clone(&pending_kills)));
     while let Some(end) = schedule.next_trigger() {
-        clients.await_life();
-        schedule.record_kill(lives.live(end).await?);
-        open.store(schedule.pending(), Ordering::Relaxed);
+        clients.mark_restart();
+        schedule.record_kill(process.run_incarnation(end).await?);
+        pending_kills.store(schedule.pending(), Ordering::Relaxed);
         if schedule.is_stuck() {
-            let said = lives.said().display();
-            bail!("too many processes did not reach the place where they were to be killed; their logs are in {said}");
+            let log_path = process.log_file().display();
+            bail!(
+                "too many processes did not reach the place where they were to be killed; their logs are in {log_path}"
+            );
         }
     }
     let records = playing
@@ -59,38 +61,39 @@ pub(super) async fn run(arguments: &Arguments, stage: Stage, kills: u32) -> anyh
 
     // The final incarnation starts normally and ingests the remaining records.
     let left = bulk(events) - records.expected().records;
-    let (ends, records) = append_some(Arc::clone(&stage.log), records, left).await?;
+    let (ends, records) = append_some(Arc::clone(&resources.log), records, left).await?;
     let begin = Instant::now();
-    clients.await_life();
-    let data = Arc::new(DataDir::open(lives.data())?);
-    let node = start(arguments.definitions(), Stage { data, ..stage }).await?;
-    let server = GrpcServer::start(Arc::clone(&node), lives.address()).await?;
-    node.catch_up(&ends, Instant::now() + READ_MAX).await?;
+    clients.mark_restart();
+    let data = Arc::new(DataDir::open(process.data())?);
+    let node = start(arguments.definitions(), DemoResources { data, ..resources }).await?;
+    let server = GrpcServer::start(Arc::clone(&node), process.address()).await?;
+    node.catch_up(&ends, Instant::now() + CATCH_UP_TIMEOUT).await?;
     let speed = left as f64 / begin.elapsed().as_secs_f64();
-    let told = clients.end().await?;
+    let results = clients.end().await?;
     server.stop().await;
-    let mut verified = Verified::of(&node, records).await?;
-    for reply in &told.replies {
-        reply.compare(&mut verified.oracle, &mut verified.comparison)?;
+    let mut verified = DemoVerification::of(&node, records).await?;
+    for reply in &results.replies {
+        reply.compare(&mut verified.reference, &mut verified.comparison)?;
     }
     let mut report = verified.report(speed);
-    add_deaths(&mut report, &schedule, &told);
+    add_kill_results(&mut report, &schedule, &results);
     let code = verified.print(arguments.output, &report);
     if let Ok(node) = Arc::try_unwrap(node) {
         node.stop().await;
     }
-    Ok(if told.regressions == 0 { code } else { ExitCode::FAILURE })
+    Ok(if results.regressions == 0 { code } else { ExitCode::FAILURE })
 }
 
-fn add_deaths(report: &mut Value, schedule: &KillSchedule, told: &Told) {
+fn add_kill_results(report: &mut Value, schedule: &KillSchedule, results: &ClientResults) {
     let died = schedule.kill_counts();
     report["kills"] = died.values().sum::<u64>().into();
     report["crash_points"] = died.into_iter().collect();
-    report["reads"] = told.reads.into();
-    report["failed_reads"] = told.failed.into();
-    report["token_regressions"] = told.regressions.into();
-    report["replies_compared"] = told.replies.len().into();
-    report["recovery_ms"] = json!({"p50": percentile(&told.recoveries, 50), "max": percentile(&told.recoveries, 100)});
+    report["reads"] = results.reads.into();
+    report["failed_reads"] = results.failed.into();
+    report["token_regressions"] = results.regressions.into();
+    report["replies_compared"] = results.replies.len().into();
+    report["recovery_ms"] =
+        json!({"p50": percentile(&results.recoveries, 50), "max": percentile(&results.recoveries, 100)});
 }
 
 /// Appends records while kills are pending, and returns the remaining records.
@@ -98,17 +101,17 @@ async fn play(
     log: Arc<dyn EventLog>,
     mut records: Box<dyn RecordGenerator>,
     bulk: u64,
-    open: Arc<AtomicUsize>,
+    pending_kills: Arc<AtomicUsize>,
 ) -> anyhow::Result<Box<dyn RecordGenerator>> {
     let mut steps = interval(STEP);
     loop {
         steps.tick().await;
-        let lives = open.load(Ordering::Relaxed);
+        let pending = pending_kills.load(Ordering::Relaxed);
         let left = bulk - records.expected().records;
-        if lives == 0 || left == 0 {
+        if pending == 0 || left == 0 {
             return Ok(records);
         }
-        (_, records) = append_some(Arc::clone(&log), records, records_per_step(left, lives)).await?;
+        (_, records) = append_some(Arc::clone(&log), records, records_per_step(left, pending)).await?;
     }
 }
 

@@ -22,11 +22,11 @@ use featuregrid_server::node::status::status;
 use featuregrid_server::routing::{EntityLookup, RoutedRead};
 use featuregrid_server::serve::GrpcServer;
 
-use super::screen::{Screen, Second};
-use super::{Arguments, READ_MAX, Stage, is_empty, start};
-use crate::cli::output::Output;
-use crate::cli::style::{Style, thousands};
-use crate::cli::{ADDRESS, stopped};
+use super::screen::{DemoScreen, ScreenUpdate};
+use super::{CATCH_UP_TIMEOUT, DemoArguments, DemoResources, is_empty, start};
+use crate::cli::output::OutputFormat;
+use crate::cli::style::{TerminalStyle, thousands};
+use crate::cli::{ADDRESS, shutdown_signal};
 
 /// Records per second: enough for visible changes at negligible load.
 const RATE: u64 = 200;
@@ -35,17 +35,17 @@ const HISTORY: u64 = 20_000;
 /// Entities that are shown.
 const ENTITIES: u32 = 8;
 
-pub(super) async fn run(arguments: &Arguments, stage: Stage) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(arguments: &DemoArguments, resources: DemoResources) -> anyhow::Result<ExitCode> {
     let workload = arguments.workload.workload();
-    let log = Arc::clone(&stage.log);
-    let style = Style::stdout();
+    let log = Arc::clone(&resources.log);
+    let style = TerminalStyle::stdout();
     let lines = match arguments.output {
-        Some(output) => output == Output::Json,
+        Some(output) => output == OutputFormat::Json,
         None => !style.redraws,
     };
-    let mut stop = std::pin::pin!(stopped());
+    let mut stop = std::pin::pin!(shutdown_signal());
     let begun = tokio::select! {
-        begun = begin(arguments, workload, stage, (style, lines)) => begun?,
+        begun = begin(arguments, workload, resources, (style, lines)) => begun?,
         () = &mut stop => return Ok(ExitCode::SUCCESS),
     };
     let (node, server) = begun;
@@ -54,12 +54,12 @@ pub(super) async fn run(arguments: &Arguments, stage: Stage) -> anyhow::Result<E
     if server.address().to_string() != ADDRESS {
         query.push_str(&format!(" --address {}", server.address()));
     }
-    let mut screen = Screen::new(shown, style, lines, query);
+    let mut screen = DemoScreen::new(shown, style, lines, query);
     let present = GeneratorSettings {
         disorder: Span(0),
         ..GeneratorSettings::real_time(arguments.seed + 1, UNLIMITED_RECORDS, PARTITIONS, clock::wall(), RATE)
     };
-    let player = WorkloadProducer::start(workload.records_with_errors(present), ProducerPace::RealTime, log)?;
+    let producer = WorkloadProducer::start(workload.records_with_errors(present), ProducerPace::RealTime, log)?;
     let until = arguments.lasts.map(|lasts| Instant::now() + lasts);
     let mut before = 0;
     loop {
@@ -68,14 +68,14 @@ pub(super) async fn run(arguments: &Arguments, stage: Stage) -> anyhow::Result<E
             () = &mut stop => break,
             () = tokio::time::sleep_until(next) => {}
         }
-        let appended = player.records();
-        screen.show(&second(&node, &shown, appended - before).await?);
+        let appended = producer.records();
+        screen.show(&collect_update(&node, &shown, appended - before).await?);
         before = appended;
-        if until.is_some_and(|until| Instant::now() >= until) || player.is_done() {
+        if until.is_some_and(|until| Instant::now() >= until) || producer.is_done() {
             break;
         }
     }
-    player.stop().result?;
+    producer.stop().result?;
     server.stop().await;
     if let Ok(node) = Arc::try_unwrap(node) {
         node.stop().await;
@@ -85,35 +85,35 @@ pub(super) async fn run(arguments: &Arguments, stage: Stage) -> anyhow::Result<E
 
 /// Starts a node, waits until it has ingested the past records, and starts its server.
 async fn begin(
-    arguments: &Arguments,
+    arguments: &DemoArguments,
     workload: SimulatedWorkload,
-    stage: Stage,
-    (style, lines): (Style, bool),
+    resources: DemoResources,
+    (style, lines): (TerminalStyle, bool),
 ) -> anyhow::Result<(Arc<Node>, GrpcServer)> {
     let begin = Instant::now();
     let records = workload.display().records;
-    let place = stage.log.name(PartitionId(0)).to_owned();
-    let fresh = is_empty(&*stage.log)?;
+    let place = resources.log.name(PartitionId(0)).to_owned();
+    let fresh = is_empty(&*resources.log)?;
     if fresh {
         let events = arguments.events.unwrap_or(HISTORY);
         let history =
             workload.records_with_errors(GeneratorSettings::history(arguments.seed, events, PARTITIONS, clock::wall()));
-        let filled = Arc::clone(&stage.log);
+        let filled = Arc::clone(&resources.log);
         tokio::task::spawn_blocking(move || append(&*filled, &mut { history }))
             .await
             .context("cannot fill the log")??;
     }
-    let node = start(arguments.definitions(), stage).await?;
+    let node = start(arguments.definitions(), resources).await?;
     let ends = node.log_ends()?;
-    node.catch_up(&ends, begin + READ_MAX).await?;
+    node.catch_up(&ends, begin + CATCH_UP_TIMEOUT).await?;
     let read: u64 = status(&node).await.totals.records;
     let history = if fresh { "of the last two days" } else { "that already existed" };
     let took = begin.elapsed().as_secs_f64();
-    let told = format!("{} {records} {history}, read in {took:.1} s; now {RATE} per second", thousands(read));
+    let summary = format!("{} {records} {history}, read in {took:.1} s; now {RATE} per second", thousands(read));
     if lines {
-        eprintln!("{told}; the log is {place}");
+        eprintln!("{summary}; the log is {place}");
     } else {
-        eprintln!("{}  {told}", style.bold("featuregrid demo"));
+        eprintln!("{}  {summary}", style.bold("featuregrid demo"));
     }
     node.freshness.reset();
     let server = match GrpcServer::start(Arc::clone(&node), ADDRESS).await {
@@ -125,14 +125,14 @@ async fn begin(
         let shown = workload.display();
         let view = shown.view;
         let key = shown.key;
-        let letter = shown.key_prefix;
+        let key_prefix = shown.key_prefix;
         let address = server.address();
-        eprintln!("read it: featuregrid get {view} {key}={letter}1 --address {address}");
+        eprintln!("read it: featuregrid get {view} {key}={key_prefix}1 --address {address}");
     }
     Ok((node, server))
 }
 
-async fn second(node: &Node, shown: &WorkloadDisplay, rate: u64) -> anyhow::Result<Second> {
+async fn collect_update(node: &Node, shown: &WorkloadDisplay, rate: u64) -> anyhow::Result<ScreenUpdate> {
     let as_of = AsOf::Now { clock: clock::wall() };
     let names: Vec<String> = (1..=ENTITIES).map(|number| format!("{}{number}", shown.key_prefix)).collect();
     let entities = names.iter().map(|name| {
@@ -166,7 +166,7 @@ async fn second(node: &Node, shown: &WorkloadDisplay, rate: u64) -> anyhow::Resu
     });
     let state = status(node).await;
     let millis = |percent| node.freshness.percentile(percent).map(|age: Span| age.0 as f64 / 1000.0);
-    Ok(Second {
+    Ok(ScreenUpdate {
         rows: rows.collect(),
         rate,
         records: state.totals.records,

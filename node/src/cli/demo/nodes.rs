@@ -18,138 +18,138 @@ use featuregrid_server::tls::NodeDialer;
 use serde_json::{Value, json};
 
 use super::verify::percentile;
-use super::{Arguments, Stage};
-use crate::cli::output::{self, Output, say};
+use super::{DemoArguments, DemoResources};
+use crate::cli::output::{self, OutputFormat, say};
 use crate::cli::style::thousands;
 
 /// The rates are low because the cluster may share a small machine with its clients.
 const EVENTS_PER_SECOND: u64 = 500;
 const READS_PER_SECOND: u64 = 100;
-const LASTS: Duration = Duration::from_secs(90);
+const DEFAULT_DURATION: Duration = Duration::from_secs(90);
 /// Pause between two faults.
 const PAUSE: Duration = Duration::from_secs(2);
 /// No fault starts with less than this time left, so that the last one ends before the load does.
-const TROUBLE_MAX: Duration = Duration::from_secs(20);
+const FAULT_DURATION_MAX: Duration = Duration::from_secs(20);
 /// Long enough for other nodes to take over the ranges of a frozen node.
-const FROZEN: Duration = Duration::from_secs(8);
+const FREEZE_DURATION: Duration = Duration::from_secs(8);
 
-pub(super) async fn run(arguments: &Arguments, stage: Stage, nodes: u16) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(arguments: &DemoArguments, resources: DemoResources, nodes: u16) -> anyhow::Result<ExitCode> {
     let common = LocalClusterSettings {
-        folder: &stage.data.path("nodes"),
+        folder: &resources.data.path("nodes"),
         definitions: &arguments.definitions(),
         brokers: arguments.brokers.as_deref().unwrap_or_default(),
-        store: arguments.store.given(),
+        store: arguments.store.overrides(),
         tls: None,
     };
-    let mut grid = LocalCluster::new(common, nodes.into())?;
+    let mut cluster = LocalCluster::new(common, nodes.into())?;
     for node in 1..=usize::from(nodes) {
-        grid.start(node)?;
+        cluster.start(node)?;
     }
-    let begun = grid.settle().await?;
+    let begun = cluster.settle().await?;
     let counts = Arc::new(ReadCounters::default());
     let settings = LoadSettings {
         workload: arguments.workload.workload(),
-        addresses: grid.addresses(),
+        addresses: cluster.addresses(),
         events: EVENTS_PER_SECOND,
         reads: READS_PER_SECOND,
         entities: ENTITIES,
-        duration: arguments.lasts.unwrap_or(LASTS),
+        duration: arguments.lasts.unwrap_or(DEFAULT_DURATION),
         monotonic: false,
         dial: NodeDialer::default(),
         timeouts: ClientTimeouts::default(),
         seed: arguments.seed,
         counts: Arc::clone(&counts),
     };
-    let mut story = Story { begin: Instant::now(), counts, befell: BTreeMap::new(), recoveries: Vec::new() };
-    story.tell("the cluster is complete", &begun);
-    let until = story.begin + settings.duration;
-    let troubling = async {
+    let mut chaos = ChaosRun { begin: Instant::now(), counts, fault_counts: BTreeMap::new(), recoveries: Vec::new() };
+    chaos.print_event("the cluster is complete", &begun);
+    let until = chaos.begin + settings.duration;
+    let injecting = async {
         if arguments.chaos {
-            story.trouble(&mut grid, ChaosSchedule::new(arguments.seed), until).await?;
+            chaos.inject_faults(&mut cluster, ChaosSchedule::new(arguments.seed), until).await?;
         }
-        Ok(story)
+        Ok(chaos)
     };
-    let (loaded, story) = tokio::try_join!(load::run(settings, stage.log, arguments.verify), troubling)?;
+    let (loaded, chaos) = tokio::try_join!(load::run(settings, resources.log, arguments.verify), injecting)?;
     let (report, comparison) = loaded;
     for it in &comparison.mismatches {
         say!("{it}");
     }
-    let held = report.reads.failed == 0 && comparison.differing == 0;
-    let report = story.report(serde_json::to_value(report)?, nodes);
-    output::report(arguments.output.unwrap_or(Output::Table), &report);
-    Ok(if held { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let passed = report.reads.failed == 0 && comparison.differing == 0;
+    let report = chaos.report(serde_json::to_value(report)?, nodes);
+    output::report(arguments.output.unwrap_or(OutputFormat::Table), &report);
+    Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Injects faults, and records their counts and recovery times.
-struct Story {
+struct ChaosRun {
     begin: Instant,
     counts: Arc<ReadCounters>,
-    befell: BTreeMap<ChaosFault, u64>,
+    fault_counts: BTreeMap<ChaosFault, u64>,
     /// Time from each failure until live nodes owned all ranges.
     recoveries: Vec<Duration>,
 }
 
-impl Story {
-    fn tell(&self, what: &str, seen: &OwnershipSummary) {
+impl ChaosRun {
+    fn print_event(&self, what: &str, summary: &OwnershipSummary) {
         let at = self.begin.elapsed().as_secs_f64();
         let ReadCounters { reads, failed } = &*self.counts;
         let reads = reads.load(Ordering::Relaxed);
         let failed = failed.load(Ordering::Relaxed);
-        eprintln!("{at:6.1} s  {what:<42} {seen}; {} reads, {failed} failed", thousands(reads));
+        eprintln!("{at:6.1} s  {what:<42} {summary}; {} reads, {failed} failed", thousands(reads));
     }
 
-    async fn trouble(
+    async fn inject_faults(
         &mut self,
-        grid: &mut LocalCluster,
+        cluster: &mut LocalCluster,
         mut schedule: ChaosSchedule,
         until: Instant,
     ) -> anyhow::Result<()> {
-        while Instant::now() + TROUBLE_MAX < until {
+        while Instant::now() + FAULT_DURATION_MAX < until {
             tokio::time::sleep(PAUSE).await;
-            let (trouble, who) = schedule.next(&grid.nodes());
-            *self.befell.entry(trouble).or_default() += 1;
-            match trouble {
-                ChaosFault::Join => grid.start(who)?,
+            let (fault, node) = schedule.next(&cluster.nodes());
+            *self.fault_counts.entry(fault).or_default() += 1;
+            match fault {
+                ChaosFault::Join => cluster.start(node)?,
                 ChaosFault::Drain => {
-                    grid.drain(who).await?;
-                    grid.stop(who).await?;
+                    cluster.drain(node).await?;
+                    cluster.stop(node).await?;
                 }
                 ChaosFault::Restart => {
-                    grid.stop(who).await?;
-                    grid.start(who)?;
+                    cluster.stop(node).await?;
+                    cluster.start(node)?;
                 }
                 ChaosFault::Kill => {
-                    grid.kill(who).await?;
-                    self.lost(grid, who, "was killed").await?;
-                    grid.start(who)?;
+                    cluster.kill(node).await?;
+                    self.await_takeover(cluster, node, "was killed").await?;
+                    cluster.start(node)?;
                 }
                 ChaosFault::Freeze => {
-                    let wakes = Instant::now() + FROZEN;
-                    grid.freeze(who).await?;
-                    self.lost(grid, who, "is frozen").await?;
+                    let wakes = Instant::now() + FREEZE_DURATION;
+                    cluster.freeze(node).await?;
+                    self.await_takeover(cluster, node, "is frozen").await?;
                     tokio::time::sleep_until(wakes.into()).await;
-                    grid.wake(who).await.context("a replaced node must stop")?;
-                    grid.start(who)?;
+                    cluster.wake(node).await.context("a replaced node must stop")?;
+                    cluster.start(node)?;
                 }
             }
-            let what = match trouble {
+            let what = match fault {
                 ChaosFault::Join => "joined",
                 ChaosFault::Drain => "handed over its ranges and left",
                 ChaosFault::Restart => "handed over its ranges and restarted",
                 ChaosFault::Kill | ChaosFault::Freeze => "is back",
             };
-            let seen = grid.settle().await?;
-            self.tell(&format!("node-{who} {what}"), &seen);
+            let summary = cluster.settle().await?;
+            self.print_event(&format!("node-{node} {what}"), &summary);
         }
         Ok(())
     }
 
     /// Waits until the node's ranges have been taken over.
-    async fn lost(&mut self, grid: &LocalCluster, who: usize, how: &str) -> anyhow::Result<()> {
+    async fn await_takeover(&mut self, cluster: &LocalCluster, node: usize, how: &str) -> anyhow::Result<()> {
         let since = Instant::now();
-        let seen = grid.wait_for_takeover(who).await?;
+        let summary = cluster.wait_for_takeover(node).await?;
         self.recoveries.push(since.elapsed());
-        self.tell(&format!("node-{who} {how}; others took over"), &seen);
+        self.print_event(&format!("node-{node} {how}; others took over"), &summary);
         Ok(())
     }
 
@@ -157,15 +157,15 @@ impl Story {
     fn report(mut self, mut report: Value, nodes: u16) -> Value {
         self.recoveries.sort_unstable();
         report["nodes"] = nodes.into();
-        let times = |trouble| self.befell.get(&trouble).copied().unwrap_or(0);
-        for (name, trouble) in [
+        let times = |fault| self.fault_counts.get(&fault).copied().unwrap_or(0);
+        for (name, fault) in [
             ("joins", ChaosFault::Join),
             ("drains", ChaosFault::Drain),
             ("restarts", ChaosFault::Restart),
             ("kills", ChaosFault::Kill),
             ("freezes", ChaosFault::Freeze),
         ] {
-            report[name] = times(trouble).into();
+            report[name] = times(fault).into();
         }
         let of = |percent| percentile(&self.recoveries, percent);
         report["recovery_ms"] = json!({ "p50": of(50), "max": of(100) });

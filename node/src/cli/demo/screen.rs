@@ -8,13 +8,13 @@ use featuregrid_server::convert::json::to_json;
 use serde_json::{Map, json};
 
 use crate::cli::output::say;
-use crate::cli::style::{Style, thousands};
+use crate::cli::style::{TerminalStyle, thousands};
 
 /// The terminal width that the table is laid out for.
 const COLUMNS: usize = 100;
 
 /// The data shown for one second.
-pub(super) struct Second {
+pub(super) struct ScreenUpdate {
     /// Entities, and the values of the features that are shown; `None` where the view has no row.
     pub(super) rows: Vec<(String, Vec<Option<Value>>)>,
     /// Records appended since the second before.
@@ -30,9 +30,9 @@ pub(super) struct Second {
     pub(super) freshness: Option<(f64, f64)>,
 }
 
-pub(super) struct Screen {
+pub(super) struct DemoScreen {
     shown: WorkloadDisplay,
-    style: Style,
+    style: TerminalStyle,
     /// Print JSON lines instead of a table.
     lines: bool,
     /// A command to try in another terminal.
@@ -41,17 +41,17 @@ pub(super) struct Screen {
     drawn: usize,
 }
 
-impl Screen {
-    pub(super) fn new(shown: WorkloadDisplay, style: Style, lines: bool, query: String) -> Self {
+impl DemoScreen {
+    pub(super) fn new(shown: WorkloadDisplay, style: TerminalStyle, lines: bool, query: String) -> Self {
         Self { shown, style, lines, query, drawn: 0 }
     }
 
-    pub(super) fn show(&mut self, second: &Second) {
+    pub(super) fn show(&mut self, update: &ScreenUpdate) {
         if self.lines {
-            say!("{}", self.line(second));
+            say!("{}", self.line(update));
             return;
         }
-        let picture = self.picture(second);
+        let picture = self.picture(update);
         // Move the cursor to the top of the table and clear everything below.
         let home =
             if self.style.redraws && self.drawn > 0 { format!("\x1b[{}A\x1b[J", self.drawn) } else { String::new() };
@@ -59,7 +59,7 @@ impl Screen {
         say!("{home}{}", picture.trim_end_matches('\n'));
     }
 
-    fn line(&self, second: &Second) -> serde_json::Value {
+    fn line(&self, update: &ScreenUpdate) -> serde_json::Value {
         let entity = |(name, values): &(String, Vec<Option<Value>>)| {
             let values = self.shown.features.iter().zip(values).map(|(feature, value)| {
                 let value = value.as_ref().map_or(json!(null), |value| json!(to_json(value)));
@@ -67,17 +67,17 @@ impl Screen {
             });
             (name.clone(), serde_json::Value::Object(values.collect()))
         };
-        let features: Map<String, serde_json::Value> = second.rows.iter().map(entity).collect();
+        let features: Map<String, serde_json::Value> = update.rows.iter().map(entity).collect();
         json!({
-            "view": self.shown.view, "features": features, "events_per_second": second.rate,
-            "records": second.records, "late": second.late, "dead_lettered": second.dead_lettered,
-            "keys": second.keys, "state_bytes": second.state_bytes,
-            "accounting": if second.accounting_holds { "holds" } else { "catching up" },
-            "freshness_ms": { "p50": second.freshness.map(|it| it.0), "p99": second.freshness.map(|it| it.1) },
+            "view": self.shown.view, "features": features, "events_per_second": update.rate,
+            "records": update.records, "late": update.late, "dead_lettered": update.dead_lettered,
+            "keys": update.keys, "state_bytes": update.state_bytes,
+            "accounting": if update.accounting_holds { "holds" } else { "catching up" },
+            "freshness_ms": { "p50": update.freshness.map(|it| it.0), "p99": update.freshness.map(|it| it.1) },
         })
     }
 
-    fn picture(&self, second: &Second) -> String {
+    fn picture(&self, update: &ScreenUpdate) -> String {
         let style = self.style;
         let mut out = String::new();
         let widths: Vec<usize> = self.shown.features.iter().map(|name| name.len().max(10)).collect();
@@ -90,24 +90,24 @@ impl Screen {
         let heading = cells(&mut self.shown.features.iter().map(|name| (*name).to_owned()));
         // Writing to a String cannot fail.
         let _ = writeln!(out, "\n  {}", style.bold(&format!("{:<10}{heading}", self.shown.key)));
-        for (name, values) in &second.rows {
+        for (name, values) in &update.rows {
             let _ = writeln!(out, "  {name:<10}{}", cells(&mut values.iter().map(|value| text(value.as_ref()))));
         }
         let label = |name: &str| style.dim(&format!("{name:<10}"));
-        let (p50, p99) = second.freshness.map_or(("-".to_owned(), "-".to_owned()), |(p50, p99)| (ms(p50), ms(p99)));
-        let accounting = if second.accounting_holds { style.green("holds") } else { style.red("catching up") };
+        let (p50, p99) = update.freshness.map_or(("-".to_owned(), "-".to_owned()), |(p50, p99)| (ms(p50), ms(p99)));
+        let accounting = if update.accounting_holds { style.green("holds") } else { style.red("catching up") };
         let _ = writeln!(out, "\n  {}p50 {p50}   p99 {p99}   from event to read", label("freshness"));
         let _ = writeln!(
             out,
             "  {}{} per second, {} so far: {} late, {} dead letters, accounting {accounting}",
             label(self.shown.records),
-            second.rate,
-            thousands(second.records),
-            thousands(second.late),
-            thousands(second.dead_lettered),
+            update.rate,
+            thousands(update.records),
+            thousands(update.late),
+            thousands(update.dead_lettered),
         );
-        let mib = second.state_bytes as f64 / f64::from(1 << 20);
-        let _ = writeln!(out, "  {}{} keys, {mib:.1} MiB", label("state"), thousands(second.keys));
+        let mib = update.state_bytes as f64 / f64::from(1 << 20);
+        let _ = writeln!(out, "  {}{} keys, {mib:.1} MiB", label("state"), thousands(update.keys));
         let _ = writeln!(out, "\n  {} {}", style.dim("in another terminal:"), style.bold(&self.query));
         let _ = writeln!(out, "  {}", style.dim("Ctrl-C stops it"));
         out
@@ -139,7 +139,7 @@ mod tests {
 
     use super::*;
 
-    fn second() -> Second {
+    fn update() -> ScreenUpdate {
         let values = vec![
             Some(Value::Int(12)),
             Some(Value::Decimal { unscaled: 123_450, scale: 2 }),
@@ -147,7 +147,7 @@ mod tests {
             Some(Value::Float(101.237)),
             Some(Value::Null),
         ];
-        Second {
+        ScreenUpdate {
             rows: (1..=8).map(|user| (format!("u{user}"), values.clone())).collect(),
             rate: 200,
             records: 20_200,
@@ -160,16 +160,16 @@ mod tests {
         }
     }
 
-    fn screen(workload: SimulatedWorkload, lines: bool) -> Screen {
+    fn screen(workload: SimulatedWorkload, lines: bool) -> DemoScreen {
         let shown = workload.display();
         let query = format!("featuregrid get {} {}={}1", shown.view, shown.key, shown.key_prefix);
-        Screen::new(shown, Style { colours: false, redraws: false }, lines, query)
+        DemoScreen::new(shown, TerminalStyle { colours: false, redraws: false }, lines, query)
     }
 
     #[test]
     fn every_table_fits_a_hundred_columns() {
         for workload in [SimulatedWorkload::Payments, SimulatedWorkload::Sensors, SimulatedWorkload::Clicks] {
-            let picture = screen(workload, false).picture(&second());
+            let picture = screen(workload, false).picture(&update());
             let widest = picture.lines().map(|line| line.chars().count()).max();
             assert!(widest <= Some(COLUMNS), "{widest:?}\n{picture}");
             for word in workload.display().features.iter().chain(&["freshness", "in another terminal"]) {
@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn json_line_has_exact_values() {
-        let line = screen(SimulatedWorkload::Payments, true).line(&second());
+        let line = screen(SimulatedWorkload::Payments, true).line(&update());
         let values = &line["features"]["u1"];
         assert_eq!((values["spend_1h"].to_string(), values["events_5m"].to_string()), ("1234.5".into(), "12".into()));
         assert!(values["purchases_24h"].is_null() && line["freshness_ms"]["p50"].is_number(), "{line}");

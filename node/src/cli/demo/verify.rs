@@ -18,8 +18,8 @@ use featuregrid_server::routing::{EntityLookup, RoutedRead};
 use featuregrid_simulations::workload::{ExpectedCounts, RecordGenerator};
 use serde_json::{Map, Value, json};
 
-use super::{Arguments, READ_MAX, Stage, start};
-use crate::cli::output::{self, Output, say};
+use super::{CATCH_UP_TIMEOUT, DemoArguments, DemoResources, start};
+use crate::cli::output::{self, OutputFormat, say};
 
 /// Default number of records.
 pub(super) const EVENTS: u64 = 100_000;
@@ -31,15 +31,15 @@ pub(super) fn bulk(events: u64) -> u64 {
     events - (events / 10).min(ONE_BY_ONE)
 }
 
-pub(super) async fn run(arguments: &Arguments, stage: Stage) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(arguments: &DemoArguments, resources: DemoResources) -> anyhow::Result<ExitCode> {
     let events = arguments.events.unwrap_or(EVENTS);
     let mut records = arguments.workload.workload().verification_records(arguments.seed, events);
-    let ends = append(&*stage.log, &mut records.by_ref().take(bulk(events) as usize))?;
+    let ends = append(&*resources.log, &mut records.by_ref().take(bulk(events) as usize))?;
     let begin = Instant::now();
-    let node = start(arguments.definitions(), stage).await?;
-    node.catch_up(&ends, Instant::now() + READ_MAX).await?;
+    let node = start(arguments.definitions(), resources).await?;
+    node.catch_up(&ends, Instant::now() + CATCH_UP_TIMEOUT).await?;
     let speed = bulk(events) as f64 / begin.elapsed().as_secs_f64();
-    let verified = Verified::of(&node, records).await?;
+    let verified = DemoVerification::of(&node, records).await?;
     let code = verified.print(arguments.output, &verified.report(speed));
     if let Ok(node) = Arc::try_unwrap(node) {
         node.stop().await;
@@ -48,10 +48,10 @@ pub(super) async fn run(arguments: &Arguments, stage: Stage) -> anyhow::Result<E
 }
 
 /// The result of verifying a node that has ingested the whole log.
-pub(super) struct Verified {
+pub(super) struct DemoVerification {
     /// The reference implementation, loaded with the whole log.
     #[cfg_attr(not(feature = "plants"), expect(dead_code, reason = "only used by --kills"))]
-    pub(super) oracle: ReferenceModel,
+    pub(super) reference: ReferenceModel,
     pub(super) comparison: verify::ValueComparison,
     state: NodeStatus,
     accounting: Result<(), String>,
@@ -59,18 +59,18 @@ pub(super) struct Verified {
     freshness: Vec<Duration>,
 }
 
-impl Verified {
+impl DemoVerification {
     /// Appends what is left of the records one by one, and compares everything.
     pub(super) async fn of(node: &Node, mut records: Box<dyn RecordGenerator>) -> anyhow::Result<Self> {
         let freshness = append_one_by_one(node, &mut *records).await?;
         let expected = records.expected();
         let v = node.log_ends()?;
-        node.catch_up(&v, Instant::now() + READ_MAX).await?;
+        node.catch_up(&v, Instant::now() + CATCH_UP_TIMEOUT).await?;
         let state = status(node).await;
-        let mut oracle = verify::load_reference(node, &v)?;
-        let comparison = verify::compare(node, &mut oracle, &v).await?;
-        let accounting = verify::accounting(&state, &mut oracle, node, &v, Some(expected))?;
-        Ok(Self { oracle, comparison, state, accounting, expected, freshness })
+        let mut reference = verify::load_reference(node, &v)?;
+        let comparison = verify::compare(node, &mut reference, &v).await?;
+        let accounting = verify::accounting(&state, &mut reference, node, &v, Some(expected))?;
+        Ok(Self { reference, comparison, state, accounting, expected, freshness })
     }
 
     /// One object with stable keys.
@@ -101,7 +101,7 @@ impl Verified {
     }
 
     /// Prints the first mismatches and the report. Succeeds if no value differs and the accounting holds.
-    pub(super) fn print(&self, how: Option<Output>, report: &Value) -> ExitCode {
+    pub(super) fn print(&self, how: Option<OutputFormat>, report: &Value) -> ExitCode {
         if !self.comparison.mismatches.is_empty() {
             say!("view key feature as_of want got");
             for mismatch in &self.comparison.mismatches {
@@ -109,9 +109,9 @@ impl Verified {
                 say!("{view} {key} {feature} {as_of} {want} {got}");
             }
         }
-        output::report(how.unwrap_or(Output::Table), report);
-        let held = self.comparison.differing == 0 && self.accounting.is_ok();
-        if held { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+        output::report(how.unwrap_or(OutputFormat::Table), report);
+        let passed = self.comparison.differing == 0 && self.accounting.is_ok();
+        if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     }
 }
 

@@ -19,7 +19,7 @@ use super::record::{key_of, record};
 
 /// `featuregrid selftest grid`
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Grid {
+pub(in crate::cli) struct ClusterSelftestArguments {
     /// Address of any node of the cluster.
     #[arg(long, default_value = ADDRESS)]
     address: String,
@@ -34,19 +34,19 @@ pub(in crate::cli) struct Grid {
 }
 
 /// The evaluation time and minimum offsets of the read that is sent to every node.
-struct Question {
+struct ProbeRead {
     as_of: Timestamp,
     at_least: Option<Token>,
 }
 
 /// Exit code 0 only if all checks pass.
-pub(super) async fn run(arguments: Grid) -> anyhow::Result<ExitCode> {
-    let Grid { address, push, wait } = arguments;
+pub(super) async fn run(arguments: ClusterSelftestArguments) -> anyhow::Result<ExitCode> {
+    let ClusterSelftestArguments { address, push, wait } = arguments;
     let mut admin = client::admin(&address, wait).await?;
     let members =
         admin.get_members(GetMembersRequest {}).await.context("cannot list the cluster members")?.into_inner().members;
-    let there = members.into_iter().filter(|it| it.state == "alive" && !it.address.is_empty());
-    let mut nodes: Vec<(String, String)> = there.map(|it| (it.name, it.address)).collect();
+    let alive = members.into_iter().filter(|it| it.state == "alive" && !it.address.is_empty());
+    let mut nodes: Vec<(String, String)> = alive.map(|it| (it.name, it.address)).collect();
     if nodes.is_empty() {
         nodes.push(("the node".to_owned(), address.clone()));
     }
@@ -55,21 +55,21 @@ pub(super) async fn run(arguments: Grid) -> anyhow::Result<ExitCode> {
         bail!("range {} has no owner; `featuregrid ranges` lists all", range.range);
     }
     let plan = definitions::fetch(&client::dial()?, std::slice::from_ref(&address)).await?.latest().plan.clone();
-    let question = match &push {
-        None => Question { as_of: clock::wall(), at_least: None },
+    let probe = match &push {
+        None => ProbeRead { as_of: clock::wall(), at_least: None },
         Some(source) => append(&address, &plan, source).await?,
     };
     let mut first = None::<(String, Vec<String>)>;
     for (name, address) in &nodes {
-        sound(name, address).await?;
+        check_status(name, address).await?;
         let begin = Instant::now();
-        let said = ask(address, &plan, &question).await.with_context(|| format!("{name} at {address}"))?;
+        let values = read_features(address, &plan, &probe).await.with_context(|| format!("{name} at {address}"))?;
         let millis = begin.elapsed().as_secs_f64() * 1000.0;
-        say!("{name} at {address}: {} features of {} views in {millis:.1} ms", said.len(), plan.views.len());
+        say!("{name} at {address}: {} features of {} views in {millis:.1} ms", values.len(), plan.views.len());
         match &first {
-            None => first = Some((name.clone(), said)),
+            None => first = Some((name.clone(), values)),
             Some((other, wanted)) => {
-                if let Some((one, two)) = wanted.iter().zip(&said).find(|(one, two)| one != two) {
+                if let Some((one, two)) = wanted.iter().zip(&values).find(|(one, two)| one != two) {
                     bail!("{other} returns {one}, but {name} returns {two}");
                 }
             }
@@ -80,7 +80,7 @@ pub(super) async fn run(arguments: Grid) -> anyhow::Result<ExitCode> {
 }
 
 /// Checks that the node's accounting holds and that no partition is halted.
-async fn sound(name: &str, address: &str) -> anyhow::Result<()> {
+async fn check_status(name: &str, address: &str) -> anyhow::Result<()> {
     let mut admin = client::admin(address, Duration::ZERO).await?;
     let status = admin
         .get_status(GetStatusRequest {})
@@ -96,9 +96,9 @@ async fn sound(name: &str, address: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn append(address: &str, plan: &Plan, name: &str) -> anyhow::Result<Question> {
-    let is_asked = |source: &&SourcePlan| source.name == name;
-    let Some(source) = plan.sources.iter().find(is_asked) else {
+async fn append(address: &str, plan: &Plan, name: &str) -> anyhow::Result<ProbeRead> {
+    let has_name = |source: &&SourcePlan| source.name == name;
+    let Some(source) = plan.sources.iter().find(has_name) else {
         bail!("the cluster has no source `{name}`; available: {}", plan.source_names());
     };
     let payload = record(source, clock::wall()).to_string().into_bytes();
@@ -107,29 +107,29 @@ async fn append(address: &str, plan: &Plan, name: &str) -> anyhow::Result<Questi
     let reply = client::connect(address, Duration::ZERO).await?.push(request).await;
     let reply = reply.map_err(|status| anyhow::anyhow!("appending to {name}: {}", status.message()))?.into_inner();
     say!("a record of {name} was visible after {:.1} ms", begin.elapsed().as_secs_f64() * 1000.0);
-    Ok(Question { as_of: Timestamp(reply.event_micros + 1), at_least: reply.token })
+    Ok(ProbeRead { as_of: Timestamp(reply.event_micros + 1), at_least: reply.token })
 }
 
 /// Reads all features of the entity `selftest` and returns one line for each.
-async fn ask(address: &str, plan: &Plan, question: &Question) -> anyhow::Result<Vec<String>> {
+async fn read_features(address: &str, plan: &Plan, probe: &ProbeRead) -> anyhow::Result<Vec<String>> {
     let mut client = client::connect(address, Duration::ZERO).await?;
-    let mut said = Vec::new();
+    let mut values = Vec::new();
     for view in &plan.views {
         let request = GetFeaturesRequest {
             entities: vec![EntityKey { parts: key_of(view, plan.source_of(view)), as_of_micros: None }],
             views: vec![view.name.clone()],
-            as_of_micros: Some(question.as_of.0),
-            at_least: question.at_least.clone(),
+            as_of_micros: Some(probe.as_of.0),
+            at_least: probe.at_least.clone(),
             ..GetFeaturesRequest::default()
         };
         let reply = client.get_features(request).await;
         let reply = reply.map_err(|status| anyhow::anyhow!("{}: {}", view.name, status.message()))?.into_inner();
         let features = first_entity(&reply);
-        said.extend(
+        values.extend(
             features
                 .iter()
                 .map(|it| format!("{}:{} = {} ({})", view.name, it.feature, it.value, it.status.as_str_name())),
         );
     }
-    Ok(said)
+    Ok(values)
 }

@@ -15,9 +15,9 @@ use featuregrid_server::tls::{NodeDialer, TlsContext, TlsSettings, probe_tls_fai
 use serde_json::{Value, json};
 use tonic::transport::Endpoint;
 
-use super::super::Report;
-use super::super::bench::fill;
-use super::super::bench::grid::{cpu_per_read, question};
+use super::super::ReportFormat;
+use super::super::bench::create_filled_topic;
+use super::super::bench::grid::{cpu_per_read, read_request};
 use super::super::output::say;
 
 /// Number of W1 events in the topic.
@@ -25,20 +25,20 @@ const EVENTS: u64 = 50_000;
 /// The minimum for connections between nodes.
 const NODES: usize = 2;
 /// A request without a response within this time does not count as rejected.
-const ANSWERS: Duration = Duration::from_secs(5);
+const REJECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Duration of a rotation step; long enough for new connections to use the new files.
 const STEP: Duration = Duration::from_secs(3);
 /// Pause between reads during the rotation.
 const PACE: Duration = Duration::from_millis(20);
 /// Generous timeouts, so that a busy machine is not mistaken for a rejection.
-const PATIENCE: ClientTimeouts =
+const CLIENT_TIMEOUTS: ClientTimeouts =
     ClientTimeouts { deadline: Duration::from_secs(2), hedge_after: Duration::from_millis(250) };
 /// Reads per client before a new client connects.
-const READS_OF_ONE: u64 = 25;
+const READS_PER_CLIENT: u64 = 25;
 
 /// `featuregrid selftest tls`
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Arguments {
+pub(in crate::cli) struct TlsSelftestArguments {
     /// Kafka bootstrap servers.
     #[arg(long)]
     brokers: String,
@@ -47,87 +47,88 @@ pub(in crate::cli) struct Arguments {
     seconds: u64,
     /// Output format.
     #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
-    report: Report,
+    report: ReportFormat,
 }
 
 /// Exit code 0 only if every invalid client got the expected reason and no read failed.
-pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(arguments: TlsSelftestArguments) -> anyhow::Result<ExitCode> {
     let folder = WorkFolder::open(None)?;
     let tested = test(arguments, folder.path()).await;
     folder.keep_on_error(tested)
 }
 
-async fn test(arguments: Arguments, folder: &Path) -> anyhow::Result<ExitCode> {
-    let Arguments { brokers, seconds, report } = arguments;
-    let definitions = SimulatedWorkload::Payments.definitions_for_topic(&fill(&brokers, EVENTS).await?);
-    let lasts = Duration::from_secs(seconds);
+async fn test(arguments: TlsSelftestArguments, folder: &Path) -> anyhow::Result<ExitCode> {
+    let TlsSelftestArguments { brokers, seconds, report } = arguments;
+    let definitions = SimulatedWorkload::Payments.definitions_for_topic(&create_filled_topic(&brokers, EVENTS).await?);
+    let duration = Duration::from_secs(seconds);
     let begin = async |name: &str, tls: Option<TlsSettings>| {
         let folder = &folder.join(name);
-        let mut grid = LocalCluster::new(
+        let mut cluster = LocalCluster::new(
             LocalClusterSettings { folder, definitions: &definitions, brokers: &brokers, store: Vec::new(), tls },
             NODES,
         )?;
-        (1..=NODES).try_for_each(|node| grid.start(node))?;
-        grid.settle().await?;
-        anyhow::Ok(grid)
+        (1..=NODES).try_for_each(|node| cluster.start(node))?;
+        cluster.settle().await?;
+        anyhow::Ok(cluster)
     };
-    let grid = begin("plain", None).await?;
-    let plain = cpu_per_read(&grid, &Client::connect(&grid.addresses(), PATIENCE)?, lasts).await?;
-    drop(grid);
+    let cluster = begin("plain", None).await?;
+    let plain = cpu_per_read(&cluster, &Client::connect(&cluster.addresses(), CLIENT_TIMEOUTS)?, duration).await?;
+    drop(cluster);
 
     let ours = TestAuthority::new("ours")?;
     let others = TestAuthority::new("others")?;
     let certificates = folder.join("certificates");
     let own = ours.issue_files(&certificates, &[&ours], NODE, false)?;
-    let grid = begin("tls", Some(own.clone())).await?;
-    let reader = || Ok(NodeDialer::new(Some(TlsContext::load(own.clone())?)).client(&grid.addresses(), PATIENCE)?);
-    let tls = cpu_per_read(&grid, &reader()?, lasts).await?;
+    let cluster = begin("tls", Some(own.clone())).await?;
+    let connect =
+        || Ok(NodeDialer::new(Some(TlsContext::load(own.clone())?)).client(&cluster.addresses(), CLIENT_TIMEOUTS)?);
+    let tls = cpu_per_read(&cluster, &connect()?, duration).await?;
 
-    let address = grid.addresses().swap_remove(0);
-    let strangers = folder.join("strangers");
+    let address = cluster.addresses().swap_remove(0);
+    let invalid_clients = folder.join("strangers");
     let mut refused = 0;
     let mut unnamed = 0;
-    for (who, settings, part) in [
+    for (case, settings, part) in [
         (
             "trusts another authority",
-            Some(ours.issue_files(&strangers.join("a"), &[&others], NODE, false)?),
+            Some(ours.issue_files(&invalid_clients.join("a"), &[&others], NODE, false)?),
             "not signed by an authority in tls.ca",
         ),
         (
             "has a certificate of another authority",
-            Some(others.issue_files(&strangers.join("b"), &[&ours], NODE, false)?),
+            Some(others.issue_files(&invalid_clients.join("b"), &[&ours], NODE, false)?),
             "it does not trust the authority of our certificate",
         ),
         (
             "has an expired certificate",
-            Some(ours.issue_files(&strangers.join("c"), &[&ours], NODE, true)?),
+            Some(ours.issue_files(&invalid_clients.join("c"), &[&ours], NODE, true)?),
             "our certificate has expired",
         ),
         ("has no certificate", Some(TlsSettings { identity: None, ..own.clone() }), "it requires a client certificate"),
         ("does not use TLS", None, "it requires TLS"),
     ] {
         let dial = NodeDialer::new(settings.map(TlsContext::load).transpose()?);
-        let node = dial.connect_lazy(&Endpoint::from_shared(format!("http://{address}"))?.timeout(ANSWERS));
-        let told = probe_tls_failure(&node).await.unwrap_or_else(|| "nothing".to_owned());
-        (refused, unnamed) = (refused + 1, unnamed + u32::from(!told.contains(part)));
-        if let Report::Text = report {
-            say!("a client that {who}: {told}");
+        let node = dial.connect_lazy(&Endpoint::from_shared(format!("http://{address}"))?.timeout(REJECTION_TIMEOUT));
+        let reason = probe_tls_failure(&node).await.unwrap_or_else(|| "nothing".to_owned());
+        (refused, unnamed) = (refused + 1, unnamed + u32::from(!reason.contains(part)));
+        if let ReportFormat::Text = report {
+            say!("a client that {case}: {reason}");
         }
     }
-    let (reads, failed) = rotate(&certificates, [&ours, &others], reader).await?;
+    let (reads, failed) = rotate(&certificates, [&ours, &others], connect).await?;
     let found = json!({
         "workload": format!("{NODES} nodes, reads of 1 x 30 features"), "refused": refused, "unnamed": unnamed, "reads": reads,
         "failed_reads": failed, "read_cpu_us": { "plain": round(plain, 1), "tls": round(tls, 1) },
         "read_cpu_ratio": round(tls / plain, 2),
     });
-    tell(report, &found);
+    print_report(report, &found);
     Ok(if unnamed == 0 && failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn tell(report: Report, found: &Value) {
+fn print_report(report: ReportFormat, found: &Value) {
     match report {
-        Report::Json => say!("{found}"),
-        Report::Text => say!(
+        ReportFormat::Json => say!("{found}"),
+        ReportFormat::Text => say!(
             "{} of {} reads failed while certificates were replaced; CPU of a read: {} us, without TLS {} us",
             found["failed_reads"],
             found["reads"],
@@ -142,21 +143,21 @@ fn tell(report: Report, found: &Value) {
 async fn rotate(
     folder: &Path,
     [old, new]: [&TestAuthority; 2],
-    reader: impl Fn() -> anyhow::Result<Client>,
+    connect: impl Fn() -> anyhow::Result<Client>,
 ) -> anyhow::Result<(u64, u64)> {
     let steps: [(&TestAuthority, &[&TestAuthority]); 4] =
         [(old, &[old]), (old, &[old, new]), (new, &[old, new]), (new, &[new])];
     let mut reads = 0;
     let mut failed = 0;
-    let mut client = reader()?;
-    for (signed, believed) in steps {
-        signed.issue_files(folder, believed, NODE, false)?;
+    let mut client = connect()?;
+    for (signed, trusted) in steps {
+        signed.issue_files(folder, trusted, NODE, false)?;
         let begin = Instant::now();
         while begin.elapsed() < STEP {
-            if reads % READS_OF_ONE == 0 {
-                client = reader()?;
+            if reads % READS_PER_CLIENT == 0 {
+                client = connect()?;
             }
-            failed += u64::from(client.get_features(question(reads)).await.is_err());
+            failed += u64::from(client.get_features(read_request(reads)).await.is_err());
             reads += 1;
             tokio::time::sleep(PACE).await;
         }

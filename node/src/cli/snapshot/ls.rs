@@ -7,29 +7,29 @@ use featuregrid_server::cluster::snapshots::inventory::{RangeInventory, inventor
 use featuregrid_server::object_store::open::open;
 use serde_json::json;
 
-use crate::cli::output::{Output, say, table};
+use crate::cli::output::{OutputFormat, say, table};
 use crate::cli::store::StoreArguments;
 
 /// `featuregrid snapshot ls`
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Arguments {
+pub(in crate::cli) struct SnapshotListArguments {
     #[command(flatten)]
     store: StoreArguments,
     /// Output format.
     ///
     /// `json` prints an object for each range.
     #[arg(short, long, visible_alias = "report", value_enum, default_value = "table")]
-    output: Output,
+    output: OutputFormat,
 }
 
-pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(arguments: SnapshotListArguments) -> anyhow::Result<ExitCode> {
     let store = open(&arguments.store.settings()?).await?;
-    let kept = inventory(&store).await?;
+    let stored = inventory(&store).await?;
     match arguments.output {
-        Output::Json => kept.iter().for_each(|kept| say!("{}", as_json(kept))),
-        Output::Table => {
+        OutputFormat::Json => stored.iter().for_each(|stored| say!("{}", as_json(stored))),
+        OutputFormat::Table => {
             let heading = ["range", "epoch", "owner", "index", "age", "bytes", "v", "parts"];
-            table(&heading, &kept.iter().map(row).collect::<Vec<_>>());
+            table(&heading, &stored.iter().map(row).collect::<Vec<_>>());
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -40,23 +40,23 @@ fn kind(place: usize) -> &'static str {
     if place == 0 { "base" } else { "delta" }
 }
 
-fn as_json(kept: &RangeInventory) -> serde_json::Value {
-    let manifest = &kept.manifest;
+fn as_json(stored: &RangeInventory) -> serde_json::Value {
+    let manifest = &stored.manifest;
     // Partition ids as in tokens: for the first source, the id is the partition number.
     let v: BTreeMap<String, u64> =
-        kept.offsets().0.into_iter().map(|(partition, next)| (partition.0.to_string(), next)).collect();
+        stored.offsets().0.into_iter().map(|(partition, next)| (partition.0.to_string(), next)).collect();
     let parts = manifest.parts.iter().enumerate();
     let parts = parts.map(|(at, part)| json!({ "name": part.name, "kind": kind(at), "bytes": part.bytes }));
     json!({
         "range": manifest.range.to_string(), "epoch": manifest.epoch.0,
         "owner": manifest.owner.map(|owner| owner.to_string()), "control_index": manifest.index.0, "v": v,
-        "parts": parts.collect::<Vec<_>>(), "bytes": kept.bytes(), "age_ms": kept.age.0 / 1000,
+        "parts": parts.collect::<Vec<_>>(), "bytes": stored.bytes(), "age_ms": stored.age.0 / 1000,
     })
 }
 
-fn row(kept: &RangeInventory) -> Vec<String> {
-    let manifest = &kept.manifest;
-    let v: Vec<String> = kept.offsets().0.iter().map(|(partition, next)| format!("{partition}:{next}")).collect();
+fn row(stored: &RangeInventory) -> Vec<String> {
+    let manifest = &stored.manifest;
+    let v: Vec<String> = stored.offsets().0.iter().map(|(partition, next)| format!("{partition}:{next}")).collect();
     let parts = manifest.parts.iter().enumerate();
     let parts: Vec<String> = parts.map(|(at, part)| format!("{} {} {}", kind(at), part.name, part.bytes)).collect();
     vec![
@@ -64,8 +64,8 @@ fn row(kept: &RangeInventory) -> Vec<String> {
         manifest.epoch.0.to_string(),
         manifest.owner.map_or_else(|| "-".to_owned(), |owner| owner.to_string()),
         manifest.index.0.to_string(),
-        format!("{}s", kept.age.0 / 1_000_000),
-        kept.bytes().to_string(),
+        format!("{}s", stored.age.0 / 1_000_000),
+        stored.bytes().to_string(),
         v.join(" "),
         parts.join(", "),
     ]
@@ -96,10 +96,10 @@ mod tests {
             parts: vec![part("aa", 500), part("bb", 20)],
             nonce: Nonce(1),
         };
-        let kept = RangeInventory { manifest, age: Span::millis(12_345) };
+        let stored = RangeInventory { manifest, age: Span::millis(12_345) };
         let cells = ["1f/8", "3", "n2.7", "1", "12s", "520", "p0:70 s1p2:9", "base aa 500, delta bb 20"];
-        assert_eq!(row(&kept), cells);
-        let json = as_json(&kept);
+        assert_eq!(row(&stored), cells);
+        let json = as_json(&stored);
         assert_eq!((&json["v"], &json["age_ms"]), (&json!({ "0": 70, "1048578": 9 }), &json!(12_345)));
         assert_eq!(json["parts"][1], json!({ "name": "bb", "kind": "delta", "bytes": 20 }));
     }

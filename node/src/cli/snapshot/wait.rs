@@ -12,7 +12,7 @@ use crate::cli::{ADDRESS, client, duration};
 
 /// `featuregrid snapshot wait`
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Arguments {
+pub(in crate::cli) struct SnapshotWaitArguments {
     /// Address of the node.
     #[arg(long, default_value = ADDRESS)]
     address: String,
@@ -22,8 +22,8 @@ pub(in crate::cli) struct Arguments {
 }
 
 /// Exit code 0 only if everything was snapshotted in time.
-pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
-    let Arguments { address, wait } = arguments;
+pub(super) async fn run(arguments: SnapshotWaitArguments) -> anyhow::Result<ExitCode> {
+    let SnapshotWaitArguments { address, wait } = arguments;
     let begin = Instant::now();
     let mut client = client::admin(&address, wait).await?;
     loop {

@@ -19,16 +19,16 @@ const CLIENTS: usize = 4;
 /// Pause between reads. A few hundred reads per second leave most of the CPU to the node.
 const PAUSE: Duration = Duration::from_millis(10);
 /// Delay after a failed read; there is no backoff.
-const AGAIN: Duration = Duration::from_millis(50);
-const PATIENCE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to wait for the final replies. The last incarnation has already caught up by then.
-const LAST_MAX: Duration = Duration::from_secs(60);
+const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// Size of the uniform sample of replies that is compared with the reference implementation.
 const REPLIES_MAX: usize = 2000;
 
 /// The combined results of all clients.
 #[derive(Default)]
-pub(super) struct Told {
+pub(super) struct ClientResults {
     /// Successful reads.
     pub(super) reads: u64,
     pub(super) failed: u64,
@@ -38,109 +38,111 @@ pub(super) struct Told {
     pub(super) recoveries: Vec<Duration>,
     pub(super) replies: Vec<RecordedRead>,
     /// Start time of the current incarnation, until its first reply.
-    awaited: Option<Instant>,
+    restarted_at: Option<Instant>,
 }
 
-impl Told {
-    fn keep(&mut self, heard: RecordedRead, random: &mut RandomStream) {
+impl ClientResults {
+    fn sample(&mut self, recorded: RecordedRead, random: &mut RandomStream) {
         if self.replies.len() < REPLIES_MAX {
-            self.replies.push(heard);
+            self.replies.push(recorded);
         } else if let Some(place) = self.replies.get_mut(random.below(self.reads) as usize) {
-            *place = heard;
+            *place = recorded;
         }
     }
 }
 
-pub(super) struct Clients {
-    told: Arc<Mutex<Told>>,
+pub(super) struct RetryingClients {
+    results: Arc<Mutex<ClientResults>>,
     /// Makes each client stop after its next successful read.
     end: Arc<AtomicBool>,
     tasks: JoinSet<()>,
 }
 
-impl Clients {
+impl RetryingClients {
     /// Starts the clients. The node does not have to be running yet.
     pub(super) fn start(node: &Endpoint, workload: SimulatedWorkload, seed: u64) -> Self {
-        let told = Arc::default();
+        let results = Arc::default();
         let end = Arc::default();
         let mut tasks = JoinSet::new();
         for client in 0..CLIENTS {
             let random = RandomStream::new(seed).fork(&format!("client {client}"));
-            let client = Client {
+            let client = RetryingClient {
                 // Connects on the first request and reconnects as needed.
                 node: FeatureGridClient::new(node.connect_lazy()),
                 session: ReadSession::new(workload, random.fork("asked")),
                 random: random.fork("kept"),
-                told: Arc::clone(&told),
+                results: Arc::clone(&results),
                 end: Arc::clone(&end),
             };
             tasks.spawn(client.read());
         }
-        Self { told, end, tasks }
+        Self { results, end, tasks }
     }
 
     /// Records that a new incarnation starts now.
-    pub(super) fn await_life(&self) {
-        self.told.lock().awaited = Some(Instant::now());
+    pub(super) fn mark_restart(&self) {
+        self.results.lock().restarted_at = Some(Instant::now());
     }
 
     /// Waits for one more reply per client and returns the results.
     ///
     /// # Errors
     /// The node does not reply in time.
-    pub(super) async fn end(mut self) -> anyhow::Result<Told> {
+    pub(super) async fn end(mut self) -> anyhow::Result<ClientResults> {
         self.end.store(true, Ordering::Relaxed);
         let ended = async { while self.tasks.join_next().await.is_some() {} };
-        tokio::time::timeout(LAST_MAX, ended).await.context("the last process does not answer its clients")?;
-        let mut told = std::mem::take(&mut *self.told.lock());
-        told.recoveries.sort_unstable();
-        Ok(told)
+        tokio::time::timeout(FINAL_READ_TIMEOUT, ended)
+            .await
+            .context("the last process does not answer its clients")?;
+        let mut results = std::mem::take(&mut *self.results.lock());
+        results.recoveries.sort_unstable();
+        Ok(results)
     }
 }
 
-struct Client {
+struct RetryingClient {
     node: FeatureGridClient<Channel>,
     session: ReadSession,
     random: RandomStream,
-    told: Arc<Mutex<Told>>,
+    results: Arc<Mutex<ClientResults>>,
     end: Arc<AtomicBool>,
 }
 
-impl Client {
+impl RetryingClient {
     async fn read(mut self) {
         loop {
             let is_last = self.end.load(Ordering::Relaxed);
-            let is_answered = self.ask().await;
+            let is_answered = self.read_once().await;
             if is_answered && is_last {
                 return;
             }
-            tokio::time::sleep(if is_answered { PAUSE } else { AGAIN }).await;
+            tokio::time::sleep(if is_answered { PAUSE } else { RETRY_DELAY }).await;
         }
     }
 
     /// Sends one read and returns whether it succeeded.
-    async fn ask(&mut self) -> bool {
-        let asked = self.session.next_request();
+    async fn read_once(&mut self) -> bool {
+        let message = self.session.next_request();
         let begin = Instant::now();
-        let mut request = Request::new(asked.clone());
-        request.set_timeout(PATIENCE);
+        let mut request = Request::new(message.clone());
+        request.set_timeout(READ_TIMEOUT);
         let answer = self.node.get_features(request).await;
-        let mut told = self.told.lock();
+        let mut results = self.results.lock();
         let reply = match answer {
             Ok(reply) => reply.into_inner(),
             Err(status) => {
                 tracing::debug!(%status, "a read failed");
-                told.failed += 1;
+                results.failed += 1;
                 return false;
             }
         };
-        told.reads += 1;
-        told.regressions += u64::from(!self.session.observe(&reply));
+        results.reads += 1;
+        results.regressions += u64::from(!self.session.observe(&reply));
         // A request sent before the restart may have been served by the previous process.
-        if let Some(since) = told.awaited.take_if(|since| *since <= begin) {
-            told.recoveries.push(since.elapsed());
+        if let Some(since) = results.restarted_at.take_if(|since| *since <= begin) {
+            results.recoveries.push(since.elapsed());
         }
-        told.keep(RecordedRead { request: asked, reply }, &mut self.random);
+        results.sample(RecordedRead { request: message, reply }, &mut self.random);
         true
     }
 }

@@ -14,29 +14,29 @@ use featuregrid_server::disk::DataDir;
 use tokio::process::Child;
 use tonic::transport::Endpoint;
 
-use crate::cli::demo::Arguments;
+use crate::cli::demo::DemoArguments;
 
 /// A process that has not reached its crash point after this time is killed.
-const PATIENCE: Duration = Duration::from_secs(60);
+const CRASH_TIMEOUT: Duration = Duration::from_secs(60);
 /// Short enough that every incarnation passes the crash points of a commit.
 const SNAPSHOT_INTERVAL: &str = "1s";
 
-pub(super) struct Lives {
-    parent: NodeLauncher,
+pub(super) struct CrashingNode {
+    launcher: NodeLauncher,
     flags: Vec<(&'static str, OsString)>,
     /// The node's folder.
     data: PathBuf,
     /// The log file of all incarnations.
-    said: PathBuf,
+    log_file: PathBuf,
     /// The port on which every incarnation listens.
     port: ReservedPort,
 }
 
-impl Lives {
+impl CrashingNode {
     /// Prepares the folder. Nothing runs yet.
-    pub(super) fn new(arguments: &Arguments, data: &DataDir) -> anyhow::Result<Self> {
+    pub(super) fn new(arguments: &DemoArguments, data: &DataDir) -> anyhow::Result<Self> {
         let definitions = data.path("definitions.yaml");
-        let said = data.path("node.log");
+        let log_file = data.path("node.log");
         let data = data.path("node");
         std::fs::write(&definitions, arguments.definitions()).with_context(|| definitions.display().to_string())?;
         let port = ReservedPort::reserve()?;
@@ -50,10 +50,10 @@ impl Lives {
             ("--feast", "off".into()),
             ("--metrics", "off".into()),
         ];
-        let store = arguments.store.given();
+        let store = arguments.store.overrides();
         let store = store.into_iter().map(|given| (given.flag, OsString::from(given.value)));
         let flags = flags.into_iter().chain(store).collect();
-        Ok(Self { parent: NodeLauncher::new()?, flags, data, said, port })
+        Ok(Self { launcher: NodeLauncher::new()?, flags, data, log_file, port })
     }
 
     pub(super) fn address(&self) -> &str {
@@ -69,29 +69,29 @@ impl Lives {
         &self.data
     }
 
-    pub(super) fn said(&self) -> &Path {
-        &self.said
+    pub(super) fn log_file(&self) -> &Path {
+        &self.log_file
     }
 
     /// Runs one incarnation and returns whether it ended as scheduled. If not, it was killed after a timeout.
-    pub(super) async fn live(&self, end: KillTrigger) -> anyhow::Result<bool> {
+    pub(super) async fn run_incarnation(&self, end: KillTrigger) -> anyhow::Result<bool> {
         let begin = Instant::now();
-        let before = std::fs::metadata(&self.said).map_or(0, |said| said.len());
-        let mut node = self.begin(end)?;
-        let lasts = match end {
-            KillTrigger::At(..) => PATIENCE,
+        let before = std::fs::metadata(&self.log_file).map_or(0, |log_file| log_file.len());
+        let mut node = self.spawn(end)?;
+        let timeout = match end {
+            KillTrigger::At(..) => CRASH_TIMEOUT,
             KillTrigger::After(time) => time,
         };
-        let as_asked = match tokio::time::timeout(lasts, node.wait()).await {
+        let as_scheduled = match tokio::time::timeout(timeout, node.wait()).await {
             Ok(status) => {
                 let status = status?;
-                let words = self.words_since(before)?;
-                if !matches!(end, KillTrigger::At(point, _) if words.lines().any(|line| line == point.crash_message()))
+                let output = self.log_since(before)?;
+                if !matches!(end, KillTrigger::At(point, _) if output.lines().any(|line| line == point.crash_message()))
                 {
-                    let last = words.lines().last().unwrap_or_default();
-                    let said = self.said.display();
+                    let last = output.lines().last().unwrap_or_default();
+                    let log_file = self.log_file.display();
                     bail!(
-                        "the node ended unexpectedly ({status}); its last line is `{last}`, and its log is in {said}"
+                        "the node ended unexpectedly ({status}); its last line is `{last}`, and its log is in {log_file}"
                     );
                 }
                 true
@@ -105,25 +105,25 @@ impl Lives {
             KillTrigger::At(point, nth) => format!("{}, occurrence {nth}", point.name()),
             KillTrigger::After(_) => "running".to_owned(),
         };
-        let missed = if as_asked { "" } else { ", which was not reached" };
+        let missed = if as_scheduled { "" } else { ", which was not reached" };
         eprintln!("killed after {:.1} s: {how}{missed}", begin.elapsed().as_secs_f64());
-        Ok(as_asked)
+        Ok(as_scheduled)
     }
 
-    fn begin(&self, end: KillTrigger) -> anyhow::Result<Child> {
+    fn spawn(&self, end: KillTrigger) -> anyhow::Result<Child> {
         let environment = match end {
             KillTrigger::At(point, nth) => vec![(crash::CRASH_AT, format!("{}:{nth}", point.name()))],
             KillTrigger::After(_) => Vec::new(),
         };
-        self.parent.start(&self.flags, &environment, &self.said)
+        self.launcher.start(&self.flags, &environment, &self.log_file)
     }
 
     /// The log output after the first `before` bytes.
-    fn words_since(&self, before: u64) -> anyhow::Result<String> {
-        let mut file = File::open(&self.said)?;
+    fn log_since(&self, before: u64) -> anyhow::Result<String> {
+        let mut file = File::open(&self.log_file)?;
         file.seek(SeekFrom::Start(before))?;
-        let mut words = Vec::new();
-        file.read_to_end(&mut words)?;
-        Ok(String::from_utf8_lossy(&words).into_owned())
+        let mut output = Vec::new();
+        file.read_to_end(&mut output)?;
+        Ok(String::from_utf8_lossy(&output).into_owned())
     }
 }

@@ -63,18 +63,18 @@ fn page(bytes: &[u8]) {
     let ladders = plan.views.iter().flat_map(|view| (0..view.ladders.len()).map(move |ladder| (view, ladder as u16)));
     let ladders: Vec<_> = ladders.collect();
     let (view, ladder) = ladders[usize::from(*ladder) % ladders.len()];
-    let mut named = Vec::new();
-    key::encode(["u1"], &mut named);
-    let stands = PartitionPosition { max: Timestamp(1_767_268_800_000_000), ..PartitionPosition::start(1 << 20) };
+    let mut key_bytes = Vec::new();
+    key::encode(["u1"], &mut key_bytes);
+    let position = PartitionPosition { max: Timestamp(1_767_268_800_000_000), ..PartitionPosition::start(1 << 20) };
     let head = RangeHead {
         range: RangeId::WHOLE,
         index: plan.index,
-        positions: BTreeMap::from([(PartitionId(0), stands)]),
+        positions: BTreeMap::from([(PartitionId(0), position)]),
         since: None,
         rows: BTreeMap::new(),
         ids: Vec::new(),
     };
-    let page = SnapshotPage { view: view.id, ladder, key: named, bytes: bytes.to_vec() };
+    let page = SnapshotPage { view: view.id, ladder, key: key_bytes, bytes: bytes.to_vec() };
     let Some(state) = installed(plan, RangeSnapshot { head, pages: vec![page] }) else { return };
     assert_eq!(installed(plan, state.clone()), Some(state), "state changed in a snapshot round trip");
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::harness::{Program, Run, Scratch, brokers};
+use crate::harness::{BackgroundProcess, FinishedCommand, TestFolder, brokers};
 
 const IOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../node/lab/src/demo/iot.yaml");
 const IOT_TEXT: &str = include_str!("../../node/lab/src/demo/iot.yaml");
@@ -11,14 +11,14 @@ const IOT_TEXT: &str = include_str!("../../node/lab/src/demo/iot.yaml");
 fn explicit_port_must_be_free_but_default_port_need_not() {
     // If binding fails, the port is already in use, which serves the test as well.
     let _held = ["127.0.0.1:6566", "127.0.0.1:9464"].map(std::net::TcpListener::bind);
-    let scratch = Scratch::new();
+    let scratch = TestFolder::new();
     let definitions = concat!(env!("CARGO_MANIFEST_DIR"), "/accept/prefix.yaml");
     let data = scratch.at("data");
     let log = scratch.at("log.jsonl");
     let address = crate::digest::free_address();
     let serve = ["serve", "--definitions", definitions, "--data", &data, "--listen", &address];
-    let program = Program::logged(&[("FEATUREGRID_LOG", "warn")], &serve, &log);
-    let digest = Run::of(&["state", "digest", "--address", &address, "--wait", "60s"]);
+    let program = BackgroundProcess::logged(&[("FEATUREGRID_LOG", "warn")], &serve, &log);
+    let digest = FinishedCommand::of(&["state", "digest", "--address", &address, "--wait", "60s"]);
     assert_eq!(digest.code, Some(0), "{}", digest.stderr);
     assert_eq!(program.terminate(), Some(0));
     let log = std::fs::read_to_string(log).expect("it was written");
@@ -26,7 +26,7 @@ fn explicit_port_must_be_free_but_default_port_need_not() {
         assert!(log.contains(advice), "{log}");
     }
     for (flag, address) in [("--feast", "127.0.0.1:6566"), ("--metrics", "127.0.0.1:9464")] {
-        let refused = Run::of(&[&serve[..], &[flag, address]].concat());
+        let refused = FinishedCommand::of(&[&serve[..], &[flag, address]].concat());
         assert_eq!(refused.code, Some(1), "{}", refused.stderr);
         assert!(refused.stderr.contains(&format!("choose another {flag}")), "{}", refused.stderr);
     }
@@ -36,11 +36,11 @@ fn explicit_port_must_be_free_but_default_port_need_not() {
 fn serve_reports_a_taken_port_without_a_panic() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = taken.local_addr().expect("it is bound").to_string();
-    let scratch = Scratch::new();
+    let scratch = TestFolder::new();
     let definitions = concat!(env!("CARGO_MANIFEST_DIR"), "/accept/prefix.yaml");
     let serve = ["serve", "--definitions", definitions, "--data", &scratch.at("data"), "--metrics", "off"];
     for flags in [["--listen", &address, "--feast", "off"], ["--listen", "127.0.0.1:0", "--feast", &address]] {
-        let refused = Run::of(&[&serve[..], &flags].concat());
+        let refused = FinishedCommand::of(&[&serve[..], &flags].concat());
         assert_eq!(refused.code, Some(1), "{}", refused.stderr);
         assert!(refused.stderr.contains("; choose another --"), "{}", refused.stderr);
         assert!(!refused.stderr.contains("panicked"), "{}", refused.stderr);
@@ -49,9 +49,10 @@ fn serve_reports_a_taken_port_without_a_panic() {
 
 #[test]
 fn doctor_reports_missing_prerequisites() {
-    let scratch = Scratch::new();
+    let scratch = TestFolder::new();
     let definitions = scratch.write("definitions.yaml", &IOT_TEXT.replace("topic: ", "topic: nobody-made-"));
-    let of = |arguments: &[&str]| Run::of(&[&["doctor", "-o", "json", "--definitions"], arguments].concat());
+    let of =
+        |arguments: &[&str]| FinishedCommand::of(&[&["doctor", "-o", "json", "--definitions"], arguments].concat());
     let well = of(&[&definitions]);
     assert_eq!(well.code, Some(0), "{}", well.stdout);
     let waits = of(&[&definitions, "--brokers", brokers()]);
@@ -64,27 +65,27 @@ fn doctor_reports_missing_prerequisites() {
 
 #[test]
 fn config_show_reports_the_source_of_each_setting() {
-    let scratch = Scratch::new();
+    let scratch = TestFolder::new();
     let file = scratch.write("grid.yaml", "node:\n  ranges: 64\nserve:\n  listen: 127.0.0.1:7999\n");
     let show = ["config", "show", "--effective", "--config", &file];
-    let report = Run::of(&[&show[..], &["--listen", "127.0.0.1:0", "-o", "json"]].concat()).report();
+    let report = FinishedCommand::of(&[&show[..], &["--listen", "127.0.0.1:0", "-o", "json"]].concat()).report();
     assert_eq!(report["node.ranges"]["value"], "64", "{report}");
     assert_eq!(report["node.ranges"]["from"], format!("{file}:2"), "{report}");
     assert_eq!(report["serve.listen"]["from"], "flag --listen", "{report}");
     assert_eq!(report["node.memory_budget"]["from"], "default", "{report}");
 
     // Without --effective the output is a configuration file with the default values.
-    let reference = Run::of(&["config", "show"]);
+    let reference = FinishedCommand::of(&["config", "show"]);
     let file = scratch.write("reference.yaml", &reference.stdout);
-    let run = Run::of(&["config", "show", "--effective", "--config", &file, "-o", "json"]).report();
+    let run = FinishedCommand::of(&["config", "show", "--effective", "--config", &file, "-o", "json"]).report();
     assert_eq!(run["serve.listen"]["value"], "127.0.0.1:7450", "{run}");
 }
 
 #[test]
 fn unknown_setting_is_reported_with_its_location() {
-    let scratch = Scratch::new();
+    let scratch = TestFolder::new();
     let file = scratch.write("grid.yaml", "node:\n  rangs: 64\n");
-    let run = Run::of(&["serve", "--config", &file]);
+    let run = FinishedCommand::of(&["serve", "--config", &file]);
     assert_eq!(run.code, Some(1), "{}", run.stdout);
     assert!(
         run.stderr.contains("grid.yaml:2:3: there is no setting `node.rangs`; did you mean `node.ranges`?"),
@@ -96,7 +97,7 @@ fn unknown_setting_is_reported_with_its_location() {
 #[test]
 fn unreachable_node_error_suggests_serve() {
     for command in [&["get", "v", "k=1"][..], &["status"], &["actor", "show", "k=1"], &["dlq", "ls"]] {
-        let run = Run::of(&[command, &["--address", "127.0.0.1:9"]].concat());
+        let run = FinishedCommand::of(&[command, &["--address", "127.0.0.1:9"]].concat());
         assert_eq!(run.code, Some(1), "{command:?}");
         assert!(run.stderr.contains("featuregrid serve"), "{command:?}: {}", run.stderr);
     }
@@ -105,7 +106,7 @@ fn unreachable_node_error_suggests_serve() {
 #[test]
 fn completions_list_the_commands() {
     for shell in ["bash", "zsh", "fish"] {
-        let run = Run::of(&["completions", shell]);
+        let run = FinishedCommand::of(&["completions", shell]);
         assert_eq!(run.code, Some(0), "{}", run.stderr);
         assert!(run.stdout.contains("produce") && run.stdout.contains("completions"), "{shell}");
     }
@@ -115,7 +116,7 @@ fn completions_list_the_commands() {
 fn simulated_readings_are_counted_and_read() {
     let topic = ["--brokers", brokers(), "--topic", "raw_readings"];
     let produce = ["produce", "sensors", "--count", "3000", "--create", "3", "-o", "json"];
-    let report = Run::of(&[&produce[..], &topic].concat()).report();
+    let report = FinishedCommand::of(&[&produce[..], &topic].concat()).report();
     assert_eq!(report["records"], 3000, "{report}");
     assert_eq!(report["topic"], "raw_readings", "{report}");
     assert!(
@@ -124,7 +125,7 @@ fn simulated_readings_are_counted_and_read() {
     );
 
     let digest = ["state", "digest", "-o", "json", "--definitions", IOT, "--brokers", brokers()];
-    let digest = Run::of(&digest).report();
+    let digest = FinishedCommand::of(&digest).report();
     let read: u64 = digest["v"].as_object().into_iter().flatten().filter_map(|(_, next)| next.as_u64()).sum();
     assert_eq!(read, 3000, "{digest}");
     assert!(digest["pages"].as_u64() > Some(50), "{digest}");
@@ -135,12 +136,13 @@ fn simulated_readings_are_counted_and_read() {
 fn produce_keeps_its_rate_and_stops_on_sigterm() {
     let topic = ["--brokers", brokers(), "--topic", "paced", "--create", "1"];
     let begin = Instant::now();
-    let report =
-        Run::of(&[&["produce", "clicks", "--rate", "200/s", "--duration", "2s", "-o", "json"][..], &topic].concat());
+    let report = FinishedCommand::of(
+        &[&["produce", "clicks", "--rate", "200/s", "--duration", "2s", "-o", "json"][..], &topic].concat(),
+    );
     assert_eq!(report.report()["records"], 400);
     assert!(begin.elapsed() >= Duration::from_millis(1900));
 
-    let endless = Program::start(&[&["produce", "payments", "--rate", "50/s"][..], &topic].concat());
+    let endless = BackgroundProcess::start(&[&["produce", "payments", "--rate", "50/s"][..], &topic].concat());
     std::thread::sleep(Duration::from_secs(1));
     assert_eq!(endless.terminate(), Some(0));
 }

@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use crate::harness::{Run, brokers};
+use crate::harness::{FinishedCommand, brokers};
 
 fn check(report: &Value, events: u64) {
     assert_eq!(report["differing"], 0, "{report}");
@@ -21,7 +21,8 @@ fn check(report: &Value, events: u64) {
 
 #[test]
 fn embedded_log_matches_the_reference() {
-    let run = Run::of(&["demo", "fraud", "--events", "50000", "--seed", "3", "--verify", "--report", "json"]);
+    let run =
+        FinishedCommand::of(&["demo", "fraud", "--events", "50000", "--seed", "3", "--verify", "--report", "json"]);
     check(&run.report(), 50_000);
 }
 
@@ -29,13 +30,13 @@ fn embedded_log_matches_the_reference() {
 fn real_topic_matches_the_reference() {
     let topic = ["--brokers", brokers(), "--topic", "demo-verify"];
     let run = ["demo", "fraud", "--events", "100000", "--seed", "4", "--verify", "--report", "json"];
-    check(&Run::of(&[&run[..], &topic[..]].concat()).report(), 100_000);
+    check(&FinishedCommand::of(&[&run[..], &topic[..]].concat()).report(), 100_000);
 }
 
 #[test]
 fn iot_and_reco_demos_match_the_reference() {
     for demo in ["iot", "reco"] {
-        let run = Run::of(&["demo", demo, "--events", "8000", "--seed", "3", "--verify", "-o", "json"]);
+        let run = FinishedCommand::of(&["demo", demo, "--events", "8000", "--seed", "3", "--verify", "-o", "json"]);
         let report = run.report();
         assert_eq!(report["differing"], 0, "{demo}: {report}");
         assert_eq!(report["accounting"], "holds", "{demo}: {report}");
@@ -46,7 +47,7 @@ fn iot_and_reco_demos_match_the_reference() {
 #[test]
 fn cluster_matches_the_reference_under_chaos() {
     let demo = ["demo", "fraud", "--nodes", "3", "--chaos", "--verify", "--for", "50s", "--report", "json"];
-    let run = Run::of(&[&demo[..], &["--brokers", brokers(), "--topic", "chaos"]].concat());
+    let run = FinishedCommand::of(&[&demo[..], &["--brokers", brokers(), "--topic", "chaos"]].concat());
     let report = run.last_line();
     // The numbers of failed reads and injected faults depend on machine load, so they are not checked.
     assert_eq!(report["differing"], 0, "{report}");
@@ -57,7 +58,7 @@ fn cluster_matches_the_reference_under_chaos() {
 
 #[test]
 fn a_live_demo_prints_json_lines_into_a_pipe() {
-    let run = Run::of(&["demo", "fraud", "--events", "2000", "--for", "2s"]);
+    let run = FinishedCommand::of(&["demo", "fraud", "--events", "2000", "--for", "2s"]);
     let line = run.report();
     assert!(line["features"]["u1"]["spend_1h"].is_number(), "{line}");
     assert!(line["freshness_ms"]["p99"].is_number(), "{line}");
@@ -66,7 +67,17 @@ fn a_live_demo_prints_json_lines_into_a_pipe() {
 
 #[test]
 fn a_wrong_window_is_noticed_and_shown() {
-    let run = Run::of(&["demo", "fraud", "--events", "20000", "--seed", "3", "--verify", "--plant", "tail_off_by_one"]);
+    let run = FinishedCommand::of(&[
+        "demo",
+        "fraud",
+        "--events",
+        "20000",
+        "--seed",
+        "3",
+        "--verify",
+        "--plant",
+        "tail_off_by_one",
+    ]);
     assert_eq!(run.code, Some(1), "{}", run.stderr);
     assert!(run.stdout.contains("view key feature as_of want got"), "{}", run.stdout);
 }

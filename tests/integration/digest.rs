@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use crate::harness::{Program, Run, Scratch, brokers};
+use crate::harness::{BackgroundProcess, FinishedCommand, TestFolder, brokers};
 
 const DEFINITIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/accept/fraud.yaml");
 
 fn fill(topic: &str) {
     let run = ["demo", "fraud", "--events", "60000", "--seed", "5", "--verify", "--report", "json"];
-    Run::of(&[&run[..], &["--brokers", brokers(), "--topic", topic]].concat()).report();
+    FinishedCommand::of(&[&run[..], &["--brokers", brokers(), "--topic", topic]].concat()).report();
 }
 
 fn digest(arguments: &[&str]) -> (String, String) {
-    let report = Run::of(&[&["state", "digest", "--report", "json"], arguments].concat()).report();
+    let report = FinishedCommand::of(&[&["state", "digest", "--report", "json"], arguments].concat()).report();
     (report["sha256"].as_str().unwrap_or_default().to_owned(), report["v"].to_string())
 }
 
@@ -26,7 +26,7 @@ pub(crate) fn free_address() -> String {
 #[expect(clippy::disallowed_methods, reason = "real processes run in real time")]
 fn digest_is_independent_of_ranges_order_and_crashes() {
     fill("payments");
-    let scratch = Scratch::new();
+    let scratch = TestFolder::new();
     let topic = ["--definitions", DEFINITIONS, "--brokers", brokers()];
     let rebuilt = |data: &str, more: &[&str]| digest(&[&topic[..], &["--data", &scratch.at(data)], more].concat());
     let few = rebuilt("few", &["--ranges", "64"]);
@@ -37,10 +37,10 @@ fn digest_is_independent_of_ranges_order_and_crashes() {
     let address = &free_address();
     let data = scratch.at("served");
     let serve = [&["serve"], &topic[..], &["--data", &data, "--listen", address, "--feast", "off"]].concat();
-    let first = Program::start(&serve);
+    let first = BackgroundProcess::start(&serve);
     std::thread::sleep(Duration::from_millis(700)); // roughly mid-ingest; any point must work
     first.kill_9();
-    let second = Program::start(&serve);
+    let second = BackgroundProcess::start(&serve);
     assert_eq!(digest(&["--address", address, "--wait", "60s"]), few);
     assert_eq!(second.terminate(), Some(0));
 }

@@ -8,58 +8,58 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use crate::digest::free_address;
-use crate::harness::{Program, Run, S3, Scratch, Topic, brokers};
+use crate::harness::{BackgroundProcess, FinishedCommand, S3Server, TestFolder, TestTopic, brokers};
 
 const DEFINITIONS: &str = include_str!("../accept/fraud.yaml");
 const RECORDS: u64 = 20_000;
 
 /// A node with its state in an S3 bucket.
-struct Grid {
-    s3: S3,
-    scratch: Scratch,
+struct DurableNodeFixture {
+    s3: S3Server,
+    scratch: TestFolder,
     definitions: String,
     topic: &'static str,
     address: String,
-    lives: u32,
+    incarnations: u32,
 }
 
-impl Grid {
+impl DurableNodeFixture {
     fn new(topic: &'static str) -> Self {
-        let s3 = S3::start();
-        let scratch = Scratch::new();
+        let s3 = S3Server::start();
+        let scratch = TestFolder::new();
         let definitions = DEFINITIONS.replace("topic: payments", &format!("topic: {topic}"));
         let definitions = scratch.write("definitions.yaml", &definitions);
-        Self { s3, scratch, definitions, topic, address: free_address(), lives: 0 }
+        Self { s3, scratch, definitions, topic, address: free_address(), incarnations: 0 }
     }
 
     /// Produces records: dated over the last two days at full speed, or with current timestamps if a rate is given.
     fn fill(&self, records: u64, rate: &[&str]) {
         let records = records.to_string();
         let produce = ["produce", "payments", "--brokers", brokers()];
-        let run = Run::of(&[&produce[..], &["--topic", self.topic, "--count", &records], rate].concat());
+        let run = FinishedCommand::of(&[&produce[..], &["--topic", self.topic, "--count", &records], rate].concat());
         assert_eq!(run.code, Some(0), "{}", run.stderr);
     }
 
     fn serve(&mut self) -> Vec<String> {
-        self.lives += 1; // a new data folder each time: only the bucket persists
-        let data = self.scratch.at(&format!("data-{}", self.lives));
+        self.incarnations += 1; // a new data folder each time: only the bucket persists
+        let data = self.scratch.at(&format!("data-{}", self.incarnations));
         let serve = ["serve", "--definitions", &self.definitions, "--brokers", brokers(), "--data", &data];
         let store = ["--store", "s3://grid/kept", "--snapshot-interval", "1s", "--listen", &self.address];
         let quiet = ["--ranges", "16", "--feast", "off", "--metrics", "off"];
         [&serve[..], &store, &quiet].concat().into_iter().map(str::to_owned).collect()
     }
 
-    fn start(&mut self) -> Program {
+    fn start(&mut self) -> BackgroundProcess {
         let arguments = self.serve();
-        Program::within(&self.s3.environment(), &arguments.iter().map(String::as_str).collect::<Vec<_>>())
+        BackgroundProcess::with_env(&self.s3.environment(), &arguments.iter().map(String::as_str).collect::<Vec<_>>())
     }
 
-    fn of_node(&self, command: &[&str]) -> Run {
-        Run::of(&[command, &["--address", &self.address]].concat())
+    fn of_node(&self, command: &[&str]) -> FinishedCommand {
+        FinishedCommand::of(&[command, &["--address", &self.address]].concat())
     }
 
-    fn of_store(&self, command: &[&str]) -> Run {
-        Run::within(&self.s3.environment(), &[command, &["--store", "s3://grid/kept"]].concat())
+    fn of_store(&self, command: &[&str]) -> FinishedCommand {
+        FinishedCommand::with_env(&self.s3.environment(), &[command, &["--store", "s3://grid/kept"]].concat())
     }
 
     /// The state digest, once the whole log is applied.
@@ -71,7 +71,7 @@ impl Grid {
         self.of_node(&["status", "-o", "json"]).last_line()
     }
 
-    fn get(&self, more: &[&str]) -> Run {
+    fn get(&self, more: &[&str]) -> FinishedCommand {
         self.of_node(&[&["get", "user_spend", "user_id=u1", "-o", "json"][..], more].concat())
     }
 
@@ -95,38 +95,38 @@ fn least(ranges: &[Value], partitions: u64) -> Vec<i64> {
 }
 
 fn eventually(what: &str, is: impl Fn() -> bool) {
-    let late = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_secs(60);
     while !is() {
-        assert!(Instant::now() < late, "{what}");
+        assert!(Instant::now() < deadline, "{what}");
         std::thread::sleep(Duration::from_millis(100));
     }
 }
 
 #[test]
 fn node_recovers_from_the_bucket_and_reports_damaged_parts() {
-    let topic = Topic::create("kept", 2, &[]);
-    let mut grid = Grid::new("kept");
-    grid.fill(RECORDS, &[]);
-    let node = grid.start();
-    let before = grid.digest();
-    let recovery = grid.status()["recovery"].clone();
+    let topic = TestTopic::create("kept", 2, &[]);
+    let mut fixture = DurableNodeFixture::new("kept");
+    fixture.fill(RECORDS, &[]);
+    let node = fixture.start();
+    let before = fixture.digest();
+    let recovery = fixture.status()["recovery"].clone();
     assert_eq!(
         (&recovery["from"], recovery["replayed_records"].as_u64()),
         (&"log".into(), Some(RECORDS)),
         "{recovery}"
     );
-    grid.make_durable();
-    let ranges = grid.ranges();
+    fixture.make_durable();
+    let ranges = fixture.ranges();
     let durable = least(&ranges, 2);
     assert_eq!((ranges.len(), durable.iter().sum::<i64>()), (16, RECORDS as i64), "{ranges:?}");
     eventually("tools see what is durable", || topic.committed("featuregrid-payments") == durable);
     node.kill_9();
 
-    (0..2).for_each(|partition| topic.cut(partition, durable[partition as usize]));
-    grid.fill(100, &["--rate", "200/s"]);
-    let node = grid.start();
-    assert_ne!(grid.digest()["sha256"], before["sha256"], "there is something new");
-    let status = grid.status();
+    (0..2).for_each(|partition| topic.delete_before(partition, durable[partition as usize]));
+    fixture.fill(100, &["--rate", "200/s"]);
+    let node = fixture.start();
+    assert_ne!(fixture.digest()["sha256"], before["sha256"], "there is something new");
+    let status = fixture.status();
     let recovery = &status["recovery"];
     assert_eq!(
         (&recovery["from"], recovery["replayed_records"].as_u64()),
@@ -135,65 +135,67 @@ fn node_recovers_from_the_bucket_and_reports_damaged_parts() {
     );
     assert!(status["durability"]["debt_bytes"].as_u64() <= status["durability"]["debt_bytes_max"].as_u64());
     // One record changes one range; the idle ranges advance through the node record.
-    grid.make_durable();
-    grid.fill(1, &[]);
-    grid.make_durable();
-    assert_eq!(least(&grid.ranges(), 2).iter().sum::<i64>(), RECORDS as i64 + 101);
+    fixture.make_durable();
+    fixture.fill(1, &[]);
+    fixture.make_durable();
+    assert_eq!(least(&fixture.ranges(), 2).iter().sum::<i64>(), RECORDS as i64 + 101);
     node.kill_9();
 
-    let whole = grid.of_store(&["snapshot", "verify"]);
+    let whole = fixture.of_store(&["snapshot", "verify"]);
     assert_eq!(whole.code, Some(0), "{}{}", whole.stdout, whole.stderr);
     assert!(whole.stdout.starts_with("ranges=16 parts=") && whole.stdout.ends_with(" damaged=0\n"), "{}", whole.stdout);
-    let ranges = grid.ranges();
+    let ranges = fixture.ranges();
     let range = ranges[3]["range"].as_str();
     let name = ranges[3]["parts"][0]["name"].as_str();
     let range = range.unwrap_or_default();
     let name = name.unwrap_or_default();
-    grid.s3.flip(&format!("kept/part/{range}/{name}"), 300);
-    let damaged = grid.of_store(&["snapshot", "verify"]);
-    let said = format!("damaged: part {name} of range {range}, bytes 4..");
+    fixture.s3.flip(&format!("kept/part/{range}/{name}"), 300);
+    let damaged = fixture.of_store(&["snapshot", "verify"]);
+    let expected = format!("damaged: part {name} of range {range}, bytes 4..");
     assert_eq!(damaged.code, Some(1), "{}", damaged.stderr);
-    assert!(damaged.stdout.contains(&said) && damaged.stdout.contains("the checksum of block 0 does not match"));
+    assert!(damaged.stdout.contains(&expected) && damaged.stdout.contains("the checksum of block 0 does not match"));
     assert!(damaged.stdout.ends_with(" damaged=1\n"), "{}", damaged.stdout);
-    let arguments = grid.serve();
-    let refused = Run::within(&grid.s3.environment(), &arguments.iter().map(String::as_str).collect::<Vec<_>>());
+    let arguments = fixture.serve();
+    let refused =
+        FinishedCommand::with_env(&fixture.s3.environment(), &arguments.iter().map(String::as_str).collect::<Vec<_>>());
     assert_eq!(refused.code, Some(1), "{}", refused.stderr);
     assert!(refused.stderr.contains(name) && refused.stderr.contains("checksum"), "{}", refused.stderr);
 }
 
 #[test]
 fn reply_reports_staleness() {
-    let topic = Topic::create("ages", 2, &[]);
-    let mut grid = Grid::new("ages");
-    grid.fill(1000, &[]);
-    let node = grid.start();
-    grid.make_durable();
-    let age =
-        |run: &Run| run.report()["staleness_ms"].as_u64().unwrap_or_else(|| panic!("no staleness: {}", run.stdout));
-    assert!(age(&grid.get(&["--max-staleness", "2s"])) <= 2000);
+    let topic = TestTopic::create("ages", 2, &[]);
+    let mut fixture = DurableNodeFixture::new("ages");
+    fixture.fill(1000, &[]);
+    let node = fixture.start();
+    fixture.make_durable();
+    let age = |run: &FinishedCommand| {
+        run.report()["staleness_ms"].as_u64().unwrap_or_else(|| panic!("no staleness: {}", run.stdout))
+    };
+    assert!(age(&fixture.get(&["--max-staleness", "2s"])) <= 2000);
 
     topic.delete();
-    Topic::create("ages", 2, &[]);
+    TestTopic::create("ages", 2, &[]);
     eventually("every partition halts", || {
-        let status = grid.status();
+        let status = fixture.status();
         let is_halted =
             |partition: &Value| partition["halted"].as_str().is_some_and(|why| why.contains("created again"));
         status["partitions"].as_array().is_some_and(|partitions| partitions.iter().all(is_halted))
     });
-    let first = age(&grid.get(&[]));
+    let first = age(&fixture.get(&[]));
     std::thread::sleep(Duration::from_secs(1));
-    let second = age(&grid.get(&[]));
+    let second = age(&fixture.get(&[]));
     assert!(second >= first + 1000, "{first} {second}");
-    let refused = grid.get(&["--max-staleness", "500ms"]);
+    let refused = fixture.get(&["--max-staleness", "500ms"]);
     assert_eq!(refused.code, Some(1), "{}", refused.stdout);
     assert!(refused.stderr.contains("older than `max_staleness`") && refused.stderr.contains("created again"));
-    assert_eq!(grid.of_node(&["snapshot", "wait"]).code, Some(1), "a halted partition is never snapshotted");
+    assert_eq!(fixture.of_node(&["snapshot", "wait"]).code, Some(1), "a halted partition is never snapshotted");
 
     // After a restart, staleness continues from the data in the bucket.
     node.kill_9();
-    let node = grid.start();
-    eventually("it answers", || grid.get(&[]).code == Some(0));
-    assert!(age(&grid.get(&[])) > second);
-    assert_eq!(grid.get(&["--max-staleness", "1h"]).code, Some(0));
+    let node = fixture.start();
+    eventually("it answers", || fixture.get(&[]).code == Some(0));
+    assert!(age(&fixture.get(&[])) > second);
+    assert_eq!(fixture.get(&["--max-staleness", "1h"]).code, Some(0));
     assert_eq!(node.terminate(), Some(0));
 }

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::harness::{Run, Scratch};
+use crate::harness::{FinishedCommand, TestFolder};
 
 const EDGE: &str = "project: edge
 entities:
@@ -23,28 +23,28 @@ feature_views:
       mean: { mean: amount, windows: [5m] }
 ";
 
-fn eval(definitions: &str, events: &str, spine: &str) -> Run {
-    let scratch = Scratch::new();
+fn eval(definitions: &str, events: &str, spine: &str) -> FinishedCommand {
+    let scratch = TestFolder::new();
     let definitions = scratch.write("definitions.yaml", definitions);
     let events = scratch.write("events.jsonl", events);
     let spine = scratch.write("spine.jsonl", spine);
-    Run::of(&["eval", &definitions, "--events", &events, "--spine", &spine])
+    FinishedCommand::of(&["eval", &definitions, "--events", &events, "--spine", &spine])
 }
 
-fn rows(run: &Run) -> Vec<Value> {
+fn rows(run: &FinishedCommand) -> Vec<Value> {
     assert_eq!(run.code, Some(0), "{}", run.stderr);
     run.stdout.lines().map(|line| serde_json::from_str(line).expect("one JSON object per line")).collect()
 }
 
-fn spine(user: &str, instants: &[&str]) -> String {
-    instants.iter().map(|at| format!("{{\"user_id\":\"{user}\",\"as_of\":\"2026-01-01T{at}\"}}\n")).collect()
+fn spine(user: &str, times: &[&str]) -> String {
+    times.iter().map(|at| format!("{{\"user_id\":\"{user}\",\"as_of\":\"2026-01-01T{at}\"}}\n")).collect()
 }
 
 #[test]
 fn a_window_opens_after_its_event_and_closes_at_a_hop() {
-    let instants = ["12:00:00Z", "12:00:00.000001Z", "12:05:00Z", "12:05:04.999999Z", "12:05:05Z"];
+    let times = ["12:00:00Z", "12:00:00.000001Z", "12:05:00Z", "12:05:04.999999Z", "12:05:05Z"];
     let event = "{\"user_id\":\"u1\",\"amount\":10,\"ts\":\"2026-01-01T12:00:00Z\"}\n";
-    let rows = rows(&eval(EDGE, event, &spine("u1", &instants)));
+    let rows = rows(&eval(EDGE, event, &spine("u1", &times)));
     let status: Vec<_> = rows.iter().map(|row| row["status"]["count_5m"].as_str().unwrap_or_default()).collect();
     assert_eq!(status, ["NOT_FOUND", "PRESENT", "PRESENT", "PRESENT", "PRESENT"]);
     let counts: Vec<_> = rows.iter().map(|row| row["features"]["count_5m"].as_i64()).collect();

@@ -10,7 +10,7 @@ mod topic;
 pub(crate) use kafka::brokers;
 #[cfg(feature = "tls")]
 pub(crate) use kafka::secure_brokers;
-pub(crate) use program::{Program, Run};
-pub(crate) use s3::{Careless, S3};
-pub(crate) use scratch::Scratch;
-pub(crate) use topic::{Line, Topic};
+pub(crate) use program::{BackgroundProcess, FinishedCommand};
+pub(crate) use s3::{S3Server, UnconditionalS3Server};
+pub(crate) use scratch::TestFolder;
+pub(crate) use topic::{TestTopic, TestTopicRecord};

@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use crate::digest::free_address;
-use crate::harness::{Line, Program, Run, Scratch, Topic, brokers};
+use crate::harness::{BackgroundProcess, FinishedCommand, TestFolder, TestTopic, TestTopicRecord, brokers};
 use crate::telemetry;
 
 const BASE_MS: i64 = 1_767_225_600_000; // 2026-01-01T00:00:00Z
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn definitions(topic: &str) -> String {
     format!(
@@ -41,10 +41,10 @@ fn payload(user: usize, at: i64) -> Vec<u8> {
 }
 
 /// Produces records 10 ms apart, round robin over `partitions`.
-fn fill(topic: &Topic, count: usize, partitions: std::ops::Range<i32>, settings: &[(&str, &str)]) {
+fn fill(topic: &TestTopic, count: usize, partitions: std::ops::Range<i32>, settings: &[(&str, &str)]) {
     let width = partitions.len();
     let values: Vec<_> = (0..count).map(|at| payload(at % 7, BASE_MS + 10 * at as i64)).collect();
-    let lines: Vec<Line<'_>> = values
+    let lines: Vec<TestTopicRecord<'_>> = values
         .iter()
         .enumerate()
         .map(|(at, value)| {
@@ -55,20 +55,20 @@ fn fill(topic: &Topic, count: usize, partitions: std::ops::Range<i32>, settings:
 }
 
 /// A node that consumes a topic.
-struct Served {
-    scratch: Scratch,
+struct KafkaNodeFixture {
+    scratch: TestFolder,
     definitions: String,
     address: String,
-    program: Option<Program>,
+    program: Option<BackgroundProcess>,
 }
 
-impl Served {
+impl KafkaNodeFixture {
     fn start(topic: &str, more: &[&str]) -> Self {
         Self::with(&definitions(topic), more)
     }
 
     fn with(definitions: &str, more: &[&str]) -> Self {
-        let scratch = Scratch::new();
+        let scratch = TestFolder::new();
         let definitions = scratch.write("definitions.yaml", definitions);
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("loopback has a free port");
         let address = listener.local_addr().expect("a bound socket has an address").to_string();
@@ -83,7 +83,8 @@ impl Served {
         let log = self.scratch.at("log.txt");
         let base = ["serve", "--definitions", &self.definitions, "--brokers", brokers(), "--data", &data];
         let arguments = [&base[..], &["--listen", &self.address, "--feast", "off"], more].concat();
-        self.program = Some(Program::logged(&[("FEATUREGRID_LOG", "warn,featuregrid=info")], &arguments, &log));
+        self.program =
+            Some(BackgroundProcess::logged(&[("FEATUREGRID_LOG", "warn,featuregrid=info")], &arguments, &log));
     }
 
     fn stop(&mut self) {
@@ -98,24 +99,24 @@ impl Served {
     }
 
     /// Polls the status until it satisfies the predicate.
-    fn status(&self, wish: &str, is: impl Fn(&Value) -> bool) -> Value {
-        let late = Instant::now() + PATIENCE;
+    fn status(&self, description: &str, is: impl Fn(&Value) -> bool) -> Value {
+        let deadline = Instant::now() + TIMEOUT;
         loop {
-            let run = Run::of(&["status", "--address", &self.address, "-o", "json"]);
+            let run = FinishedCommand::of(&["status", "--address", &self.address, "-o", "json"]);
             let status = serde_json::from_str(run.stdout.lines().last().unwrap_or_default()).unwrap_or(Value::Null);
             if is(&status) {
                 return status;
             }
-            assert!(Instant::now() < late, "no {wish} in {status}\n{}{}", run.stderr, self.log());
+            assert!(Instant::now() < deadline, "no {description} in {status}\n{}{}", run.stderr, self.log());
             std::thread::sleep(Duration::from_millis(100));
         }
     }
 
-    fn has(&self, records: u64) -> Value {
+    fn wait_for_records(&self, records: u64) -> Value {
         self.status(&format!("{records} records"), |status| sum(status, "records") == records)
     }
 
-    fn halted(&self, by: &str) -> Value {
+    fn wait_for_halt(&self, by: &str) -> Value {
         self.status(by, |status| status["partitions"][0]["halted"].as_str().is_some_and(|halted| halted.contains(by)))
     }
 }
@@ -127,12 +128,12 @@ fn sum(status: &Value, counter: &str) -> u64 {
 
 #[test]
 fn settings_of_librdkafka_are_taken_or_refused_before_anything_starts() {
-    let scratch = Scratch::new();
+    let scratch = TestFolder::new();
     let file = scratch.write("definitions.yaml", &definitions("nobody-asks"));
     let serve = |setting: &str| {
         let data = scratch.at("data");
         let base = ["serve", "--definitions", &file, "--brokers", "127.0.0.1:1", "--data", &data];
-        let run = Run::of(&[&base[..], &["--kafka-setting", setting]].concat());
+        let run = FinishedCommand::of(&[&base[..], &["--kafka-setting", setting]].concat());
         assert_eq!(run.code, Some(1), "{}", run.stderr);
         assert!(!std::path::Path::new(&data).exists(), "nothing was started");
         run.stderr
@@ -141,11 +142,11 @@ fn settings_of_librdkafka_are_taken_or_refused_before_anything_starts() {
     assert!(serve("auto.offset.reset=earliest").contains("halts a partition instead of resetting it"));
     assert!(serve("fetch.wait.max.ms=soon").contains("fetch.wait.max.ms"));
 
-    let topic = Topic::create("settings", 1, &[("message.timestamp.after.max.ms", "9223372036854775807")]);
+    let topic = TestTopic::create("settings", 1, &[("message.timestamp.after.max.ms", "9223372036854775807")]);
     fill(&topic, 10, 0..1, &[]);
     let taken = ["--kafka-setting", "client.id=my-grid", "--kafka-setting", "fetch.max.bytes=2000000"];
-    let mut served = Served::start("settings", &taken);
-    served.has(10);
+    let mut served = KafkaNodeFixture::start("settings", &taken);
+    served.wait_for_records(10);
     assert!(served.log().contains("message.timestamp.after.max.ms"), "{}", served.log());
     served.stop();
 }
@@ -156,63 +157,65 @@ fn append_time_lateness_requires_log_append_time() {
         let clock = "allowed_lateness: 1h\n    lateness_clock: append_time\n    max_skew: 2h\n";
         definitions(topic).replace("allowed_lateness: 1h\n", clock)
     };
-    Topic::create("dated-by-producers", 1, &[]);
-    let scratch = Scratch::new();
+    TestTopic::create("dated-by-producers", 1, &[]);
+    let scratch = TestFolder::new();
     let file = scratch.write("definitions.yaml", &by_append("dated-by-producers"));
-    let run = Run::of(&["serve", "--definitions", &file, "--brokers", brokers(), "--data", &scratch.at("data")]);
+    let run =
+        FinishedCommand::of(&["serve", "--definitions", &file, "--brokers", brokers(), "--data", &scratch.at("data")]);
     assert_eq!(run.code, Some(1), "{}", run.stderr);
     assert!(run.stderr.contains("(message.timestamp.type=CreateTime)"), "{}", run.stderr);
 
-    let topic = Topic::create("dated-by-brokers", 1, &[("message.timestamp.type", "LogAppendTime")]);
+    let topic = TestTopic::create("dated-by-brokers", 1, &[("message.timestamp.type", "LogAppendTime")]);
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("a clock after 1970");
     let minutes = |minutes: i64| payload(1, since.as_millis() as i64 + 60_000 * minutes);
     // By event time the first record would make the other two late. Producer timestamps are ignored.
     let values = [minutes(90), minutes(-50), minutes(-70)];
-    let lines: Vec<Line<'_>> = values.iter().map(|value| (0, BASE_MS, None, Some(value.as_slice()))).collect();
+    let lines: Vec<TestTopicRecord<'_>> =
+        values.iter().map(|value| (0, BASE_MS, None, Some(value.as_slice()))).collect();
     topic.produce(&lines, &[]);
-    let mut served = Served::with(&by_append("dated-by-brokers"), &[]);
-    let status = served.has(3);
+    let mut served = KafkaNodeFixture::with(&by_append("dated-by-brokers"), &[]);
+    let status = served.wait_for_records(3);
     assert_eq!((sum(&status, "late"), sum(&status, "routed")), (1, 2), "{status}");
     served.stop();
 }
 
 #[test]
 fn new_partitions_are_found_and_read_from_their_beginning() {
-    let topic = Topic::create("growing", 2, &[]);
+    let topic = TestTopic::create("growing", 2, &[]);
     fill(&topic, 100, 0..2, &[]);
-    let mut served = Served::start("growing", &[]);
-    served.has(100);
+    let mut served = KafkaNodeFixture::start("growing", &[]);
+    served.wait_for_records(100);
     topic.grow(4);
     fill(&topic, 60, 2..4, &[]);
-    let status = served.has(160);
+    let status = served.wait_for_records(160);
     assert_eq!(status["partitions"].as_array().map(Vec::len), Some(4));
     assert_eq!(status["accounting"], "holds");
     assert!(served.log().contains("found a new partition"), "{}", served.log());
     served.stop();
     served.start_again(&[]);
-    served.has(160);
+    served.wait_for_records(160);
     served.stop();
 }
 
 #[test]
 fn a_new_partition_begins_where_its_log_does_when_it_is_found() {
-    let topic = Topic::create("growing-cut", 1, &[]);
+    let topic = TestTopic::create("growing-cut", 1, &[]);
     fill(&topic, 30, 0..1, &[]);
-    let mut served = Served::start("growing-cut", &[]);
-    served.has(30);
+    let mut served = KafkaNodeFixture::start("growing-cut", &[]);
+    served.wait_for_records(30);
     served.stop();
     topic.grow(2);
     fill(&topic, 20, 1..2, &[]);
-    topic.cut(1, 5);
+    topic.delete_before(1, 5);
     served.start_again(&[]);
-    let status = served.has(45);
+    let status = served.wait_for_records(45);
     assert_eq!(status["partitions"][1]["halted"], "", "{status}");
     served.stop();
     served.start_again(&[]);
-    served.has(45);
+    served.wait_for_records(45);
     served.stop();
 
-    topic.cut(1, 8);
+    topic.delete_before(1, 8);
     served.start_again(&[]);
     let by = "offset 5 is needed, but retention has deleted the records before 8";
     served.status(by, |status| {
@@ -247,29 +250,29 @@ feature_views:
 
 #[test]
 fn halted_partition_does_not_block_reads_or_other_topics() {
-    let payments = Topic::create("halts", 1, &[]);
-    let visits = Topic::create("goes-on", 1, &[]);
+    let payments = TestTopic::create("halts", 1, &[]);
+    let visits = TestTopic::create("goes-on", 1, &[]);
     fill(&payments, 21, 0..1, &[]);
     fill(&visits, 7, 0..1, &[]);
-    let mut served = Served::with(&with_visits("halts", "goes-on"), &[]);
-    served.has(28);
-    let read = |served: &Served, view: &str| {
-        let run = Run::of(&["get", view, "user_id=u1", "--address", &served.address, "-o", "json"]);
+    let mut served = KafkaNodeFixture::with(&with_visits("halts", "goes-on"), &[]);
+    served.wait_for_records(28);
+    let read = |served: &KafkaNodeFixture, view: &str| {
+        let run = FinishedCommand::of(&["get", view, "user_id=u1", "--address", &served.address, "-o", "json"]);
         assert_eq!(run.code, Some(0), "{}{}", run.stderr, served.log());
         run.last_line()
     };
     let spend = read(&served, "spend");
     let visiting = read(&served, "visiting");
     payments.delete();
-    let payments = Topic::create("halts", 1, &[]);
-    served.halted("deleted and created again");
+    let payments = TestTopic::create("halts", 1, &[]);
+    served.wait_for_halt("deleted and created again");
     assert_eq!(features(&read(&served, "spend")), features(&spend), "what it has");
     assert_eq!(features(&read(&served, "visiting")), features(&visiting));
     served.stop();
 
     fill(&payments, 50, 0..1, &[]);
     served.start_again(&[]);
-    served.halted("deleted and created again");
+    served.wait_for_halt("deleted and created again");
     // The halt occurs before recovery is complete, and until then reads return a retryable error.
     served.status("the rest is read", |status| status["recovery"]["done"] == true);
     assert_eq!(features(&read(&served, "visiting")), features(&visiting));
@@ -282,63 +285,63 @@ fn halted_partition_does_not_block_reads_or_other_topics() {
 
 #[test]
 fn a_topic_may_be_created_after_the_start() {
-    let mut served = Served::start("comes-later", &[]);
+    let mut served = KafkaNodeFixture::start("comes-later", &[]);
     std::thread::sleep(Duration::from_secs(1));
-    let topic = Topic::create("comes-later", 1, &[]);
+    let topic = TestTopic::create("comes-later", 1, &[]);
     fill(&topic, 30, 0..1, &[]);
-    served.has(30);
+    served.wait_for_records(30);
     assert!(served.log().contains("waiting for missing topics"), "{}", served.log());
     served.stop();
 }
 
 #[test]
 fn a_re_created_topic_halts_its_partitions_and_stays_halted() {
-    let topic = Topic::create("recreated", 1, &[]);
+    let topic = TestTopic::create("recreated", 1, &[]);
     fill(&topic, 20, 0..1, &[]);
-    let mut served = Served::start("recreated", &[]);
-    served.has(20);
+    let mut served = KafkaNodeFixture::start("recreated", &[]);
+    served.wait_for_records(20);
     topic.delete();
-    let topic = Topic::create("recreated", 1, &[]);
+    let topic = TestTopic::create("recreated", 1, &[]);
     // More records than before, so the Kafka client sees no offset error.
     fill(&topic, 50, 0..1, &[]);
-    let status = served.halted("deleted and created again");
+    let status = served.wait_for_halt("deleted and created again");
     assert_eq!(sum(&status, "records"), 20, "nothing of the new topic is read: {status}");
-    let digest = Run::of(&["state", "digest", "--address", &served.address, "--wait", "5s"]);
+    let digest = FinishedCommand::of(&["state", "digest", "--address", &served.address, "--wait", "5s"]);
     assert_eq!(digest.code, Some(1));
     assert!(digest.stderr.contains("start a new cluster"), "{}", digest.stderr);
     served.stop();
 
     served.start_again(&[]);
-    let status = served.halted("deleted and created again");
+    let status = served.wait_for_halt("deleted and created again");
     assert_eq!(sum(&status, "records"), 0, "nothing of the new topic is read: {status}");
     served.stop();
 }
 
 #[test]
 fn a_topic_re_created_while_the_node_was_away_is_recognised() {
-    let topic = Topic::create("recreated-away", 2, &[]);
+    let topic = TestTopic::create("recreated-away", 2, &[]);
     fill(&topic, 20, 0..2, &[]);
-    let mut served = Served::start("recreated-away", &[]);
-    served.has(20);
+    let mut served = KafkaNodeFixture::start("recreated-away", &[]);
+    served.wait_for_records(20);
     served.stop();
     topic.delete();
-    fill(&Topic::create("recreated-away", 2, &[]), 50, 0..2, &[]);
+    fill(&TestTopic::create("recreated-away", 2, &[]), 50, 0..2, &[]);
     served.start_again(&[]);
-    let status = served.halted("deleted and created again");
+    let status = served.wait_for_halt("deleted and created again");
     assert_eq!(sum(&status, "records"), 0, "{status}");
     served.stop();
 }
 
 #[test]
 fn records_lost_to_retention_halt_their_partition() {
-    let topic = Topic::create("cut", 2, &[]);
+    let topic = TestTopic::create("cut", 2, &[]);
     fill(&topic, 40, 0..2, &[]);
-    let mut served = Served::start("cut", &[]);
-    served.has(40);
+    let mut served = KafkaNodeFixture::start("cut", &[]);
+    served.wait_for_records(40);
     served.stop();
-    topic.cut(0, 5);
+    topic.delete_before(0, 5);
     served.start_again(&[]);
-    let status = served.halted("offset 0 is needed, but retention has deleted the records before 5");
+    let status = served.wait_for_halt("offset 0 is needed, but retention has deleted the records before 5");
     let other = status["partitions"][1]["halted"].as_str();
     assert_eq!(other, Some(""), "the other partition continues: {status}");
     served.stop();
@@ -346,13 +349,13 @@ fn records_lost_to_retention_halt_their_partition() {
 
 #[test]
 fn a_stalled_shard_pauses_consumption_and_loses_nothing() {
-    let topic = Topic::create("stalled", 4, &[]);
-    let mut served = Served::start("stalled", &["--plant", "stalled_shard"]);
+    let topic = TestTopic::create("stalled", 4, &[]);
+    let mut served = KafkaNodeFixture::start("stalled", &["--plant", "stalled_shard"]);
     for _ in 0..10 {
         fill(&topic, 20_000, 0..4, &[]);
         std::thread::sleep(Duration::from_millis(50));
     }
-    let status = served.has(200_000);
+    let status = served.wait_for_records(200_000);
     assert_eq!(status["accounting"], "holds");
     let log = served.log();
     assert!(log.contains("consumption paused"), "{log}");
@@ -363,25 +366,26 @@ fn a_stalled_shard_pauses_consumption_and_loses_nothing() {
 #[test]
 fn full_memory_pauses_consumption_and_reports_the_duration() {
     const BUDGET: u64 = 2 << 20;
-    let topic = Topic::create("full", 1, &[]);
+    let topic = TestTopic::create("full", 1, &[]);
     let metrics = free_address();
     let more = ["--memory-budget", "2MiB", "--disk-budget", "off", "--metrics", &metrics];
     fill(&topic, 7, 0..1, &[]);
-    let mut served = Served::start("full", &more);
+    let mut served = KafkaNodeFixture::start("full", &more);
     // Recovery must cover the records present at startup, so the bulk is produced afterwards.
-    served.has(7);
+    served.wait_for_records(7);
     let values: Vec<_> = (0..50_000).map(|at| payload(at, BASE_MS)).collect();
-    let lines: Vec<Line<'_>> = values.iter().map(|value| (0, BASE_MS, None, Some(value.as_slice()))).collect();
+    let lines: Vec<TestTopicRecord<'_>> =
+        values.iter().map(|value| (0, BASE_MS, None, Some(value.as_slice()))).collect();
     topic.produce(&lines, &[]);
     served.status("pause", |status| status["paused"] == true);
     let waited = |page: &str| telemetry::sum(page, "featuregrid_backpressure_seconds_total{cause=\"memory\"}");
-    let late = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let page = loop {
         let page = telemetry::scrape(&metrics);
         if waited(&page) >= 2 {
             break page;
         }
-        assert!(Instant::now() < late, "{page}");
+        assert!(Instant::now() < deadline, "{page}");
         std::thread::sleep(Duration::from_millis(100));
     };
     assert_eq!(telemetry::sum(&page, "featuregrid_consumption_paused"), 1);
@@ -391,19 +395,19 @@ fn full_memory_pauses_consumption_and_reports_the_duration() {
     assert!(read < 50_007, "{read} records were read");
     std::thread::sleep(Duration::from_secs(1));
     assert_eq!(telemetry::sum(&telemetry::scrape(&metrics), "featuregrid_events_ingested_total"), read, "it pauses");
-    let run = Run::of(&["get", "spend", "user_id=u1", "--address", &served.address]);
+    let run = FinishedCommand::of(&["get", "spend", "user_id=u1", "--address", &served.address]);
     assert_eq!(run.code, Some(0), "reads continue: {}", run.stderr);
     assert!(served.log().contains("entity state has reached the memory budget"), "{}", served.log());
     served.stop();
 
     served.start_again(&[]);
-    served.has(50_007);
+    served.wait_for_records(50_007);
     served.stop();
 }
 
 #[test]
 fn every_codec_transactions_tombstones_and_large_records_are_read() {
-    let topic = Topic::create("mixed", 2, &[("max.message.bytes", "12000000")]);
+    let topic = TestTopic::create("mixed", 2, &[("max.message.bytes", "12000000")]);
     let codecs = ["none", "gzip", "snappy", "lz4", "zstd"];
     for codec in codecs {
         fill(&topic, 100, 0..2, &[("compression.type", codec)]);
@@ -421,7 +425,7 @@ fn every_codec_transactions_tombstones_and_large_records_are_read() {
     too_large.truncate(large.len() - 2);
     too_large.resize((10 << 20) + 100, b'x');
     too_large.extend_from_slice(b"\"}");
-    let lines: [Line<'_>; 5] = [
+    let lines: [TestTopicRecord<'_>; 5] = [
         (0, BASE_MS, Some("k"), None),
         (1, BASE_MS, None, None),
         (0, BASE_MS, Some("k"), Some(&keyed)),
@@ -430,8 +434,8 @@ fn every_codec_transactions_tombstones_and_large_records_are_read() {
     ];
     topic.produce(&lines, &[]);
 
-    let mut served = Served::start("mixed", &[]);
-    let status = served.has(705);
+    let mut served = KafkaNodeFixture::start("mixed", &[]);
+    let status = served.wait_for_records(705);
     assert_eq!(sum(&status, "tombstones"), 2, "{status}");
     assert_eq!(sum(&status, "dead_lettered"), 1, "{status}");
     assert_eq!(sum(&status, "routed"), 702, "{status}");
@@ -439,16 +443,16 @@ fn every_codec_transactions_tombstones_and_large_records_are_read() {
     served.stop();
 }
 
-fn transactions(topic: &Topic, producer: &rdkafka::producer::BaseProducer) {
+fn transactions(topic: &TestTopic, producer: &rdkafka::producer::BaseProducer) {
     use rdkafka::producer::Producer as _;
     let values: Vec<_> = (0..100).map(|at| payload(at % 7, BASE_MS)).collect();
-    let lines: Vec<Line<'_>> =
+    let lines: Vec<TestTopicRecord<'_>> =
         values.iter().enumerate().map(|(at, value)| (at as i32 % 2, BASE_MS, None, Some(value.as_slice()))).collect();
-    producer.init_transactions(PATIENCE).expect("the broker keeps transactions");
+    producer.init_transactions(TIMEOUT).expect("the broker keeps transactions");
     for commit in [true, false, true] {
         producer.begin_transaction().expect("none is open");
         topic.send(producer, &lines);
-        let end = if commit { producer.commit_transaction(PATIENCE) } else { producer.abort_transaction(PATIENCE) };
+        let end = if commit { producer.commit_transaction(TIMEOUT) } else { producer.abort_transaction(TIMEOUT) };
         end.expect("the broker ends it");
     }
 }

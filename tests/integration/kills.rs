@@ -3,16 +3,16 @@
 
 use std::time::{Duration, Instant};
 
-use crate::harness::{Program, Run, S3, Scratch, brokers};
+use crate::harness::{BackgroundProcess, FinishedCommand, S3Server, TestFolder, brokers};
 
 #[test]
 fn a_node_that_is_killed_over_and_over_loses_nothing() {
-    let s3 = S3::start();
-    let scratch = Scratch::new();
+    let s3 = S3Server::start();
+    let scratch = TestFolder::new();
     let killed = scratch.at("killed");
     let demo = ["demo", "fraud", "--verify", "--kills", "5", "--events", "60000", "--seed", "5", "--report", "json"];
     let places = ["--brokers", brokers(), "--topic", "killed", "--store", "s3://grid/killed", "--data", &killed];
-    let run = Run::within(&s3.environment(), &[&demo[..], &places[..]].concat());
+    let run = FinishedCommand::with_env(&s3.environment(), &[&demo[..], &places[..]].concat());
     let report = run.report();
     for held in ["differing", "token_regressions"] {
         assert_eq!(report[held], 0, "{held}: {}\n{report}", run.stdout);
@@ -31,20 +31,20 @@ fn a_node_that_is_killed_over_and_over_loses_nothing() {
 #[test]
 #[expect(clippy::disallowed_methods, reason = "real processes run in real time")]
 fn node_process_exits_with_its_parent() {
-    let scratch = Scratch::new();
+    let scratch = TestFolder::new();
     let data = scratch.at("orphans");
     let demo = ["demo", "--verify", "--kills", "5", "--brokers", brokers(), "--topic", "orphans", "--data", &data];
     let node = format!("{data}/node");
-    let lives = || {
+    let count_processes = || {
         let processes = std::fs::read_dir("/proc").expect("Linux lists its processes").flatten();
         let lines = processes.filter_map(|process| std::fs::read(process.path().join("cmdline")).ok());
         lines.filter(|line| line.split(|byte| *byte == 0).any(|word| word == node.as_bytes())).count()
     };
-    let demo = Program::start(&demo);
-    let late = Instant::now() + Duration::from_secs(60);
+    let demo = BackgroundProcess::start(&demo);
+    let deadline = Instant::now() + Duration::from_secs(60);
     let until = |wanted: usize| {
-        while lives() != wanted {
-            assert!(Instant::now() < late, "{} processes, not {wanted}", lives());
+        while count_processes() != wanted {
+            assert!(Instant::now() < deadline, "{} processes, not {wanted}", count_processes());
             std::thread::sleep(Duration::from_millis(10));
         }
     };

@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 
 use serde_json::{Value, json};
 
-use crate::harness::{Program, Run, Scratch};
+use crate::harness::{BackgroundProcess, FinishedCommand, TestFolder};
 
 const DEFINITIONS: &str = "project: risk
 entities:
@@ -42,31 +42,32 @@ fn feast(address: &str, body: &Value) -> Value {
 
 #[test]
 fn a_score_is_the_same_wherever_its_values_come_from() {
-    let scratch = Scratch::new();
+    let scratch = TestFolder::new();
     let definitions = scratch.write("definitions.yaml", DEFINITIONS);
     let data = scratch.at("data");
     let address = crate::digest::free_address();
     let port = crate::digest::free_address();
     let serve = ["serve", "--definitions", &definitions, "--data", &data, "--listen", &address, "--feast", &port];
-    let program = Program::start(&[&serve[..], &["--metrics", "off"]].concat());
-    Run::of(&["state", "digest", "--address", &address, "--wait", "60s", "-o", "json"]).report();
+    let program = BackgroundProcess::start(&[&serve[..], &["--metrics", "off"]].concat());
+    FinishedCommand::of(&["state", "digest", "--address", &address, "--wait", "60s", "-o", "json"]).report();
 
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("it is later than 1970");
     let event = |amount: u32| format!("{{\"user_id\":\"u1\",\"amount\":{amount},\"ts\":{}}}", now.as_millis());
     for amount in [10, 30] {
-        Run::of(&["push", "payments", &event(amount), "--address", &address, "-o", "json"]).report();
+        FinishedCommand::of(&["push", "payments", &event(amount), "--address", &address, "-o", "json"]).report();
     }
     let get = ["get", "risk", "user_id=u1", "--address", &address, "-o", "json"];
-    let scored = Run::of(&[&get[..], &["--request", "amount=35.00", "--request", "country=DE"]].concat()).report();
+    let scored =
+        FinishedCommand::of(&[&get[..], &["--request", "amount=35.00", "--request", "country=DE"]].concat()).report();
     assert_eq!(scored["features"]["z"], json!(1.5), "{scored}");
     assert_eq!(scored["features"]["german"], json!(1), "{scored}");
-    let without = Run::of(&get).report();
+    let without = FinishedCommand::of(&get).report();
     assert_eq!(
         (&without["status"]["z"], &without["features"]["german"]),
         (&json!("NULL_VALUE"), &json!(0)),
         "{without}"
     );
-    let wrong = Run::of(&[&get[..], &["--request", "amount=much"]].concat());
+    let wrong = FinishedCommand::of(&[&get[..], &["--request", "amount=much"]].concat());
     assert!(wrong.stderr.contains("request value `amount` of row 0 is \"much\""), "{}", wrong.stderr);
 
     let features = ["risk:z", "risk:german"];
@@ -78,7 +79,7 @@ fn a_score_is_the_same_wherever_its_values_come_from() {
     let events = scratch.write("events.jsonl", &[event(10), event(30)].join("\n"));
     let row = format!("{{\"user_id\":\"u1\",\"as_of\":{},\"amount\":35.00,\"country\":\"DE\"}}", now.as_millis() + 1);
     let spine = scratch.write("spine.jsonl", &row);
-    let row = Run::of(&["eval", &definitions, "--events", &events, "--spine", &spine]).report();
+    let row = FinishedCommand::of(&["eval", &definitions, "--events", &events, "--spine", &spine]).report();
     assert_eq!((&row["features"]["z"], &row["features"]["german"]), (&json!(1.5), &json!(1)), "{row}");
     assert_eq!(program.terminate(), Some(0));
 }

@@ -8,7 +8,7 @@ use std::net::TcpStream;
 use serde_json::Value;
 
 use crate::digest::free_address;
-use crate::harness::{Program, Run, Scratch};
+use crate::harness::{BackgroundProcess, FinishedCommand, TestFolder};
 
 const DEFINITIONS: &str = "project: shop
 entities:
@@ -71,7 +71,7 @@ fn spans(file: &str) -> BTreeMap<String, Value> {
 
 #[test]
 fn metrics_agree_with_the_status_and_spans_are_lines() {
-    let scratch = Scratch::new();
+    let scratch = TestFolder::new();
     let address = &free_address();
     let metrics = &free_address();
     let feast = &free_address();
@@ -91,20 +91,31 @@ fn metrics_agree_with_the_status_and_spans_are_lines() {
             "--feast",
             feast,
         ];
-        let program = Program::logged(&[("FEATUREGRID_LOG", "warn,featuregrid=debug")], &arguments, &scratch.at(log));
-        Run::of(&["state", "digest", "--address", address, "--wait", "60s", "--report", "json"]).report();
+        let program =
+            BackgroundProcess::logged(&[("FEATUREGRID_LOG", "warn,featuregrid=debug")], &arguments, &scratch.at(log));
+        FinishedCommand::of(&["state", "digest", "--address", address, "--wait", "60s", "--report", "json"]).report();
         program
     };
     let first = serve(DEFINITIONS, "first.jsonl");
     for amount in 1..=3 {
         let event = format!("{{\"user_id\":\"u1\",\"amount\":{amount},\"ts\":\"2026-01-01T12:00:0{amount}Z\"}}");
-        let push = Run::of(&["push", "payments", &event, "--features", "spend", "--address", address, "-o", "json"]);
+        let push = FinishedCommand::of(&[
+            "push",
+            "payments",
+            &event,
+            "--features",
+            "spend",
+            "--address",
+            address,
+            "-o",
+            "json",
+        ]);
         assert_eq!(push.code, Some(0), "{}", push.stderr);
     }
-    assert_eq!(Run::of(&["get", "spend", "user_id=u1", "--address", address]).code, Some(0));
+    assert_eq!(FinishedCommand::of(&["get", "spend", "user_id=u1", "--address", address]).code, Some(0));
     let read = read_as_feast(feast);
     assert!(read.starts_with("HTTP/1.1 200") && read.contains("total_1h"), "{read}");
-    let status = Run::of(&["status", "--address", address, "-o", "json"]).report();
+    let status = FinishedCommand::of(&["status", "--address", address, "-o", "json"]).report();
     let reply = scrape(metrics);
     let records: u64 = status["partitions"]
         .as_array()
@@ -138,7 +149,7 @@ fn metrics_agree_with_the_status_and_spans_are_lines() {
     let changed = format!("{DEFINITIONS}      count: {{ count: true, windows: [5m] }}\n");
     let second = serve(&changed, "second.jsonl");
     assert_eq!(sum(&scrape(metrics), "featuregrid_control_index"), 1);
-    let selftest = Run::of(&["selftest", "grid", "--push", "payments", "--address", address]);
+    let selftest = FinishedCommand::of(&["selftest", "grid", "--push", "payments", "--address", address]);
     assert_eq!(selftest.code, Some(0), "{}", selftest.stderr);
     assert!(selftest.stdout.contains("selftest: the cluster answers, nodes: 1, ranges: 256"), "{}", selftest.stdout);
     assert_eq!(second.terminate(), Some(0));

@@ -9,9 +9,9 @@
 
 use featuregrid_protocol::time::Timestamp;
 
-use super::script::{Page, Script};
-use super::world::World;
-use super::{any_order, eval_agrees, page, plays};
+use super::script::{ExamplePage, ExampleScript};
+use super::world::ScriptRunner;
+use super::{compare_partition_orders, eval_agrees, page, run_example};
 
 pub(super) const SECOND: i64 = 1_000_000;
 const MINUTE: i64 = 60 * SECOND;
@@ -55,27 +55,27 @@ fn counted(t: i64, events: &[i64]) -> String {
     format!("read {} u1 -> {}\n", at(t), results.join(", "))
 }
 
-fn script(text: &str) -> (String, Script) {
-    let mut own = Page::parse("the script", &format!("## It\n```example\n{text}\n```\n")).unwrap();
+fn script(text: &str) -> (String, ExampleScript) {
+    let mut own = ExamplePage::parse("the script", &format!("## It\n```example\n{text}\n```\n")).unwrap();
     (page().definitions, own.examples.remove(0))
 }
 
 /// Runs a script in every way that supports it. Returns how many of its reads a training set reproduced.
-pub(super) fn tell(text: &str) -> usize {
+pub(super) fn check_script(text: &str) -> usize {
     let (definitions, script) = script(text);
-    let reproduced = plays(&definitions, &script).unwrap_or_else(|mistake| panic!("\n{mistake}"));
-    any_order(&definitions, &script);
-    if script.is_a_file() {
+    let reproduced = run_example(&definitions, &script).unwrap_or_else(|mistake| panic!("\n{mistake}"));
+    compare_partition_orders(&definitions, &script);
+    if script.is_supported_by_eval() {
         eval_agrees(&definitions, &script);
     }
     reproduced
 }
 
 /// The state at the end of a script.
-fn world(text: &str) -> World {
+fn world(text: &str) -> ScriptRunner {
     let (definitions, script) = script(text);
-    let mut world = World::new(&definitions, &script);
-    script.lines.iter().for_each(|(number, line)| world.play(line).unwrap_or_else(|why| panic!("{number}: {why}")));
+    let mut world = ScriptRunner::new(&definitions, &script);
+    script.lines.iter().for_each(|(number, line)| world.run_line(line).unwrap_or_else(|why| panic!("{number}: {why}")));
     world
 }
 
@@ -112,7 +112,7 @@ fn an_event_at_an_edge_is_on_the_same_side_online_and_in_training() {
         reads += 1;
     }
     assert!(reads > 50, "{reads} reads");
-    assert_eq!(tell(&text), reads);
+    assert_eq!(check_script(&text), reads);
 }
 
 /// airbnb/chronon#1110: the source's timestamp selected the window, a transformed event time the tile, so an event could be in
@@ -130,7 +130,7 @@ fn event_time_is_the_only_clock() {
         read 12:05:00 u1 -> count_5m 3, count_tumbling_5m 0, count_last_tumbling_5m 3
         read 12:05:11 u1 -> count_5m 4, count_tumbling_5m 1, count_last_tumbling_5m 3
         read 12:10:00 u1 -> count_5m 1, count_tumbling_5m 0, count_last_tumbling_5m 1";
-    tell(text);
+    check_script(text);
     let without = |line: &str| line.split(" logged=").next().unwrap_or_default().to_owned() + "\n";
     let as_they_happened: String = text.lines().map(without).collect();
     assert_eq!(world(text).digest(), world(&as_they_happened).digest());
@@ -156,9 +156,10 @@ fn an_idle_key_shrinks_without_an_event_or_a_timer() {
         read 01-02T12:29:59.999999 u1 -> count_24h 1
         read 01-02T12:30 u1     -> count_24h 0, count_lifetime 1
         read 12-31T12:30 u1     -> count_1m 0, count_24h 0, sum_tumbling_1h 0, count_lifetime 1";
-    assert_eq!(tell(text), 10);
-    let unasked: String = text.lines().filter(|line| !line.contains("read")).map(|line| format!("{line}\n")).collect();
-    assert_eq!(world(text).stored(), world(&unasked).stored());
+    assert_eq!(check_script(text), 10);
+    let without_reads: String =
+        text.lines().filter(|line| !line.contains("read")).map(|line| format!("{line}\n")).collect();
+    assert_eq!(world(text).snapshot(), world(&without_reads).snapshot());
 }
 
 /// zipline-ai/chronon#1680: events were accepted for a day, and one that was hours late counted in a window of one hour.
@@ -179,7 +180,7 @@ fn late_event_counts_only_in_windows_that_contain_it() {
             text += &counted(t, &events);
         }
     }
-    assert_eq!(tell(&text), 18 * 5);
+    assert_eq!(check_script(&text), 18 * 5);
 }
 
 /// zipline-ai/chronon#1680: on a day without events of a key, the result of the day before stayed.
@@ -187,7 +188,7 @@ fn late_event_counts_only_in_windows_that_contain_it() {
 /// Days without events are empty for each type of day window, also after events of other keys and after new events of the key.
 #[test]
 fn days_without_events_are_empty() {
-    tell(
+    check_script(
         "
         feature sum: { sum: amount, windows: [calendar day, calendar day last, { series: 1d, count: 3 }] }
         feature all: { sum: amount, window: lifetime }
@@ -227,30 +228,30 @@ fn a_crash_at_any_point_counts_nothing_twice() {
         read 12:03:31 u2 -> count_1m 0, count_1h 2, sum_5m 36
         books records 11 = late 1 + tombstones 1 + routed 9
         books rows 9 = applied 8 + duplicate 1";
-    tell(text);
-    let ended = world(text).stored();
+    check_script(text);
+    let ended = world(text).snapshot();
     let (definitions, script) = script(text);
     let records: Vec<_> = script.lines.iter().filter(|(_, line)| line.partition().is_some()).collect();
     let mut crashes = 0;
-    for died in 0..=records.len() {
-        for kept in 0..=died {
-            let mut world = World::new(&definitions, &script);
+    for crash_at in 0..=records.len() {
+        for snapshot_at in 0..=crash_at {
+            let mut world = ScriptRunner::new(&definitions, &script);
             let mut stored = Vec::new();
             for done in 0..=records.len() {
-                if done == kept {
-                    stored = world.stored();
+                if done == snapshot_at {
+                    stored = world.snapshot();
                 }
-                if done == died {
-                    let before = world.stored();
+                if done == crash_at {
+                    let before = world.snapshot();
                     world.crash(&stored).unwrap();
-                    assert_eq!(world.stored(), before, "stored after {kept} records, died after {died}");
+                    assert_eq!(world.snapshot(), before, "stored after {snapshot_at} records, died after {crash_at}");
                     crashes += 1;
                 }
                 if let Some((number, line)) = records.get(done) {
                     world.append(line).unwrap_or_else(|why| panic!("{number}: {why}"));
                 }
             }
-            assert_eq!(world.stored(), ended, "stored after {kept} records, died after {died}");
+            assert_eq!(world.snapshot(), ended, "stored after {snapshot_at} records, died after {crash_at}");
         }
     }
     assert_eq!(crashes, 12 * 13 / 2);
@@ -262,7 +263,7 @@ fn a_crash_at_any_point_counts_nothing_twice() {
 /// late and no new day begins. An event that is less ahead counts from its event time on.
 #[test]
 fn future_event_does_not_advance_maximum_event_time() {
-    tell(
+    check_script(
         "
         feature count: { count: true, windows: [1h, calendar day, lifetime] }
         event 12:00 u1
@@ -286,7 +287,7 @@ fn future_event_does_not_advance_maximum_event_time() {
 /// `as_of` include events ahead of the clock.
 #[test]
 fn reply_has_evaluation_time_and_newest_event_time() {
-    tell(
+    check_script(
         "
         feature count: { count: true, windows: [5m, lifetime] }
         event 12:00:00 u1
@@ -306,7 +307,7 @@ fn reply_has_evaluation_time_and_newest_event_time() {
 /// `as-known` returns the values that were served, `as-happened` includes all corrections.
 #[test]
 fn a_correction_does_not_leak_into_what_was_known() {
-    let reproduced = tell(
+    let reproduced = check_script(
         "
         feature spend: { sum: amount, windows: [1h, lifetime] }
         event 12:00 u1 amount=10
@@ -342,10 +343,10 @@ fn feature_added_to_existing_keys_matches_a_replay() {
         event 11:59:50 u1 amount=32
         read 12:00:50 u1 -> spend_1h 55, mean_1h 11.0, recent_20m 54, latest_tumbling_1m 20
         read 12:11:00 u1 -> spend_1h 55, recent_20m 52";
-    tell(text);
+    check_script(text);
     // The same values as if the features had been defined from the start.
-    tell(&text.replace("change feature", "feature"));
-    tell(
+    check_script(&text.replace("change feature", "feature"));
+    check_script(
         "
         feature spend: { sum: amount, windows: [1h] }
         event 12:00 u1 amount=4
@@ -363,7 +364,7 @@ fn feature_added_to_existing_keys_matches_a_replay() {
 /// (In featuregrid, too, one shard does the work of a key.)
 #[test]
 fn entity_size_is_independent_of_event_and_key_count() {
-    let told = |keys: i64, events: i64| {
+    let measure = |keys: i64, events: i64| {
         let mut text =
             "source allowed_lateness: 1h\nfeature sum: { sum: amount, windows: [5m, 1h, lifetime] }\n".to_owned();
         let mut sums = vec![0; keys as usize];
@@ -380,9 +381,9 @@ fn entity_size_is_independent_of_event_and_key_count() {
         }
         world(&text).bytes_per_entity()
     };
-    let (one, bound) = told(1, 6_000);
-    let (one_of_more, _) = told(1, 12_000);
-    let (five, _) = told(5, 30_000);
+    let (one, bound) = measure(1, 6_000);
+    let (one_of_more, _) = measure(1, 12_000);
+    let (five, _) = measure(5, 30_000);
     assert!(one_of_more * 8 <= one * 9 && five * 8 <= one * 9, "{one}, {one_of_more} and {five} bytes");
     assert!(one_of_more as u64 * 8 <= bound * 9, "{one_of_more} of {bound} bytes");
 }

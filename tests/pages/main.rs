@@ -18,24 +18,24 @@ use std::process::Command;
 
 use serde_json::Value as Json;
 
-use self::script::{Expected, Line, Page, Script};
-use self::world::World;
+use self::script::{ExamplePage, ExampleScript, ExpectedResult, ScriptLine};
+use self::world::ScriptRunner;
 
 /// The folder of the pages, and the page with the definitions that all examples share.
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../protocol");
 const SHARED: &str = "EVENTS.md";
 
 /// All pages that have an example, as one. Sections are named by page, because two pages may use the same heading.
-fn page() -> Page {
+fn page() -> ExamplePage {
     let files = std::fs::read_dir(FOLDER).unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());
     let names: BTreeSet<String> = files.filter(|name| name.ends_with(".md")).collect();
-    let mut all = Page { definitions: String::new(), sections: Vec::new(), examples: Vec::new() };
+    let mut all = ExamplePage { definitions: String::new(), sections: Vec::new(), examples: Vec::new() };
     for name in names {
         let text = std::fs::read_to_string(format!("{FOLDER}/{name}")).unwrap();
         if !text.contains("```example") {
             continue;
         }
-        let page = Page::parse(&format!("protocol/{name}"), &text).unwrap_or_else(|mistake| panic!("{mistake}"));
+        let page = ExamplePage::parse(&format!("protocol/{name}"), &text).unwrap_or_else(|mistake| panic!("{mistake}"));
         if name == SHARED {
             all.definitions = page.definitions;
         }
@@ -46,7 +46,7 @@ fn page() -> Page {
     all
 }
 
-fn holds(result: Result<(), String>) {
+fn assert_ok(result: Result<(), String>) {
     result.unwrap_or_else(|mistake| panic!("{mistake}"));
 }
 
@@ -57,13 +57,13 @@ fn every_section_has_an_example_and_every_example_holds() {
         let own = page.examples.iter().filter(|example| example.section == *section);
         assert!(own.count() > 0, "`{section}` has no example");
     }
-    let expectations: usize = page.examples.iter().map(Script::expectations).sum();
+    let expectations: usize = page.examples.iter().map(ExampleScript::expectations).sum();
     // Guards against examples silently not being found.
     assert!(expectations > 300, "{expectations} expectations");
     let mut mistakes = String::new();
     let mut reproduced = 0;
     for example in &page.examples {
-        match plays(&page.definitions, example) {
+        match run_example(&page.definitions, example) {
             Ok(reads) => reproduced += reads,
             Err(mistake) => mistakes += &mistake,
         }
@@ -73,15 +73,15 @@ fn every_section_has_an_example_and_every_example_holds() {
 }
 
 /// Runs an example. Returns how many of its reads a training set reproduces.
-fn plays(definitions: &str, example: &Script) -> Result<usize, String> {
-    let mut world = World::new(definitions, example);
+fn run_example(definitions: &str, example: &ExampleScript) -> Result<usize, String> {
+    let mut runner = ScriptRunner::new(definitions, example);
     let mut mistakes = String::new();
     for (number, line) in &example.lines {
-        if let Err(mistake) = world.play(line) {
+        if let Err(mistake) = runner.run_line(line) {
             mistakes += &format!("{number}: {mistake}\n");
         }
     }
-    match world.is_reproduced() {
+    match runner.check_training_set() {
         Ok(reads) if mistakes.is_empty() => Ok(reads),
         Ok(_) => Err(mistakes),
         Err(mistake) => Err(format!("{mistakes}{}: {mistake}\n", example.lines[0].0)),
@@ -91,22 +91,22 @@ fn plays(definitions: &str, example: &Script) -> Result<usize, String> {
 #[test]
 fn any_order_of_partitions_ends_in_the_same_bytes() {
     let page = page();
-    let several = |example: &&Script| example.partitions().len() > 1;
+    let several = |example: &&ExampleScript| example.partitions().len() > 1;
     let compared: usize =
-        page.examples.iter().filter(several).map(|example| any_order(&page.definitions, example)).sum();
+        page.examples.iter().filter(several).map(|example| compare_partition_orders(&page.definitions, example)).sum();
     assert!(compared > 1, "{compared} examples have several partitions");
 }
 
 /// Consumes the partitions of an example in two orders and compares the state.
-fn any_order(definitions: &str, example: &Script) -> usize {
+fn compare_partition_orders(definitions: &str, example: &ExampleScript) -> usize {
     let ended = |order: &[u32]| {
-        let mut world = World::new(definitions, example);
+        let mut runner = ScriptRunner::new(definitions, example);
         for partition in order {
             for (number, line) in example.lines.iter().filter(|(_, line)| line.partition() == Some(*partition)) {
-                holds(world.append(line).map_err(|mistake| format!("{number}: {mistake}")));
+                assert_ok(runner.append(line).map_err(|mistake| format!("{number}: {mistake}")));
             }
         }
-        world.digest()
+        runner.digest()
     };
     let order = example.partitions();
     let reversed: Vec<u32> = order.iter().rev().copied().collect();
@@ -117,13 +117,13 @@ fn any_order(definitions: &str, example: &Script) -> usize {
 #[test]
 fn eval_gives_the_same_values() {
     let page = page();
-    let files = page.examples.iter().filter(|example| example.is_a_file());
+    let files = page.examples.iter().filter(|example| example.is_supported_by_eval());
     let compared: usize = files.map(|example| eval_agrees(&page.definitions, example)).sum();
     assert!(compared > 20, "{compared} values");
 }
 
 /// Compares the reads of an example with `featuregrid eval`. Returns the number of values.
-fn eval_agrees(definitions: &str, example: &Script) -> usize {
+fn eval_agrees(definitions: &str, example: &ExampleScript) -> usize {
     let folder = tempfile::tempdir().unwrap();
     let write = |name: &str, text: String| {
         let path = folder.path().join(name);
@@ -135,23 +135,23 @@ fn eval_agrees(definitions: &str, example: &Script) -> usize {
         .iter()
         .filter_map(|(_, line)| Some(line.payload()?.unwrap_or("null").to_owned() + "\n"))
         .collect();
-    let asked: Vec<_> = example.lines.iter().filter_map(|(number, line)| Some((number, line.asked()?))).collect();
-    let row = |(_, read): &(&String, &script::Read)| {
+    let reads: Vec<_> = example.lines.iter().filter_map(|(number, line)| Some((number, line.as_read()?))).collect();
+    let row = |(_, read): &(&String, &script::ScriptRead)| {
         let sent: String = read.sent.iter().map(|(name, value)| format!(",{name:?}:{value}")).collect();
         format!("{{\"user_id\":{:?},\"as_of\":{:?}{sent}}}\n", read.user, read.at.to_string())
     };
     let mut eval = Command::new(featuregrid_tests::binary());
     eval.arg("eval").arg(write("definitions.yaml", example.definitions(definitions)));
     eval.arg("--events").arg(write("events.jsonl", events));
-    eval.arg("--spine").arg(write("spine.jsonl", asked.iter().map(row).collect()));
+    eval.arg("--spine").arg(write("spine.jsonl", reads.iter().map(row).collect()));
     let output = eval.output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let lines: Vec<&str> = str::from_utf8(&output.stdout).unwrap().lines().collect();
-    assert_eq!(lines.len(), asked.len());
+    assert_eq!(lines.len(), reads.len());
     let mut compared = 0;
-    for ((number, read), line) in asked.into_iter().zip(lines) {
+    for ((number, read), line) in reads.into_iter().zip(lines) {
         let got: BTreeMap<String, Json> = serde_json::from_str(line).unwrap();
-        for Expected { name, value, status, flags } in &read.expected {
+        for ExpectedResult { name, value, status, flags } in &read.expected {
             let want: Json = serde_json::from_str(value).unwrap();
             let same = match (&got["features"][name], &want) {
                 (Json::Number(got), Json::Number(want)) => got.as_f64() == want.as_f64(),
@@ -169,11 +169,11 @@ fn eval_agrees(definitions: &str, example: &Script) -> usize {
 #[test]
 fn unknown_statements_and_blocks_are_rejected() {
     let with = |line: &str| format!("```yaml\nproject: x\n```\n\n## A\n\n```example\n{line}\n```\n");
-    assert!(Page::parse("page", &with("event 12:00 u1")).is_ok());
+    assert!(ExamplePage::parse("page", &with("event 12:00 u1")).is_ok());
     for line in ["evnt 12:00 u1", "read 12:00 u1", "event noon u1", "read 12:00 u1 -> count_5m null"] {
-        assert!(Page::parse("page", &with(line)).is_err(), "{line}");
+        assert!(ExamplePage::parse("page", &with(line)).is_err(), "{line}");
     }
-    assert!(Page::parse("page", &with("event 12:00 u1").replace("```example", "```sh")).is_err());
-    let line = Line::parse("event 12:00 u1 -> late").unwrap();
+    assert!(ExamplePage::parse("page", &with("event 12:00 u1").replace("```example", "```sh")).is_err());
+    let line = ScriptLine::parse("event 12:00 u1 -> late").unwrap();
     assert_eq!(line.partition(), Some(0));
 }

@@ -21,36 +21,36 @@ use std::collections::BTreeSet;
 use featuregrid_protocol::time::Timestamp;
 
 /// A page: shared definitions, sections and examples.
-pub(super) struct Page {
+pub(super) struct ExamplePage {
     pub(super) definitions: String,
     pub(super) sections: Vec<String>,
-    pub(super) examples: Vec<Script>,
+    pub(super) examples: Vec<ExampleScript>,
 }
 
 /// One example.
-pub(super) struct Script {
+pub(super) struct ExampleScript {
     pub(super) section: String,
     /// Each with its page and line number.
-    pub(super) lines: Vec<(String, Line)>,
+    pub(super) lines: Vec<(String, ScriptLine)>,
 }
 
-pub(super) enum Line {
-    Define(Definition),
-    Change(Definition),
-    Record(Produced),
-    Read(Read),
-    Happened(Read),
-    Push(Produced, Vec<Expected>, Vec<Expected>),
-    Books(Vec<(String, u64)>),
+pub(super) enum ScriptLine {
+    Define(ScriptDefinition),
+    Change(ScriptDefinition),
+    Record(ScriptRecord),
+    Read(ScriptRead),
+    Happened(ScriptRead),
+    Push(ScriptRecord, Vec<ExpectedResult>, Vec<ExpectedResult>),
+    Counters(Vec<(String, u64)>),
 }
 
 #[derive(Clone)]
-pub(super) struct Definition {
+pub(super) struct ScriptDefinition {
     pub(super) kind: String,
     pub(super) text: String,
 }
 
-pub(super) struct Produced {
+pub(super) struct ScriptRecord {
     pub(super) partition: u32,
     /// None is a tombstone.
     pub(super) payload: Option<String>,
@@ -60,22 +60,22 @@ pub(super) struct Produced {
     /// Number of offsets before it that hold no record.
     pub(super) gap: u64,
     pub(super) admit: bool,
-    pub(super) fate: String,
+    pub(super) outcome: String,
 }
 
-pub(super) struct Read {
+pub(super) struct ScriptRead {
     pub(super) now: bool,
     pub(super) at: Timestamp,
     pub(super) user: String,
     /// Request values by name, as JSON.
     pub(super) sent: Vec<(String, String)>,
-    pub(super) expected: Vec<Expected>,
-    pub(super) instant: Option<Timestamp>,
+    pub(super) expected: Vec<ExpectedResult>,
+    pub(super) evaluation_time: Option<Timestamp>,
     pub(super) newest: Option<Timestamp>,
     pub(super) rounded: bool,
 }
 
-pub(super) struct Expected {
+pub(super) struct ExpectedResult {
     pub(super) name: String,
     pub(super) value: String,
     pub(super) status: String,
@@ -89,7 +89,7 @@ fn time(text: &str) -> Result<Timestamp, String> {
     Timestamp::parse(&format!("2026-{day}T{clock}Z")).map_err(|error| format!("{text}: {error}"))
 }
 
-impl Page {
+impl ExamplePage {
     pub(super) fn parse(name: &str, text: &str) -> Result<Self, String> {
         let mut page = Self { definitions: String::new(), sections: Vec::new(), examples: Vec::new() };
         let mut fence: Option<&str> = None;
@@ -100,7 +100,7 @@ impl Page {
                     (None, "yaml") if page.definitions.is_empty() => fence = Some("yaml"),
                     (None, "example") => {
                         let section = page.sections.last().cloned().ok_or(format!("{number}: before any section"))?;
-                        page.examples.push(Script { section, lines: Vec::new() });
+                        page.examples.push(ExampleScript { section, lines: Vec::new() });
                         fence = Some("example");
                     }
                     _ => {
@@ -114,7 +114,7 @@ impl Page {
             match (fence, page.examples.last_mut()) {
                 (Some("yaml"), _) => page.definitions += &format!("{line}\n"),
                 (Some(_), Some(example)) if !line.trim().is_empty() => {
-                    let line = Line::parse(line).map_err(|why| format!("{number}: {why}"))?;
+                    let line = ScriptLine::parse(line).map_err(|why| format!("{number}: {why}"))?;
                     example.lines.push((number, line));
                 }
                 (None, _) => page.sections.extend(line.strip_prefix("## ").map(|title| format!("{name}: {title}"))),
@@ -125,11 +125,11 @@ impl Page {
     }
 }
 
-impl Script {
+impl ExampleScript {
     /// The shared definitions with those of the example.
     pub(super) fn definitions(&self, shared: &str) -> String {
         let own = self.lines.iter().filter_map(|(_, line)| match line {
-            Line::Define(definition) => Some(definition.clone()),
+            ScriptLine::Define(definition) => Some(definition.clone()),
             _ => None,
         });
         definitions(shared, &own.collect::<Vec<_>>())
@@ -141,30 +141,30 @@ impl Script {
     }
 
     pub(super) fn expectations(&self) -> usize {
-        let count = |line: &Line| match line {
-            Line::Define(_) | Line::Change(_) => 0,
-            Line::Record(_) | Line::Books(_) => 1,
-            Line::Read(read) | Line::Happened(read) => read.expected.len(),
-            Line::Push(_, before, after) => before.len() + after.len(),
+        let count = |line: &ScriptLine| match line {
+            ScriptLine::Define(_) | ScriptLine::Change(_) => 0,
+            ScriptLine::Record(_) | ScriptLine::Counters(_) => 1,
+            ScriptLine::Read(read) | ScriptLine::Happened(read) => read.expected.len(),
+            ScriptLine::Push(_, before, after) => before.len() + after.len(),
         };
         self.lines.iter().map(|(_, line)| count(line)).sum()
     }
 
     /// Whether `eval` can run it: one partition, no headers, no clock, no changes, and all reads exact and after the last
     /// event.
-    pub(super) fn is_a_file(&self) -> bool {
+    pub(super) fn is_supported_by_eval(&self) -> bool {
         let last = self.lines.iter().rposition(|(_, line)| line.partition().is_some());
-        let first = self.lines.iter().position(|(_, line)| line.asked().is_some());
-        let plain = |line: &Line| match line {
+        let first = self.lines.iter().position(|(_, line)| line.as_read().is_some());
+        let plain = |line: &ScriptLine| match line {
             // A file has no append times.
-            Line::Define(definition) => !definition.text.starts_with("lateness_clock"),
-            Line::Books(_) | Line::Happened(_) => true,
-            Line::Change(_) | Line::Push(..) => false,
-            Line::Record(record) => {
-                record.partition == 0 && record.gap == 0 && !record.admit && record.fate != "dead future"
+            ScriptLine::Define(definition) => !definition.text.starts_with("lateness_clock"),
+            ScriptLine::Counters(_) | ScriptLine::Happened(_) => true,
+            ScriptLine::Change(_) | ScriptLine::Push(..) => false,
+            ScriptLine::Record(record) => {
+                record.partition == 0 && record.gap == 0 && !record.admit && record.outcome != "dead future"
             }
-            Line::Read(read) => {
-                let served = |expected: &Expected| expected.status != "OUT_OF_RANGE";
+            ScriptLine::Read(read) => {
+                let served = |expected: &ExpectedResult| expected.status != "OUT_OF_RANGE";
                 !read.now && !read.rounded && read.expected.iter().all(served)
             }
         };
@@ -173,7 +173,7 @@ impl Script {
 }
 
 /// Inserts the lines of an example into the shared definitions, each kind at its place.
-pub(super) fn definitions(shared: &str, own: &[Definition]) -> String {
+pub(super) fn definitions(shared: &str, own: &[ScriptDefinition]) -> String {
     let of = |kind: &str, indent: &str| -> String {
         own.iter().filter(|more| more.kind == kind).map(|more| format!("{indent}{}\n", more.text)).collect()
     };
@@ -190,7 +190,7 @@ pub(super) fn definitions(shared: &str, own: &[Definition]) -> String {
     format!("{shared}{}    features:\n{}{request}{derived}", of("view", "    "), of("feature", "      "))
 }
 
-impl Line {
+impl ScriptLine {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let (text, expected) = match text.split_once(" -> ") {
             Some((text, expected)) => (text, Some(expected.trim())),
@@ -200,18 +200,18 @@ impl Line {
         let rest = rest.trim();
         match (verb, expected) {
             ("source" | "field" | "view" | "feature" | "request" | "derived", None) => {
-                Ok(Self::Define(Definition { kind: verb.to_owned(), text: rest.to_owned() }))
+                Ok(Self::Define(ScriptDefinition { kind: verb.to_owned(), text: rest.to_owned() }))
             }
             ("change", None) => match rest.split_once(' ') {
                 Some((kind @ ("source" | "view" | "feature" | "request" | "derived"), text)) => {
-                    Ok(Self::Change(Definition { kind: kind.to_owned(), text: text.trim().to_owned() }))
+                    Ok(Self::Change(ScriptDefinition { kind: kind.to_owned(), text: text.trim().to_owned() }))
                 }
                 _ => Err(format!("`{rest}` is not a change; write, for example, `change feature n: ...`")),
             },
-            ("event", fate) => Ok(Self::Record(event(rest, fate.unwrap_or("routed"))?)),
-            ("record", Some(fate)) => Ok(Self::Record(record(rest, fate))),
-            ("read", Some(expected)) => Ok(Self::Read(Read::parse(rest, expected)?)),
-            ("happened", Some(expected)) => Ok(Self::Happened(Read::parse(rest, expected)?)),
+            ("event", outcome) => Ok(Self::Record(event(rest, outcome.unwrap_or("routed"))?)),
+            ("record", Some(outcome)) => Ok(Self::Record(record(rest, outcome))),
+            ("read", Some(expected)) => Ok(Self::Read(ScriptRead::parse(rest, expected)?)),
+            ("happened", Some(expected)) => Ok(Self::Happened(ScriptRead::parse(rest, expected)?)),
             ("push", Some(expected)) => {
                 let halves = expected.strip_prefix("before ").and_then(|rest| rest.split_once("; after "));
                 let (before, after) = halves.ok_or("a push expects `before ...; after ...`")?;
@@ -225,13 +225,13 @@ impl Line {
                     }
                     _ => Err(format!("`{rest}` is not an equation")),
                 };
-                Ok(Self::Books(words.chunks(2).map(pair).collect::<Result<_, String>>()?))
+                Ok(Self::Counters(words.chunks(2).map(pair).collect::<Result<_, String>>()?))
             }
             _ => Err(format!("`{text}` is not a statement of the examples")),
         }
     }
 
-    fn produced(&self) -> Option<&Produced> {
+    fn produced(&self) -> Option<&ScriptRecord> {
         match self {
             Self::Record(record) | Self::Push(record, ..) => Some(record),
             _ => None,
@@ -246,7 +246,7 @@ impl Line {
         self.produced().map(|record| record.payload.as_deref())
     }
 
-    pub(super) fn asked(&self) -> Option<&Read> {
+    pub(super) fn as_read(&self) -> Option<&ScriptRead> {
         match self {
             Self::Read(read) => Some(read),
             _ => None,
@@ -254,7 +254,7 @@ impl Line {
     }
 }
 
-fn event(rest: &str, fate: &str) -> Result<Produced, String> {
+fn event(rest: &str, outcome: &str) -> Result<ScriptRecord, String> {
     let mut words = rest.split_whitespace().peekable();
     let partition = partition(words.peek().copied());
     if partition.is_some() {
@@ -280,8 +280,8 @@ fn event(rest: &str, fate: &str) -> Result<Produced, String> {
         }
     }
     let payload = Some(format!("{{{}}}", fields.join(",")));
-    let fate = fate.to_owned();
-    Ok(Produced { partition: partition.unwrap_or(0), payload, user, ts, logged, gap, admit, fate })
+    let outcome = outcome.to_owned();
+    Ok(ScriptRecord { partition: partition.unwrap_or(0), payload, user, ts, logged, gap, admit, outcome })
 }
 
 /// JSON is used as it is written; everything else becomes a JSON string.
@@ -292,7 +292,7 @@ fn json(value: &str) -> String {
     }
 }
 
-fn record(rest: &str, fate: &str) -> Produced {
+fn record(rest: &str, outcome: &str) -> ScriptRecord {
     let (first, other) = rest.split_once(' ').unwrap_or((rest, ""));
     let (number, payload) = match partition(Some(first)) {
         Some(number) => (number, other),
@@ -300,16 +300,16 @@ fn record(rest: &str, fate: &str) -> Produced {
     };
     let payload = (payload != "null").then(|| payload.to_owned());
     let user = String::new();
-    let fate = fate.to_owned();
+    let outcome = outcome.to_owned();
     let ts = Timestamp::MAX;
-    Produced { partition: number, payload, user, ts, logged: ts, gap: 0, admit: false, fate }
+    ScriptRecord { partition: number, payload, user, ts, logged: ts, gap: 0, admit: false, outcome }
 }
 
 fn partition(word: Option<&str>) -> Option<u32> {
     word?.strip_prefix('p')?.parse().ok()
 }
 
-impl Read {
+impl ScriptRead {
     fn parse(rest: &str, expected: &str) -> Result<Self, String> {
         let (now, rest) = rest.strip_prefix("now ").map_or((false, rest), |rest| (true, rest.trim()));
         let mut words = rest.split_whitespace();
@@ -319,30 +319,31 @@ impl Read {
             None => Err(format!("`{word}` is not a request value, NAME=JSON")),
         };
         let sent = words.map(value).collect::<Result<_, _>>()?;
-        let mut instant = None;
+        let mut evaluation_time = None;
         let mut newest = None;
         let mut rounded = false;
-        let mut kept = Vec::new();
+        let mut result_parts = Vec::new();
         for part in expected.split(", ") {
             match part.split_once(' ') {
-                Some(("instant", at)) => instant = Some(time(at)?),
+                Some(("instant", at)) => evaluation_time = Some(time(at)?),
                 Some(("newest", at)) => newest = Some(time(at)?),
                 None if part == "rounded" => rounded = true,
-                _ => kept.push(part),
+                _ => result_parts.push(part),
             }
         }
-        let expected = results(&kept.join(", "))?;
-        Ok(Self { now, at: time(at)?, user: user.to_owned(), sent, expected, instant, newest, rounded })
+        let expected = results(&result_parts.join(", "))?;
+        Ok(Self { now, at: time(at)?, user: user.to_owned(), sent, expected, evaluation_time, newest, rounded })
     }
 }
 
-fn results(text: &str) -> Result<Vec<Expected>, String> {
+fn results(text: &str) -> Result<Vec<ExpectedResult>, String> {
     let result = |part: &str| {
         let mut words = part.split_whitespace();
         let (name, value) = words.next().zip(words.next()).ok_or(format!("`{part}` is not a result"))?;
         let rest: Vec<&str> = words.collect();
-        let (status, flags): (Vec<&str>, Vec<&str>) =
-            rest.into_iter().partition(|word| word.chars().all(|letter| letter.is_ascii_uppercase() || letter == '_'));
+        let (status, flags): (Vec<&str>, Vec<&str>) = rest
+            .into_iter()
+            .partition(|word| word.chars().all(|character| character.is_ascii_uppercase() || character == '_'));
         let status = match (status.as_slice(), value) {
             ([], "null") => return Err(format!("`{part}`: a null value needs a status")),
             ([], _) => "PRESENT",
@@ -350,7 +351,7 @@ fn results(text: &str) -> Result<Vec<Expected>, String> {
             _ => return Err(format!("`{part}` has two statuses")),
         };
         let flags = flags.into_iter().map(str::to_owned).collect();
-        Ok(Expected { name: name.to_owned(), value: value.to_owned(), status: status.to_owned(), flags })
+        Ok(ExpectedResult { name: name.to_owned(), value: value.to_owned(), status: status.to_owned(), flags })
     };
     text.split(", ").map(result).collect()
 }

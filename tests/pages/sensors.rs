@@ -1,6 +1,6 @@
 //! Tests of anomaly features, which compare a sensor value with a baseline of earlier values.
 
-use super::conformance::{NOON, SECOND, at, tell};
+use super::conformance::{NOON, SECOND, at, check_script};
 
 /// The z-score compares a value with a baseline that does not contain it: before its event arrives, or with
 /// `exclude_current` in the read that the event triggers. In a baseline that contains it, the value is less unusual.
@@ -24,7 +24,7 @@ fn z_score_uses_baseline_without_current_value() {
         read 14:00:00.000001 u1 amount=30 -> z 0.7844645405527363, z_of_newest 2.82842712474619
         read 20:00 u1 amount=30           -> z 0.7844645405527363";
     // Reads with request values are not compared with a training set.
-    assert_eq!(tell(text), 0);
+    assert_eq!(check_script(text), 0);
 }
 
 /// Aggregates of complete minutes, and readings more than 2.5 standard deviations from a mean with a half-life of ten
@@ -79,5 +79,5 @@ fn anomaly_baseline_adapts_to_a_new_level() {
         );
     }
     assert_eq!(found, [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 5, 0, 0, 10, 4, 0, 0, 0, 0, 0, 0, 0]);
-    assert_eq!(tell(&text), found.len());
+    assert_eq!(check_script(&text), found.len());
 }

@@ -20,20 +20,22 @@ use featuregrid_server::convert::encode;
 use featuregrid_server::convert::json::{to_json, written};
 use serde_json::value::RawValue;
 
-use super::script::{Definition, Expected, Line, Produced, Read, Script, definitions};
+use super::script::{
+    ExampleScript, ExpectedResult, ScriptDefinition, ScriptLine, ScriptRead, ScriptRecord, definitions,
+};
 
-pub(super) struct World {
+pub(super) struct ScriptRunner {
     shared: String,
-    own: Vec<Definition>,
+    own: Vec<ScriptDefinition>,
     plan: Arc<Plan>,
-    readers: BTreeMap<PartitionId, RecordDecoder>,
+    decoders: BTreeMap<PartitionId, RecordDecoder>,
     shard: Shard,
-    log: Vec<Logged>,
-    asked: Vec<Asked>,
+    log: Vec<LoggedRecord>,
+    served_reads: Vec<ServedRead>,
 }
 
 /// A record of the log.
-struct Logged {
+struct LoggedRecord {
     partition: PartitionId,
     offset: Offset,
     log_timestamp: Timestamp,
@@ -42,17 +44,17 @@ struct Logged {
 }
 
 /// A read and its reply.
-struct Asked {
+struct ServedRead {
     user: String,
     as_of: Timestamp,
     token: OffsetVector,
     reading: ViewReading,
 }
 
-impl World {
-    pub(super) fn new(shared: &str, example: &Script) -> Self {
+impl ScriptRunner {
+    pub(super) fn new(shared: &str, example: &ExampleScript) -> Self {
         let own = example.lines.iter().filter_map(|(_, line)| match line {
-            Line::Define(definition) => Some(definition.clone()),
+            ScriptLine::Define(definition) => Some(definition.clone()),
             _ => None,
         });
         let text = example.definitions(shared);
@@ -60,23 +62,23 @@ impl World {
         let plan = Arc::new(plan.unwrap_or_else(|mistakes| panic!("line {}: {mistakes}\n{text}", example.lines[0].0)));
         let mut shard = Shard::new(Arc::clone(&plan));
         shard.add_range(RangeId::WHOLE, PartitionPositions::new());
-        let (readers, log, asked) = Default::default();
-        Self { shared: shared.to_owned(), own: own.collect(), plan, readers, shard, log, asked }
+        let (decoders, log, asked) = Default::default();
+        Self { shared: shared.to_owned(), own: own.collect(), plan, decoders, shard, log, served_reads: asked }
     }
 
     /// Runs one line.
-    pub(super) fn play(&mut self, line: &Line) -> Result<(), String> {
+    pub(super) fn run_line(&mut self, line: &ScriptLine) -> Result<(), String> {
         match line {
-            Line::Define(_) => Ok(()),
-            Line::Change(definition) => self.change(definition),
-            Line::Record(_) => self.append(line),
-            Line::Read(read) => self.read(read),
-            Line::Happened(read) => {
+            ScriptLine::Define(_) => Ok(()),
+            ScriptLine::Change(definition) => self.change(definition),
+            ScriptLine::Record(_) => self.append(line),
+            ScriptLine::Read(read) => self.read(read),
+            ScriptLine::Happened(read) => {
                 let asked = (read.user.as_str(), read.at, VisibilityCutoff::At(read.at));
                 let reading = self.train(TrainingMode::AsHappened, &[asked])?.pop().ok_or("no answer")?;
-                self.show(&reading, read)
+                self.check_read(&reading, read)
             }
-            Line::Push(record, before, after) => {
+            ScriptLine::Push(record, before, after) => {
                 self.append(line)?;
                 for (at, expected) in [(record.ts, before), (record.ts + Span::TICK, after)] {
                     let reading = self.reading(&record.user, AsOf::At(at), &[])?;
@@ -84,18 +86,19 @@ impl World {
                 }
                 Ok(())
             }
-            Line::Books(books) => self.books(books),
+            ScriptLine::Counters(counters) => self.check_counters(counters),
         }
     }
 
     /// Appends a record and compares its outcome.
-    pub(super) fn append(&mut self, line: &Line) -> Result<(), String> {
-        let (Line::Record(record) | Line::Push(record, ..)) = line else { return Ok(()) };
-        let Produced { partition, payload, logged, gap, admit, fate, .. } = record;
+    pub(super) fn append(&mut self, line: &ScriptLine) -> Result<(), String> {
+        let (ScriptLine::Record(record) | ScriptLine::Push(record, ..)) = line else { return Ok(()) };
+        let ScriptRecord { partition, payload, logged, gap, admit, outcome: fate, .. } = record;
         let partition = PartitionId(*partition);
-        let offset = self.reader(partition).position().next + gap;
-        let logged = Logged { partition, offset, log_timestamp: *logged, admit: *admit, payload: payload.clone() };
-        let outcome = self.take(&logged);
+        let offset = self.decoder(partition).position().next + gap;
+        let logged =
+            LoggedRecord { partition, offset, log_timestamp: *logged, admit: *admit, payload: payload.clone() };
+        let outcome = self.ingest(&logged);
         self.log.push(logged);
         let got = match outcome.ok_or("the record was ignored")? {
             RecordOutcome::Routed(_) => "routed".to_owned(),
@@ -107,26 +110,26 @@ impl World {
         if got == *fate { Ok(()) } else { Err(format!("expected {fate}, got {got}")) }
     }
 
-    fn reader(&mut self, partition: PartitionId) -> &mut RecordDecoder {
+    fn decoder(&mut self, partition: PartitionId) -> &mut RecordDecoder {
         let plan = &self.plan;
         let begin = || RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0));
-        self.readers.entry(partition).or_insert_with(begin)
+        self.decoders.entry(partition).or_insert_with(begin)
     }
 
     /// Decodes a record of the log and applies it.
-    fn take(&mut self, logged: &Logged) -> Option<RecordOutcome> {
-        let Logged { partition, offset, log_timestamp, admit, ref payload } = *logged;
+    fn ingest(&mut self, logged: &LoggedRecord) -> Option<RecordOutcome> {
+        let LoggedRecord { partition, offset, log_timestamp, admit, ref payload } = *logged;
         let payload = payload.as_deref().map(str::as_bytes);
-        let reader = self.reader(partition);
-        let outcome = reader.record(&RawRecord { offset, log_timestamp, admit, payload });
-        if let Some(chunk) = reader.cut() {
+        let decoder = self.decoder(partition);
+        let outcome = decoder.record(&RawRecord { offset, log_timestamp, admit, payload });
+        if let Some(chunk) = decoder.cut() {
             self.apply(partition, chunk);
         }
         outcome
     }
 
     /// The snapshot from which a node starts after a crash.
-    pub(super) fn stored(&mut self) -> Vec<u8> {
+    pub(super) fn snapshot(&mut self) -> Vec<u8> {
         self.shard.snapshot(RangeId::WHOLE).and_then(|snapshot| snapshot.encode().ok()).unwrap_or_default()
     }
 
@@ -140,11 +143,11 @@ impl World {
         let again = |(partition, position): (PartitionId, PartitionPosition)| {
             (partition, RecordDecoder::new(Arc::clone(plan), partition, position))
         };
-        self.readers = positions.into_iter().map(again).collect();
+        self.decoders = positions.into_iter().map(again).collect();
         let log = std::mem::take(&mut self.log);
         for logged in &log {
-            if logged.offset >= self.reader(logged.partition).position().next {
-                self.take(logged);
+            if logged.offset >= self.decoder(logged.partition).position().next {
+                self.ingest(logged);
             }
         }
         self.log = log;
@@ -160,7 +163,7 @@ impl World {
         self.shard.apply(&chunk.into_local_frame(partition), &RangeSet::from_iter([RangeId::WHOLE]));
     }
 
-    fn change(&mut self, definition: &Definition) -> Result<(), String> {
+    fn change(&mut self, definition: &ScriptDefinition) -> Result<(), String> {
         let name = |text: &str| text.split(':').next().map(str::to_owned);
         self.own.retain(|known| known.kind != definition.kind || name(&known.text) != name(&definition.text));
         self.own.push(definition.clone());
@@ -170,11 +173,11 @@ impl World {
             definition::compile(&text, "the example", Some(&*self.plan), next).map_err(|error| error.to_string())?;
         self.plan = Arc::new(plan);
         let mut at = OffsetVector::default();
-        for (partition, reader) in &mut self.readers {
-            if reader.switch(Arc::clone(&self.plan)).is_some() {
+        for (partition, decoder) in &mut self.decoders {
+            if decoder.switch(Arc::clone(&self.plan)).is_some() {
                 return Err("a chunk was open".to_owned());
             }
-            at.0.insert(*partition, reader.position().next);
+            at.0.insert(*partition, decoder.position().next);
         }
         let past = self.shard.switch(Arc::clone(&self.plan), &at);
         if past.is_empty() { Ok(()) } else { Err("a range was past the change".to_owned()) }
@@ -194,29 +197,29 @@ impl World {
         self.shard.read_with(0, &bytes, as_of, sent[0].row(0)).ok_or_else(|| "no range holds the key".to_owned())
     }
 
-    fn read(&mut self, read: &Read) -> Result<(), String> {
+    fn read(&mut self, read: &ScriptRead) -> Result<(), String> {
         let as_of = if read.now { AsOf::Now { clock: read.at } } else { AsOf::At(read.at) };
         let reading = self.reading(&read.user, as_of, &read.sent)?;
-        self.show(&reading, read)?;
+        self.check_read(&reading, read)?;
         // A training set is compared without request values.
         if !read.now && read.sent.is_empty() {
             let token = self.shard.positions(RangeId::WHOLE).map(offsets).unwrap_or_default();
-            self.asked.push(Asked { user: read.user.clone(), as_of: read.at, token, reading });
+            self.served_reads.push(ServedRead { user: read.user.clone(), as_of: read.at, token, reading });
         }
         Ok(())
     }
 
     /// Compares all reads so far with a training set `as-known`. Returns their number.
-    pub(super) fn is_reproduced(&self) -> Result<usize, String> {
+    pub(super) fn check_training_set(&self) -> Result<usize, String> {
         if self.plan.index > ControlIndex(0) {
             return Ok(0); // a training set has one version of the definitions
         }
         let asked = self
-            .asked
+            .served_reads
             .iter()
             .map(|asked| (asked.user.as_str(), asked.as_of, VisibilityCutoff::Token(asked.token.clone())));
         let readings = self.train(TrainingMode::AsKnown, &asked.collect::<Vec<_>>())?;
-        match readings.iter().zip(&self.asked).find(|(got, asked)| **got != asked.reading) {
+        match readings.iter().zip(&self.served_reads).find(|(got, asked)| **got != asked.reading) {
             Some((got, asked)) => Err(format!("the read returned {:?}, the training set {got:?}", asked.reading)),
             None => Ok(readings.len()),
         }
@@ -235,7 +238,7 @@ impl World {
         }
         let mut history = TrainingHistory::new(questions, usize::MAX);
         for logged in &self.log {
-            let Logged { partition, offset, log_timestamp, admit, ref payload } = *logged;
+            let LoggedRecord { partition, offset, log_timestamp, admit, ref payload } = *logged;
             let payload = payload.as_deref().map(str::as_bytes);
             let record = RawRecord { offset, log_timestamp, admit, payload };
             history.record(partition, &record, None).map_err(|error| error.to_string())?;
@@ -247,10 +250,12 @@ impl World {
         Ok(answers.into_values().collect())
     }
 
-    fn show(&self, reading: &ViewReading, read: &Read) -> Result<(), String> {
+    fn check_read(&self, reading: &ViewReading, read: &ScriptRead) -> Result<(), String> {
         self.compare(reading, &read.expected)?;
-        if let Some(instant) = read.instant.filter(|instant| *instant != reading.evaluation_time) {
-            return Err(format!("expected instant {instant}, got {}", reading.evaluation_time));
+        if let Some(evaluation_time) =
+            read.evaluation_time.filter(|evaluation_time| *evaluation_time != reading.evaluation_time)
+        {
+            return Err(format!("expected instant {evaluation_time}, got {}", reading.evaluation_time));
         }
         if read.newest.is_some() && read.newest != reading.newest_event {
             return Err(format!("expected newest {:?}, got {:?}", read.newest, reading.newest_event));
@@ -261,9 +266,9 @@ impl World {
         Ok(())
     }
 
-    fn compare(&self, reading: &ViewReading, expected: &[Expected]) -> Result<(), String> {
+    fn compare(&self, reading: &ViewReading, expected: &[ExpectedResult]) -> Result<(), String> {
         let view = &self.plan.views[0];
-        for Expected { name, value, status, flags } in expected {
+        for ExpectedResult { name, value, status, flags } in expected {
             let at = view.result_index(name).ok_or(format!("the view has no `{name}`"))?;
             let got = &reading.readings[at];
             let text = text(&got.value);
@@ -278,16 +283,16 @@ impl World {
         Ok(())
     }
 
-    fn books(&self, books: &[(String, u64)]) -> Result<(), String> {
+    fn check_counters(&self, counters: &[(String, u64)]) -> Result<(), String> {
         let mut totals = PartitionCounters::default();
-        for reader in self.readers.values() {
-            totals += &reader.position().counters;
+        for decoder in self.decoders.values() {
+            totals += &decoder.position().counters;
         }
         let view = self.plan.views[0].id;
         let of_view = totals.views.get(&view).copied().unwrap_or_default();
         let RowCounts { applied, duplicate } = self.shard.rows(view);
         let PartitionCounters { records, late, dead_lettered, tombstones, unmatched, routed, .. } = totals;
-        let known: &[(&str, u64)] = match books.first() {
+        let known: &[(&str, u64)] = match counters.first() {
             Some((first, _)) if first == "records" => &[
                 ("records", records),
                 ("late", late),
@@ -304,12 +309,12 @@ impl World {
             ],
         };
         for (name, got) in known {
-            let want = books.iter().find(|(known, _)| known == name).map_or(0, |(_, count)| *count);
+            let want = counters.iter().find(|(known, _)| known == name).map_or(0, |(_, count)| *count);
             if want != *got {
                 return Err(format!("expected {name} {want}, got {got}"));
             }
         }
-        let unknown = books.iter().find(|(name, _)| known.iter().all(|(known, _)| known != name));
+        let unknown = counters.iter().find(|(name, _)| known.iter().all(|(known, _)| known != name));
         unknown.map_or(Ok(()), |(name, _)| Err(format!("`{name}` is not a counter")))
     }
 

@@ -2,9 +2,9 @@
 
 /// SplitMix64 of a seed.
 #[derive(Clone, Debug)]
-pub(crate) struct Dice(u64);
+pub(crate) struct EngineTestRng(u64);
 
-impl Dice {
+impl EngineTestRng {
     pub(crate) fn new(seed: u64) -> Self {
         Self(seed.wrapping_mul(0x2545_F491_4F6C_DD1D) ^ 0x5DEE_CE66)
     }

@@ -9,26 +9,26 @@ mod store;
 mod world;
 
 use parking_lot::Mutex;
-use world::{Figures, World};
+use world::{EngineTestCounters, EngineTestWorld};
 
 /// Mutations are process-wide, so tests must not run concurrently.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
-fn run(seed: u64) -> (Figures, Vec<String>) {
-    let mut world = World::new(seed);
+fn run(seed: u64) -> (EngineTestCounters, Vec<String>) {
+    let mut world = EngineTestWorld::new(seed);
     world.run();
-    (world.figures, world.violations)
+    (world.counters, world.violations)
 }
 
 #[test]
 fn random_worlds_keep_the_invariants() {
     let _one = ONE_AT_A_TIME.lock();
-    let mut total = Figures::default();
+    let mut total = EngineTestCounters::default();
     let seeds = option_env!("SEEDS").and_then(|seeds| seeds.parse().ok()).unwrap_or(45);
     for seed in 0..seeds {
-        let (figures, violations) = run(seed);
+        let (counters, violations) = run(seed);
         assert_eq!(violations, Vec::<String>::new(), "seed {seed}");
-        total.add(&figures);
+        total.add(&counters);
     }
     println!("{total:?}");
     // A run that did nothing proves nothing.
@@ -41,7 +41,7 @@ fn every_mutation_causes_a_violation() {
     use featuregrid_protocol::mutations::{Plant, choose};
     let _one = ONE_AT_A_TIME.lock();
     // Trace C8 is left to a simulator scenario, because random runs seldom reach it.
-    let plants = [
+    let mutations = [
         Plant::B1HoldTimesOut,
         Plant::B2ReportsLargest,
         Plant::B4JoinerIgnores,
@@ -57,8 +57,8 @@ fn every_mutation_causes_a_violation() {
         Plant::ClaimWithoutWaiting,
     ];
     let mut missed = Vec::new();
-    for plant in plants {
-        choose(Some(plant));
+    for mutation in mutations {
+        choose(Some(mutation));
         let caught = (0..400).find_map(|seed| {
             // A mutation may also trip an assertion in a state machine.
             let run = std::panic::catch_unwind(|| run(seed).1.into_iter().next());
@@ -66,8 +66,8 @@ fn every_mutation_causes_a_violation() {
         });
         choose(None);
         match caught {
-            Some((seed, violation)) => println!("{}: seed {seed}: {violation}", plant.name()),
-            None => missed.push(plant.name()),
+            Some((seed, violation)) => println!("{}: seed {seed}: {violation}", mutation.name()),
+            None => missed.push(mutation.name()),
         }
     }
     assert_eq!(missed, Vec::<&str>::new());

@@ -14,20 +14,20 @@ use featuregrid_protocol::range::RangeId;
 
 /// Offsets of one partition that were applied under one index.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Stretch {
+pub(crate) struct AppliedInterval {
     pub(crate) partition: PartitionId,
     pub(crate) from: Offset,
     pub(crate) to: Offset,
     pub(crate) index: ControlIndex,
 }
 
-pub(crate) struct Node {
+pub(crate) struct EngineTestNode {
     pub(crate) id: NodeId,
-    pub(crate) steward: OwnershipEngine,
+    pub(crate) engine: OwnershipEngine,
     /// Local microseconds per second of the world.
     pub(crate) rate: i64,
     pub(crate) next: OffsetVector,
-    pub(crate) stretches: Vec<Stretch>,
+    pub(crate) intervals: Vec<AppliedInterval>,
     pub(crate) active: BTreeMap<ControlIndex, OffsetVector>,
     pub(crate) cutting: Vec<RangeId>,
     /// The node is frozen until this simulated time.
@@ -38,15 +38,15 @@ pub(crate) struct Node {
     pub(crate) holding: Option<ControlIndex>,
 }
 
-impl Node {
+impl EngineTestNode {
     pub(crate) fn new(id: NodeId, seed: u64, rate: i64, v0: OffsetVector) -> Self {
         let genesis = ControlChange::Genesis { ranges: 2, v0, definitions: String::new() };
         Self {
             id,
-            steward: OwnershipEngine::new(id, seed, Some(genesis)),
+            engine: OwnershipEngine::new(id, seed, Some(genesis)),
             rate,
             next: OffsetVector::default(),
-            stretches: Vec::new(),
+            intervals: Vec::new(),
             active: BTreeMap::new(),
             cutting: Vec::new(),
             stalled_until: 0,
@@ -56,19 +56,19 @@ impl Node {
     }
 
     /// Starts a new incarnation, with or without the previous one's state.
-    pub(crate) fn reborn(&mut self, seed: u64, keeps_memory: bool) {
-        self.steward = OwnershipEngine::new(self.id, seed, None);
+    pub(crate) fn restart(&mut self, seed: u64, keeps_memory: bool) {
+        self.engine = OwnershipEngine::new(self.id, seed, None);
         self.cutting.clear();
         self.holding = None;
         self.alive = true;
         if !keeps_memory {
-            self.forget();
+            self.clear_state();
         }
     }
 
-    pub(crate) fn forget(&mut self) {
+    pub(crate) fn clear_state(&mut self) {
         self.next = OffsetVector::default();
-        self.stretches.clear();
+        self.intervals.clear();
     }
 
     /// The node's own clock; it starts anywhere.
@@ -84,12 +84,12 @@ impl Node {
     /// Processes one partition, at most up to `end`.
     pub(crate) fn fold(&mut self, partition: PartitionId, end: Offset) {
         let from = self.next.get(partition);
-        let end = self.steward.limit(partition).map_or(end, |limit| limit.min(end));
+        let end = self.engine.limit(partition).map_or(end, |limit| limit.min(end));
         for offset in from..end {
             let index = self.index_at(partition, offset);
-            match self.stretches.last_mut() {
+            match self.intervals.last_mut() {
                 Some(last) if (last.partition, last.to, last.index) == (partition, offset, index) => last.to += 1,
-                _ => self.stretches.push(Stretch { partition, from: offset, to: offset + 1, index }),
+                _ => self.intervals.push(AppliedInterval { partition, from: offset, to: offset + 1, index }),
             }
             self.next.0.insert(partition, offset + 1);
         }
@@ -100,7 +100,7 @@ impl Node {
         for (partition, to) in &v.0 {
             let from = self.next.get(*partition);
             if from < *to {
-                self.stretches.push(Stretch { partition: *partition, from, to: *to, index });
+                self.intervals.push(AppliedInterval { partition: *partition, from, to: *to, index });
                 self.next.0.insert(*partition, *to);
             }
         }
@@ -117,6 +117,6 @@ impl Node {
     }
 
     pub(crate) fn incarnation(&self) -> Option<Incarnation> {
-        self.steward.incarnation()
+        self.engine.incarnation()
     }
 }

@@ -9,14 +9,14 @@ use featuregrid_protocol::position::{OffsetVector, offsets};
 use featuregrid_protocol::range::RangeId;
 
 #[derive(Default)]
-pub(crate) struct Store {
+pub(crate) struct InvariantCheckingStore {
     objects: InMemoryObjects,
     pub(crate) violations: Vec<String>,
     pub(crate) claims: u64,
     pub(crate) commits: u64,
 }
 
-impl Store {
+impl InvariantCheckingStore {
     pub(crate) fn read<T: codec::StoredRecord>(&self, key: &ObjectKey) -> Option<T> {
         self.objects.object(key).map(|object| codec::decode(&object.bytes).unwrap())
     }
@@ -33,7 +33,7 @@ impl Store {
     }
 
     pub(crate) fn perform(&mut self, now: MonotonicTime, request: &StoreRequest) -> StoreReply {
-        let standing = match request {
+        let previous = match request {
             StoreRequest::Put { key: ObjectKey::Manifest(range), .. } => self.manifest(*range),
             _ => None,
         };
@@ -41,7 +41,7 @@ impl Store {
         if let StoreRequest::Put { key: ObjectKey::Manifest(range), body, .. } = request
             && matches!(reply, StoreReply::Put { outcome: PutOutcome::Done(_), .. })
         {
-            self.check(*range, standing, &codec::decode(body).unwrap());
+            self.check(*range, previous, &codec::decode(body).unwrap());
         }
         reply
     }

@@ -12,20 +12,20 @@ use featuregrid_protocol::lease::{Lease, LeaseState};
 use featuregrid_protocol::position::{OffsetVector, offsets};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 
-use crate::dice::Dice;
-use crate::node::Node;
-use crate::store::Store;
+use crate::dice::EngineTestRng;
+use crate::node::EngineTestNode;
+use crate::store::InvariantCheckingStore;
 
 const NODES: u32 = 3;
 const STEP: i64 = 20_000;
 const SECOND: i64 = 1_000_000;
 const END: i64 = 60 * SECOND;
 /// Faults end at this time; afterwards the cluster must converge.
-const CALM: i64 = 42 * SECOND;
+const FAULTS_END: i64 = 42 * SECOND;
 const PARTITIONS: u32 = 3;
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Figures {
+pub(crate) struct EngineTestCounters {
     pub(crate) claims: u64,
     pub(crate) commits: u64,
     pub(crate) activations: u64,
@@ -39,7 +39,7 @@ pub(crate) struct Figures {
     pub(crate) effects: u64,
 }
 
-impl Figures {
+impl EngineTestCounters {
     pub(crate) fn add(&mut self, other: &Self) {
         self.claims += other.claims;
         self.commits += other.commits;
@@ -82,14 +82,14 @@ enum Event {
     },
 }
 
-pub(crate) struct World {
+pub(crate) struct EngineTestWorld {
     now: i64,
-    dice: Dice,
+    rng: EngineTestRng,
     /// Every third run has a fast store and maximum clock drift, so that safety depends on the lease timeouts (trace
     /// C8).
     quick: bool,
-    store: Store,
-    nodes: Vec<Node>,
+    store: InvariantCheckingStore,
+    nodes: Vec<EngineTestNode>,
     /// Identifies the current process of each node; replies to earlier processes are dropped.
     seeds: Vec<u64>,
     events: BTreeMap<(i64, u64), Event>,
@@ -100,33 +100,33 @@ pub(crate) struct World {
     decisions: BTreeMap<ControlIndex, ControlDecision>,
     /// The node that placement prefers for each range.
     homes: BTreeMap<RangeId, usize>,
-    pub(crate) figures: Figures,
+    pub(crate) counters: EngineTestCounters,
     pub(crate) violations: Vec<String>,
 }
 
-impl World {
+impl EngineTestWorld {
     pub(crate) fn new(seed: u64) -> Self {
-        let mut dice = Dice::new(seed);
+        let mut rng = EngineTestRng::new(seed);
         let quick = seed % 3 == 2;
         let v0 = OffsetVector([(PartitionId(0), 5)].into());
-        let seeds: Vec<u64> = (0..NODES).map(|_| dice.next()).collect();
+        let seeds: Vec<u64> = (0..NODES).map(|_| rng.next()).collect();
         let nodes = (0..NODES).zip(&seeds).map(|(id, seed)| {
             let drift = if !quick {
-                dice.between(-25_000, 25_000)
+                rng.between(-25_000, 25_000)
             } else if id == 0 {
                 -25_000
             } else {
                 25_000
             };
             let rate = 1_000_000 + drift;
-            Node::new(NodeId(id), *seed, rate, v0.clone())
+            EngineTestNode::new(NodeId(id), *seed, rate, v0.clone())
         });
         let nodes = nodes.collect();
         Self {
             now: SECOND,
-            dice,
+            rng,
             quick,
-            store: Store::default(),
+            store: InvariantCheckingStore::default(),
             nodes,
             seeds,
             events: BTreeMap::new(),
@@ -135,7 +135,7 @@ impl World {
             actors: BTreeMap::new(),
             decisions: BTreeMap::new(),
             homes: BTreeMap::new(),
-            figures: Figures::default(),
+            counters: EngineTestCounters::default(),
             violations: Vec::new(),
         }
     }
@@ -146,15 +146,15 @@ impl World {
             self.faults();
             self.deliver();
             for node in 0..self.nodes.len() {
-                self.live(node);
+                self.step_node(node);
             }
             self.check();
         }
         if self.violations.is_empty() {
-            self.check_rest();
+            self.check_convergence();
         }
-        self.figures.claims = self.store.claims;
-        self.figures.commits = self.store.commits;
+        self.counters.claims = self.store.claims;
+        self.counters.commits = self.store.commits;
     }
 
     fn schedule(&mut self, after: i64, event: Event) {
@@ -164,42 +164,42 @@ impl World {
 
     fn faults(&mut self) {
         for end in &mut self.ends {
-            *end += self.dice.below(3);
+            *end += self.rng.below(3);
         }
-        if self.ends.len() < PARTITIONS as usize && self.dice.permille(2) {
+        if self.ends.len() < PARTITIONS as usize && self.rng.permille(2) {
             self.ends.push(0);
         }
-        if (self.now < CALM && self.dice.permille(8)) || self.homes.is_empty() {
+        if (self.now < FAULTS_END && self.rng.permille(8)) || self.homes.is_empty() {
             for range in RangeId::split_evenly(2) {
-                self.homes.insert(range, self.dice.below(u64::from(NODES)) as usize);
+                self.homes.insert(range, self.rng.below(u64::from(NODES)) as usize);
             }
         }
-        if self.now > CALM {
+        if self.now > FAULTS_END {
             for node in 0..self.nodes.len() {
                 if !self.nodes[node].alive {
-                    self.reborn(node, false);
+                    self.restart(node, false);
                 }
             }
             return;
         }
         for node in 0..self.nodes.len() {
             let alive = self.nodes[node].alive;
-            if alive && self.dice.permille(2) {
-                self.nodes[node].stalled_until = self.now + self.dice.between(SECOND / 2, 7 * SECOND);
+            if alive && self.rng.permille(2) {
+                self.nodes[node].stalled_until = self.now + self.rng.between(SECOND / 2, 7 * SECOND);
             }
-            if alive && self.dice.permille(1) {
+            if alive && self.rng.permille(1) {
                 self.nodes[node].alive = false;
             }
-            if !alive && self.dice.permille(15) {
-                self.reborn(node, false);
+            if !alive && self.rng.permille(15) {
+                self.restart(node, false);
             }
         }
     }
 
-    fn reborn(&mut self, node: usize, keeps_memory: bool) {
-        self.seeds[node] = self.dice.next();
+    fn restart(&mut self, node: usize, keeps_memory: bool) {
+        self.seeds[node] = self.rng.next();
         let seed = self.seeds[node];
-        self.nodes[node].reborn(seed, keeps_memory);
+        self.nodes[node].restart(seed, keeps_memory);
     }
 
     fn deliver(&mut self) {
@@ -211,7 +211,7 @@ impl World {
                 Event::Arrive { node, seed, request, answers } => {
                     let reply = self.store.perform(MonotonicTime(self.now), &request);
                     if answers {
-                        let back = self.dice.between(1_000, if self.quick { 3_000 } else { 60_000 });
+                        let back = self.rng.between(1_000, if self.quick { 3_000 } else { 60_000 });
                         self.schedule(back, Event::Answer { node, seed, reply });
                     }
                 }
@@ -225,7 +225,7 @@ impl World {
                         continue;
                     }
                     let clock = self.nodes[node].clock(self.now);
-                    let effects = self.nodes[node].steward.reply(clock, &reply);
+                    let effects = self.nodes[node].engine.reply(clock, &reply);
                     self.perform(node, effects);
                 }
                 Event::Message { from, to, message } => {
@@ -233,7 +233,7 @@ impl World {
                     let there = &self.nodes[node];
                     if there.alive && there.stalled_until <= self.now && there.incarnation() == Some(to) {
                         let clock = there.clock(self.now);
-                        let effects = self.nodes[node].steward.receive(clock, from, &message);
+                        let effects = self.nodes[node].engine.receive(clock, from, &message);
                         self.perform(node, effects);
                     }
                 }
@@ -241,98 +241,98 @@ impl World {
         }
     }
 
-    fn live(&mut self, node: usize) {
-        let Node { alive, stalled_until, .. } = self.nodes[node];
+    fn step_node(&mut self, node: usize) {
+        let EngineTestNode { alive, stalled_until, .. } = self.nodes[node];
         if !alive || stalled_until > self.now {
             return;
         }
         let clock = self.nodes[node].clock(self.now);
         for what in [ProgressSource::Reader, ProgressSource::Fold, ProgressSource::Disk] {
-            self.nodes[node].steward.report_progress(what);
+            self.nodes[node].engine.report_progress(what);
         }
-        let effects = self.nodes[node].steward.tick(clock);
+        let effects = self.nodes[node].engine.tick(clock);
         self.perform(node, effects);
-        if self.nodes[node].steward.lease_loss().is_some() {
+        if self.nodes[node].engine.lease_loss().is_some() {
             // The process continues; its state is provisional until the next incarnation runs.
-            if self.dice.permille(50) {
-                self.figures.fenced += 1;
-                self.reborn(node, true);
+            if self.rng.permille(50) {
+                self.counters.fenced += 1;
+                self.restart(node, true);
             }
             self.fold(node);
             return;
         }
         if let Some(index) = self.nodes[node].holding.take() {
             let frontier = self.nodes[node].next.clone();
-            let effects = self.nodes[node].steward.on_held(clock, index, frontier);
+            let effects = self.nodes[node].engine.on_held(clock, index, frontier);
             self.perform(node, effects);
         }
         // Provisional processing continues until the new incarnation restores, unless the node has lost its state.
-        let running = self.nodes[node].steward.is_running();
-        if running || !self.nodes[node].stretches.is_empty() {
+        let running = self.nodes[node].engine.is_running();
+        if running || !self.nodes[node].intervals.is_empty() {
             self.fold(node);
         }
         if running {
-            self.decide(node);
+            self.supply_inputs(node);
         }
     }
 
     fn fold(&mut self, node: usize) {
         for (partition, end) in self.ends.clone().into_iter().enumerate() {
-            if self.dice.permille(700) {
+            if self.rng.permille(700) {
                 let here = self.nodes[node].next.get(PartitionId(partition as u32));
-                let end = end.min(here + 1 + self.dice.below(8));
+                let end = end.min(here + 1 + self.rng.below(8));
                 self.nodes[node].fold(PartitionId(partition as u32), end);
             }
         }
     }
 
     /// Supplies the inputs of placement, failure detector and operator to a running node.
-    fn decide(&mut self, node: usize) {
+    fn supply_inputs(&mut self, node: usize) {
         let clock = self.nodes[node].clock(self.now);
         let all = RangeId::split_evenly(2);
-        let wishes: RangeSet = all.into_iter().filter(|range| self.home(*range) == node).collect();
-        let effects = self.nodes[node].steward.set_desired(clock, &wishes);
+        let desired: RangeSet = all.into_iter().filter(|range| self.home(*range) == node).collect();
+        let effects = self.nodes[node].engine.set_desired(clock, &desired);
         self.perform(node, effects);
         let next = self.nodes[node].next.clone();
         for range in RangeId::split_evenly(2) {
-            self.nodes[node].steward.set_applied(range, next.clone());
+            self.nodes[node].engine.set_applied(range, next.clone());
             let home = self.home(range);
             if home != node
-                && self.dice.permille(30)
-                && self.nodes[node].steward.role(range) == RangeRole::Owner
+                && self.rng.permille(30)
+                && self.nodes[node].engine.role(range) == RangeRole::Owner
                 && let Some(to) = self.nodes[home].incarnation().filter(|_| self.nodes[home].alive)
-                && let Ok(effects) = self.nodes[node].steward.transfer(clock, range, to)
+                && let Ok(effects) = self.nodes[node].engine.transfer(clock, range, to)
             {
                 self.perform(node, effects);
             }
-            if self.dice.permille(8) || self.nodes[node].cutting.contains(&range) {
+            if self.rng.permille(8) || self.nodes[node].cutting.contains(&range) {
                 self.commit(node, range);
             }
         }
         for other in 0..self.nodes.len() {
             let gone = self.is_gone(other);
-            let wrongly = self.now < CALM && self.dice.permille(1);
-            let Some(life) = self.nodes[other].incarnation().filter(|_| other != node) else { continue };
+            let wrongly = self.now < FAULTS_END && self.rng.permille(1);
+            let Some(incarnation) = self.nodes[other].incarnation().filter(|_| other != node) else { continue };
             if gone || wrongly || self.quick {
-                let effects = self.nodes[node].steward.suspect(clock, life);
+                let effects = self.nodes[node].engine.suspect(clock, incarnation);
                 self.perform(node, effects);
             }
             if gone || wrongly {
-                let effects = self.nodes[node].steward.report_down(clock, life);
+                let effects = self.nodes[node].engine.report_down(clock, incarnation);
                 self.perform(node, effects);
             }
         }
-        if self.now < CALM && self.dice.permille(6) {
+        if self.now < FAULTS_END && self.rng.permille(6) {
             let change = ControlChange::Definitions {
-                definitions: self.dice.next().to_string(),
+                definitions: self.rng.next().to_string(),
                 start_offsets: OffsetVector::default(),
             };
-            if let Ok(effects) = self.nodes[node].steward.propose(clock, change, false) {
+            if let Ok(effects) = self.nodes[node].engine.propose(clock, change, false) {
                 self.perform(node, effects);
             }
         }
-        if self.dice.permille(3) {
-            self.nodes[node].steward.withdraw();
+        if self.rng.permille(3) {
+            self.nodes[node].engine.withdraw();
         }
     }
 
@@ -352,9 +352,9 @@ impl World {
         let clock = self.nodes[node].clock(self.now);
         let snapshot = self.nodes[node].snapshot();
         let done = if self.nodes[node].cutting.contains(&range) {
-            self.nodes[node].steward.commit_and_release(clock, range, snapshot)
+            self.nodes[node].engine.commit_and_release(clock, range, snapshot)
         } else {
-            self.nodes[node].steward.commit(clock, range, snapshot)
+            self.nodes[node].engine.commit(clock, range, snapshot)
         };
         if let Ok(effects) = done {
             self.nodes[node].cutting.retain(|cut| *cut != range);
@@ -365,52 +365,52 @@ impl World {
     fn perform(&mut self, node: usize, effects: Vec<OwnershipEffect>) {
         for effect in effects {
             match effect {
-                OwnershipEffect::Store(request) => self.ask(node, request),
+                OwnershipEffect::Store(request) => self.send_request(node, request),
                 OwnershipEffect::Send { to, message } => {
-                    let lost = self.now < CALM && self.dice.permille(150);
+                    let lost = self.now < FAULTS_END && self.rng.permille(150);
                     if let (false, Some(from)) = (lost, self.nodes[node].incarnation()) {
-                        let delay = self.dice.between(500, 80_000);
+                        let delay = self.rng.between(500, 80_000);
                         self.schedule(delay, Event::Message { from, to, message });
                     }
                 }
                 OwnershipEffect::Restore => {
-                    self.nodes[node].forget();
+                    self.nodes[node].clear_state();
                     let clock = self.nodes[node].clock(self.now);
-                    let effects = self.nodes[node].steward.on_restored(clock);
+                    let effects = self.nodes[node].engine.on_restored(clock);
                     self.perform(node, effects);
                 }
                 OwnershipEffect::Hold { index } => self.nodes[node].holding = Some(index),
                 OwnershipEffect::Activate { entry, at } => {
                     self.nodes[node].active.insert(entry.index, at.clone());
                     if entry.index > ControlIndex(0) {
-                        self.decided(entry.index, ControlDecision::Active(at));
+                        self.check_decision(entry.index, ControlDecision::Active(at));
                     }
                 }
-                OwnershipEffect::Abort { index } => self.decided(index, ControlDecision::Aborted),
+                OwnershipEffect::Abort { index } => self.check_decision(index, ControlDecision::Aborted),
                 OwnershipEffect::StopEffects { range } => {
-                    if self.dice.permille(900) {
+                    if self.rng.permille(900) {
                         self.nodes[node].cutting.push(range);
                     }
                 }
                 OwnershipEffect::ResumeEffects { range } => self.nodes[node].cutting.retain(|cut| *cut != range),
                 OwnershipEffect::Demote { range, .. } => {
                     self.nodes[node].cutting.retain(|cut| *cut != range);
-                    self.figures.moves += 1;
+                    self.counters.moves += 1;
                 }
                 OwnershipEffect::Promote { range, manifest } => {
                     if !self.nodes[node].next.covers(&offsets(&manifest.positions)) {
                         let clock = self.nodes[node].clock(self.now);
-                        let effects = self.nodes[node].steward.restore(clock, range);
+                        let effects = self.nodes[node].engine.restore(clock, range);
                         self.perform(node, effects);
                     }
-                    if self.nodes[node].steward.hint(range).is_none() && manifest.epoch.0 > 1 {
-                        self.figures.reclaims += 1;
+                    if self.nodes[node].engine.hint(range).is_none() && manifest.epoch.0 > 1 {
+                        self.counters.reclaims += 1;
                     }
                 }
                 OwnershipEffect::Proposed {
                     conclusion: ProposalOutcome::Decided(ControlDecision::Active(_)), ..
                 } => {
-                    self.figures.activations += 1;
+                    self.counters.activations += 1;
                 }
                 OwnershipEffect::Damaged { key, error } => self.violations.push(format!("{key}: {error}")),
                 OwnershipEffect::Leased(_)
@@ -433,9 +433,9 @@ impl World {
     }
 
     /// Checks that all nodes end a hold with the same decision, and that activation offsets never decrease.
-    fn decided(&mut self, index: ControlIndex, decision: ControlDecision) {
+    fn check_decision(&mut self, index: ControlIndex, decision: ControlDecision) {
         if decision == ControlDecision::Aborted {
-            self.figures.aborts += 1;
+            self.counters.aborts += 1;
         }
         if let ControlDecision::Active(at) = &decision {
             let earlier = self.decisions.range(..index).filter_map(|(_, decision)| match decision {
@@ -453,21 +453,21 @@ impl World {
     }
 
     /// Sends a request to the store, with random faults.
-    fn ask(&mut self, node: usize, request: StoreRequest) {
+    fn send_request(&mut self, node: usize, request: StoreRequest) {
         let seed = self.seeds[node];
-        let there = self.dice.between(1_000, if self.quick { 3_000 } else { 40_000 });
+        let there = self.rng.between(1_000, if self.quick { 3_000 } else { 40_000 });
         let id = request.id();
-        let fate = if self.now < CALM { self.dice.below(100) } else { 99 };
+        let fate = if self.now < FAULTS_END { self.rng.below(100) } else { 99 };
         let unknown = 900_000;
         match (&request, fate) {
             (StoreRequest::Put { .. }, 0..3) => {
-                self.figures.unknown_applied += 1;
+                self.counters.unknown_applied += 1;
                 self.schedule(there, Event::Arrive { node, seed, request, answers: false });
             }
-            (StoreRequest::Put { .. }, 3..6) => self.figures.unknown_lost += 1,
+            (StoreRequest::Put { .. }, 3..6) => self.counters.unknown_lost += 1,
             (StoreRequest::Put { .. }, 6..10) => {
-                self.figures.unknown_late += 1;
-                let late = self.dice.between(SECOND / 10, 8 * SECOND);
+                self.counters.unknown_late += 1;
+                let late = self.rng.between(SECOND / 10, 8 * SECOND);
                 self.schedule(late, Event::Arrive { node, seed, request, answers: false });
             }
             (StoreRequest::Put { .. }, 10..13) => {
@@ -497,7 +497,7 @@ impl World {
             }
         }
         // A quick error is as unknown as a timeout.
-        let after = if self.dice.permille(500) { self.dice.between(1_000, 100_000) } else { unknown };
+        let after = if self.rng.permille(500) { self.rng.between(1_000, 100_000) } else { unknown };
         self.schedule(after, Event::Answer { node, seed, reply: StoreReply::Put { id, outcome: PutOutcome::Unknown } });
     }
 
@@ -510,8 +510,8 @@ impl World {
             let clock = self.nodes[node].clock(self.now);
             for range in RangeId::split_evenly(2) {
                 // A stalled node could resume now and do anything that its clock allows.
-                if self.nodes[node].steward.may_have_effects(clock, range) {
-                    self.acts(node, range);
+                if self.nodes[node].engine.may_have_effects(clock, range) {
+                    self.check_owner(node, range);
                 }
             }
             self.check_index(node);
@@ -521,14 +521,14 @@ impl World {
         }
     }
 
-    fn acts(&mut self, node: usize, range: RangeId) {
-        self.figures.effects += 1;
-        let Some(mine) = self.nodes[node].steward.manifest(range).cloned() else { return };
-        let Some(stands) = self.store.manifest(range) else { return };
+    fn check_owner(&mut self, node: usize, range: RangeId) {
+        self.counters.effects += 1;
+        let Some(mine) = self.nodes[node].engine.manifest(range).cloned() else { return };
+        let Some(stored) = self.store.manifest(range) else { return };
         let who = self.nodes[node].incarnation();
-        if stands.epoch != mine.epoch || stands.owner != who {
+        if stored.epoch != mine.epoch || stored.owner != who {
             self.violations
-                .push(format!("{range}: {who:?} acts in {}, but {:?} has {}", mine.epoch, stands.owner, stands.epoch));
+                .push(format!("{range}: {who:?} acts in {}, but {:?} has {}", mine.epoch, stored.owner, stored.epoch));
         }
         let me = (node, self.seeds[node]);
         let first = *self.actors.entry((range, mine.epoch)).or_insert(me);
@@ -541,16 +541,16 @@ impl World {
     /// incarnation is provisional and exempt.
     fn check_index(&mut self, node: usize) {
         let here = &self.nodes[node];
-        let lease = here.incarnation().and_then(|life| self.store.read::<Lease>(&ObjectKey::Lease(life)));
-        if !here.steward.is_running() || lease.is_none_or(|lease| lease.state != LeaseState::Active) {
+        let lease = here.incarnation().and_then(|incarnation| self.store.read::<Lease>(&ObjectKey::Lease(incarnation)));
+        if !here.engine.is_running() || lease.is_none_or(|lease| lease.state != LeaseState::Active) {
             return;
         }
         for (index, decision) in &self.decisions {
             let ControlDecision::Active(at) = decision else { continue };
-            for stretch in &here.stretches {
-                if stretch.index < *index && stretch.to > stretch.from.max(at.get(stretch.partition)) {
+            for interval in &here.intervals {
+                if interval.index < *index && interval.to > interval.from.max(at.get(interval.partition)) {
                     self.violations
-                        .push(format!("node {node} applied {stretch:?}, but {index} is in force from {at:?}"));
+                        .push(format!("node {node} applied {interval:?}, but {index} is in force from {at:?}"));
                 }
             }
         }
@@ -569,20 +569,20 @@ impl World {
     }
 
     /// Checks that, after the faults, every range has an owner and no node is held.
-    fn check_rest(&mut self) {
+    fn check_convergence(&mut self) {
         for node in 0..self.nodes.len() {
-            if !self.nodes[node].steward.is_running() {
-                self.violations.push(format!("node {node} does not run: {:?}", self.nodes[node].steward.step()));
+            if !self.nodes[node].engine.is_running() {
+                self.violations.push(format!("node {node} does not run: {:?}", self.nodes[node].engine.step()));
             }
         }
         for node in &self.nodes {
-            if let Some(index) = node.steward.held_by() {
+            if let Some(index) = node.engine.held_by() {
                 self.violations.push(format!("node {} is held by {index}", node.id));
             }
         }
         for range in RangeId::split_evenly(2) {
-            let owners = self.nodes.iter().filter(|node| node.steward.role(range) == RangeRole::Owner).count();
-            let moving = self.nodes.iter().any(|node| node.steward.role(range) == RangeRole::Standby);
+            let owners = self.nodes.iter().filter(|node| node.engine.role(range) == RangeRole::Owner).count();
+            let moving = self.nodes.iter().any(|node| node.engine.role(range) == RangeRole::Standby);
             if owners != 1 && !moving {
                 let manifest =
                     self.store.manifest(range).map(|manifest| (manifest.epoch, manifest.owner, manifest.released_to));

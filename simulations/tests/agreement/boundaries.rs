@@ -81,8 +81,8 @@ fn check(&(zone, at, ending, before, after): &(&str, &str, &[&str], i64, i64)) -
     let plan = compile(&definitions(zone), zone, None, ControlIndex(0)).map_err(|mistakes| mistakes.to_string())?;
     let plan = Arc::new(plan);
     let partition = PartitionId(0);
-    let mut oracle = ReferenceModel::new();
-    oracle.activate(ControlIndex(0), OffsetVector::default(), Arc::clone(&plan));
+    let mut reference = ReferenceModel::new();
+    reference.activate(ControlIndex(0), OffsetVector::default(), Arc::clone(&plan));
     let mut product = ProductPipeline::new(Arc::clone(&plan), &[partition]);
     let mut key = Vec::new();
     key::encode(["u"], &mut key);
@@ -100,10 +100,10 @@ fn check(&(zone, at, ending, before, after): &(&str, &str, &[&str], i64, i64)) -
             admit: false,
             payload: Some(payload.into_bytes()),
         };
-        oracle.push(partition, record.clone()).expect("offsets rise");
+        reference.push(partition, record.clone()).expect("offsets rise");
         product.record(partition, &record);
         product.cut(partition);
-        let cut = oracle.state_at(ControlIndex(0), &product.token()).expect("the index is active");
+        let cut = reference.state_at(ControlIndex(0), &product.token()).expect("the index is active");
         // A tick after it, within the hour, on the next day and in the next month.
         for later in [1, HOUR / 2, 24 * HOUR, 31 * 24 * HOUR] {
             let as_of = ReferenceAsOf::At(ts + Span(later));

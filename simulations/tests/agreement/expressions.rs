@@ -50,9 +50,9 @@ fn number_literal(random: &mut RandomStream) -> String {
 
 fn of_type(random: &mut RandomStream, depth: u64, of: ValueType) -> String {
     match of {
-        ValueType::Bool => truth(random, depth),
+        ValueType::Bool => boolean(random, depth),
         ValueType::Text => text(random, depth),
-        ValueType::Timestamp => instant(random, depth),
+        ValueType::Timestamp => timestamp(random, depth),
         ValueType::Int | ValueType::Decimal(_) | ValueType::Float => number(random, depth),
     }
 }
@@ -62,15 +62,15 @@ fn any(random: &mut RandomStream, depth: u64) -> String {
     of_type(random, depth, of)
 }
 
-fn truth(random: &mut RandomStream, depth: u64) -> String {
+fn boolean(random: &mut RandomStream, depth: u64) -> String {
     if depth == 0 {
         return one(random, &["p", "p", "true", "false"]).to_owned();
     }
     let d = depth - 1;
     match random.below(11) {
-        0 => format!("({} && {} && {})", truth(random, d), truth(random, d), truth(random, d)),
-        1 => format!("({} || {})", truth(random, d), truth(random, d)),
-        2 => format!("!({})", truth(random, d)),
+        0 => format!("({} && {} && {})", boolean(random, d), boolean(random, d), boolean(random, d)),
+        1 => format!("({} || {})", boolean(random, d), boolean(random, d)),
+        2 => format!("!({})", boolean(random, d)),
         3 => {
             let of = [ValueType::Int, ValueType::Text, ValueType::Timestamp][random.below(3) as usize];
             let op = one(random, &["==", "!=", "<", "<=", ">", ">="]);
@@ -96,9 +96,9 @@ fn truth(random: &mut RandomStream, depth: u64) -> String {
                 text(random, d),
                 one(random, &["'^[a-z ]*$'", "'(?i)B'", "'[0-9]+$'", "'.'"])
             ),
-            1 => format!("is_weekend({}{})", instant(random, d), zone(random)),
-            2 => format!("({} == {})", truth(random, d), truth(random, d)),
-            _ => format!("({} ? {} : {})", truth(random, d), truth(random, d), truth(random, d)),
+            1 => format!("is_weekend({}{})", timestamp(random, d), zone(random)),
+            2 => format!("({} == {})", boolean(random, d), boolean(random, d)),
+            _ => format!("({} ? {} : {})", boolean(random, d), boolean(random, d), boolean(random, d)),
         },
     }
 }
@@ -126,13 +126,13 @@ fn number(random: &mut RandomStream, depth: u64) -> String {
         7 => format!("{}({})", one(random, &["log", "exp", "sqrt"]), number(random, d)),
         8 => format!("{}({}, {})", one(random, &["least", "greatest", "pow"]), number(random, d), number(random, d)),
         9 => format!("coalesce({}, null, {})", number(random, d), number(random, d)),
-        10 => format!("({} ? {} : {})", truth(random, d), number(random, d), number(random, d)),
+        10 => format!("({} ? {} : {})", boolean(random, d), number(random, d), number(random, d)),
         11 => format!("bucketize({}, [-1, 0.5, 2, 1000])", number(random, d)),
         12 => {
             let name = one(random, &["hour_of_day", "day_of_week", "day_of_month", "month", "year"]);
-            format!("{name}({}{})", instant(random, d), zone(random))
+            format!("{name}({}{})", timestamp(random, d), zone(random))
         }
-        13 => format!("({} - {})", instant(random, d), instant(random, d)),
+        13 => format!("({} - {})", timestamp(random, d), timestamp(random, d)),
         14 => format!("hash({}, {})", any(random, d), random.between(1, 1000)),
         _ => match random.below(4) {
             0 => format!("size({})", text(random, d)),
@@ -152,18 +152,18 @@ fn text(random: &mut RandomStream, depth: u64) -> String {
         0 => format!("({} + {})", text(random, d), text(random, d)),
         1 => format!("{}({})", one(random, &["lower", "upper", "trim"]), text(random, d)),
         2 => format!("text({})", any(random, d)),
-        3 => format!("({} ? {} : {})", truth(random, d), text(random, d), text(random, d)),
+        3 => format!("({} ? {} : {})", boolean(random, d), text(random, d), text(random, d)),
         _ => format!("coalesce({}, {})", text(random, d), text(random, d)),
     }
 }
 
-fn instant(random: &mut RandomStream, depth: u64) -> String {
+fn timestamp(random: &mut RandomStream, depth: u64) -> String {
     match random.below(if depth == 0 { 3 } else { 6 }) {
         0 => "event_time()".to_owned(),
         1 | 2 => one(random, &["x", "y"]).to_owned(),
         3 => format!("timestamp({})", text(random, depth - 1)),
-        4 => format!("coalesce({}, {})", instant(random, depth - 1), instant(random, depth - 1)),
-        _ => format!("({} ? {} : null)", truth(random, depth - 1), instant(random, depth - 1)),
+        4 => format!("coalesce({}, {})", timestamp(random, depth - 1), timestamp(random, depth - 1)),
+        _ => format!("({} ? {} : null)", boolean(random, depth - 1), timestamp(random, depth - 1)),
     }
 }
 

@@ -12,7 +12,7 @@ use featuregrid_simulations::windows::{WindowsReport, compare, run_case};
 use parking_lot::Mutex;
 
 /// Serializes the tests, because a mutation is enabled for the whole process.
-static ALONE: Mutex<()> = Mutex::new(());
+static SERIAL: Mutex<()> = Mutex::new(());
 
 fn differences(report: &WindowsReport) -> String {
     let lines = report.differences.iter().take(20).map(|it| format!("case {}: {}", it.case.number, it.line));
@@ -21,7 +21,7 @@ fn differences(report: &WindowsReport) -> String {
 
 #[test]
 fn product_matches_reference() {
-    let _alone = ALONE.lock();
+    let _guard = SERIAL.lock();
     let report = compare(3, 1_000_000);
     assert_eq!(report.differing, 0, "{}", differences(&report));
     let drawn = &report.drawn;
@@ -54,14 +54,14 @@ fn product_matches_reference() {
 
 #[test]
 fn calendars_agree_beside_their_boundaries() {
-    let _alone = ALONE.lock();
+    let _guard = SERIAL.lock();
     let compared = boundaries::check_all().unwrap_or_else(|difference| panic!("{difference}"));
     assert!(compared > 400_000, "{compared} values beside boundaries of the calendar");
 }
 
 #[test]
 fn seed_determines_the_run() {
-    let _alone = ALONE.lock();
+    let _guard = SERIAL.lock();
     let first = compare(5, 20_000);
     let again = compare(5, 20_000);
     let other = compare(6, 20_000);
@@ -103,15 +103,15 @@ mod plants {
 
     #[test]
     fn every_mutation_is_detected_by_a_reproducible_case() {
-        let _alone = ALONE.lock();
-        for plant in CAUGHT {
-            choose(Some(*plant));
+        let _guard = SERIAL.lock();
+        for mutation in CAUGHT {
+            choose(Some(*mutation));
             let missed = compare(1, 300_000);
             let first = missed.differences.first().map(|first| (first.case, run_case(first.case)));
             choose(None);
-            let Some((case, alone)) = first else { panic!("{} was not caught", plant.name()) };
-            println!("{} is caught by case {}", plant.name(), case.number);
-            assert!(alone.differing > 0, "{}: {case:?} alone shows nothing", plant.name());
+            let Some((case, alone)) = first else { panic!("{} was not caught", mutation.name()) };
+            println!("{} is caught by case {}", mutation.name(), case.number);
+            assert!(alone.differing > 0, "{}: {case:?} alone shows nothing", mutation.name());
         }
     }
 }

@@ -8,15 +8,15 @@ mod world;
 
 use std::collections::BTreeMap;
 
-use world::{Told, World};
+use world::{ActorRunReport, ActorWorld};
 
 /// Steps per run.
 const STEPS: usize = 12_000;
 
-fn run(seed: u64) -> Told {
+fn run(seed: u64) -> ActorRunReport {
     let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime without drivers");
     runtime.block_on(async {
-        let mut world = World::begin(seed).await;
+        let mut world = ActorWorld::begin(seed).await;
         for _ in 0..STEPS {
             world.step().await;
         }

@@ -50,7 +50,7 @@ const WORKLOAD: WorkloadPlan = WorkloadPlan {
 };
 
 /// The handle of a shard's current incarnation.
-type Life = Arc<Mutex<Option<ShardHandle>>>;
+type ShardSlot = Arc<Mutex<Option<ShardHandle>>>;
 
 /// Feeds one range, with its own decoder for each partition.
 struct Feed {
@@ -59,36 +59,36 @@ struct Feed {
     fed: Option<(ShardHandle, BTreeMap<PartitionId, RecordDecoder>)>,
     /// The last snapshot.
     stored: Option<(Manifest, Vec<Arc<[u8]>>)>,
-    walk: Option<JoinHandle<Result<Option<ScannedRange>, ShardStopped>>>,
+    scan: Option<JoinHandle<Result<Option<ScannedRange>, ShardStopped>>>,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Told {
+pub(crate) struct ActorRunReport {
     /// Coverage counters.
     pub(crate) marks: BTreeMap<&'static str, u64>,
     /// Hash of all read results, in order.
     pub(crate) trace: u64,
 }
 
-pub(crate) struct World {
+pub(crate) struct ActorWorld {
     random: RandomStream,
     now: i64,
     producer: SimProducer,
     log: SimLog,
-    judge: ReferenceAdapter,
+    reference: ReferenceAdapter,
     plan: Arc<Plan>,
     history: Arc<ActivationHistory>,
-    lives: Vec<Life>,
+    shards: Vec<ShardSlot>,
     kills: [u32; SHARDS],
     feeds: BTreeMap<RangeId, Feed>,
-    told: Told,
+    report: ActorRunReport,
 }
 
-fn child(number: usize, life: &Life, plan: &Arc<Plan>) -> SupervisedChild {
-    let life = Arc::clone(life);
+fn child(number: usize, shard_handle: &ShardSlot, plan: &Arc<Plan>) -> SupervisedChild {
+    let shard_handle = Arc::clone(shard_handle);
     let plan = Arc::clone(plan);
     let start = move |supervisor| {
-        let life = Arc::clone(&life);
+        let shard_handle = Arc::clone(&shard_handle);
         let plan = Arc::clone(&plan);
         let bound = Some(MemoryBound { bytes: MEMORY, store: Box::new(MemoryEvictionStore::default()) });
         let folding = Arc::new(|_: &SharedFrame, fold: &mut dyn FnMut() -> bool| {
@@ -98,7 +98,7 @@ fn child(number: usize, life: &Life, plan: &Arc<Plan>) -> SupervisedChild {
         let starting = async move {
             let handle = ShardActor::start(arguments, supervisor).await?;
             let cell = handle.cell();
-            *life.lock() = Some(handle);
+            *shard_handle.lock() = Some(handle);
             Ok(cell)
         };
         Box::pin(starting) as _
@@ -106,27 +106,28 @@ fn child(number: usize, life: &Life, plan: &Arc<Plan>) -> SupervisedChild {
     SupervisedChild { name: format!("shard {number}"), start: Box::new(start) }
 }
 
-impl World {
+impl ActorWorld {
     pub(crate) async fn begin(seed: u64) -> Self {
         let random = RandomStream::new(seed).fork("shells");
         let plan = SimPlanCache::default().plan(TEXTS[0], None, ControlIndex(0)).expect("genesis compiles");
-        let mut judge = ReferenceAdapter::default();
-        judge.activate(OffsetVector::default(), Arc::clone(&plan));
-        let lives: Vec<Life> = (0..SHARDS).map(|_| Life::default()).collect();
-        let children = lives.iter().enumerate().map(|(number, life)| child(number, life, &plan)).collect();
+        let mut reference = ReferenceAdapter::default();
+        reference.activate(OffsetVector::default(), Arc::clone(&plan));
+        let shards: Vec<ShardSlot> = (0..SHARDS).map(|_| ShardSlot::default()).collect();
+        let children =
+            shards.iter().enumerate().map(|(number, shard_handle)| child(number, shard_handle, &plan)).collect();
         ActorSupervisor::start(children).await.expect("shards start");
-        let feed = |(at, range)| (range, Feed { shard: at % SHARDS, fed: None, stored: None, walk: None });
+        let feed = |(at, range)| (range, Feed { shard: at % SHARDS, fed: None, stored: None, scan: None });
         Self {
             now: 0,
             producer: SimProducer::new(random.fork("producer"), WORKLOAD),
             log: SimLog::new(TopicId::default(), PARTITIONS),
-            judge,
+            reference,
             history: Arc::new(ActivationHistory::new(Arc::clone(&plan))),
             plan,
-            lives,
+            shards,
             kills: [0; SHARDS],
             feeds: RangeId::split_evenly(RANGES).into_iter().enumerate().map(feed).collect(),
-            told: Told::default(),
+            report: ActorRunReport::default(),
             random,
         }
     }
@@ -139,7 +140,7 @@ impl World {
             0..450 => self.write(),
             450..800 => self.feed(range).await,
             800..960 => self.read().await,
-            960..997 => self.copy(range).await,
+            960..997 => self.snapshot(range).await,
             _ => self.kill(),
         }
         for _ in 0..self.random.below(3) {
@@ -148,7 +149,7 @@ impl World {
     }
 
     /// Everything that was written is fed, and every user is read once more.
-    pub(crate) async fn end(mut self) -> Told {
+    pub(crate) async fn end(mut self) -> ActorRunReport {
         let ranges: Vec<RangeId> = self.feeds.keys().copied().collect();
         let end = self.log_end();
         for range in ranges {
@@ -159,34 +160,36 @@ impl World {
         }
         let wall = Timestamp(EPOCH.0 + self.now);
         for user in 0..u64::from(WORKLOAD.keys) {
-            let is_answered = self.ask("user_spend", &format!("u{user}"), ReferenceAsOf::Now(wall), end.clone()).await;
+            let is_answered =
+                self.check_read("user_spend", &format!("u{user}"), ReferenceAsOf::Now(wall), end.clone()).await;
             assert!(is_answered, "u{user} is not answered in the end");
         }
         for shard in 0..SHARDS {
-            let status = self.life(shard).status().await.expect("the shard is running");
-            *self.told.marks.entry("passivated").or_default() += status.evicted as u64;
+            let status = self.shard_handle(shard).status().await.expect("the shard is running");
+            *self.report.marks.entry("passivated").or_default() += status.evicted as u64;
             for (range, positions) in &status.ranges {
-                let truth = self.judge.range(self.plan.index, &offsets(positions), *range).expect("it is known").0;
+                let expected =
+                    self.reference.range(self.plan.index, &offsets(positions), *range).expect("it is known").0;
                 let here = positions.iter().map(|(partition, position)| (*partition, position.counters.clone()));
-                assert_eq!(here.collect::<BTreeMap<_, _>>(), truth, "{range}");
+                assert_eq!(here.collect::<BTreeMap<_, _>>(), expected, "{range}");
             }
         }
-        self.told
+        self.report
     }
 
     fn mark(&mut self, name: &'static str) {
-        *self.told.marks.entry(name).or_default() += 1;
+        *self.report.marks.entry(name).or_default() += 1;
     }
 
-    fn life(&self, shard: usize) -> ShardHandle {
-        self.lives[shard].lock().clone().expect("it was started")
+    fn shard_handle(&self, shard: usize) -> ShardHandle {
+        self.shards[shard].lock().clone().expect("it was started")
     }
 
     fn write(&mut self) {
         self.now += self.producer.pause();
         let Some(partition) = self.producer.append(self.now, &mut self.log) else { return };
         let record = self.log.partitions()[&partition].history().last().expect("it was appended");
-        self.judge.record(partition, record).expect("offsets rise");
+        self.reference.record(partition, record).expect("offsets rise");
     }
 
     fn log_end(&self) -> OffsetVector {
@@ -201,13 +204,13 @@ impl World {
 
     /// Feeds a range some records of each partition. A restarted shard first gets the last snapshot.
     async fn feed(&mut self, range: RangeId) {
-        let life = self.life(self.feeds[&range].shard);
-        if self.feeds[&range].fed.as_ref().is_none_or(|(fed, _)| !fed.is_same_instance(&life)) {
-            self.install(range, life).await;
+        let shard_handle = self.shard_handle(self.feeds[&range].shard);
+        if self.feeds[&range].fed.as_ref().is_none_or(|(fed, _)| !fed.is_same_instance(&shard_handle)) {
+            self.install(range, shard_handle).await;
             return;
         }
         let Some(feed) = self.feeds.get_mut(&range) else { return };
-        let Some((life, readings)) = &mut feed.fed else { return };
+        let Some((shard_handle, readings)) = &mut feed.fed else { return };
         let mut frames = Vec::new();
         for (partition, reading) in readings {
             let most = self.random.below(40) as usize;
@@ -231,11 +234,11 @@ impl World {
         let mut is_gone = false;
         for frame in frames {
             let rows = Arc::new(SharedFrame::new(frame, Arc::clone(&ranges), 1, MonotonicTime(0)));
-            match life.try_apply(&rows) {
+            match shard_handle.try_apply(&rows) {
                 Ok(true) => {}
                 Ok(false) => {
                     waited += 1;
-                    is_gone |= life.apply(rows).await.is_err();
+                    is_gone |= shard_handle.apply(rows).await.is_err();
                 }
                 Err(ShardStopped) => is_gone = true,
             }
@@ -243,10 +246,10 @@ impl World {
         if is_gone {
             feed.fed = None;
         }
-        *self.told.marks.entry("without_permit").or_default() += waited;
+        *self.report.marks.entry("without_permit").or_default() += waited;
     }
 
-    async fn install(&mut self, range: RangeId, life: ShardHandle) {
+    async fn install(&mut self, range: RangeId, shard_handle: ShardHandle) {
         let Some(feed) = self.feeds.get_mut(&range) else { return };
         let start = || (0..PARTITIONS).map(|it| (PartitionId(it), PartitionPosition::start(0))).collect();
         let positions: PartitionPositions =
@@ -261,30 +264,30 @@ impl World {
             positions: positions.clone(),
         };
         // If the shard dies meanwhile, the next feed retries with its new incarnation.
-        let Ok(stands) = life.install(installed).await else { return };
-        stands.expect("the snapshot is restored");
+        let Ok(result) = shard_handle.install(installed).await else { return };
+        result.expect("the snapshot is restored");
         let reading =
             |(partition, position)| (partition, RecordDecoder::new(Arc::clone(&self.plan), partition, position));
-        feed.fed = Some((life, positions.into_iter().map(reading).collect()));
+        feed.fed = Some((shard_handle, positions.into_iter().map(reading).collect()));
         if is_restored {
             self.mark("restored");
         }
     }
 
     /// Starts a snapshot of a range, or stores the one in progress.
-    async fn copy(&mut self, range: RangeId) {
+    async fn snapshot(&mut self, range: RangeId) {
         let Some(feed) = self.feeds.get_mut(&range) else { return };
-        let Some(walk) = feed.walk.take() else {
-            let Some((life, _)) = &feed.fed else { return };
-            let life = life.clone();
+        let Some(scan) = feed.scan.take() else {
+            let Some((shard_handle, _)) = &feed.fed else { return };
+            let shard_handle = shard_handle.clone();
             let is_delta = self.random.chance(700);
             let since = feed.stored.as_ref().filter(|_| is_delta).map(|(manifest, _)| manifest.parts_offsets());
             #[expect(clippy::disallowed_methods, reason = "this is the host: a copy takes as long as there are pages")]
-            let walk = tokio::spawn(async move { life.scan(range, since).await });
-            feed.walk = Some(walk);
+            let scan = tokio::spawn(async move { shard_handle.scan(range, since).await });
+            feed.scan = Some(scan);
             return;
         };
-        let Ok(Ok(Some(walked))) = walk.await else { return };
+        let Ok(Ok(Some(walked))) = scan.await else { return };
         let snapshot = walked.into_snapshot();
         let head = &snapshot.head;
         let bytes = snapshot.encode().expect("it is encoded");
@@ -320,7 +323,7 @@ impl World {
         let shard = self.random.below(SHARDS as u64) as usize;
         if self.kills[shard] + 1 < CHILD_RESTARTS_MAX {
             self.kills[shard] += 1;
-            self.life(shard).cell().kill();
+            self.shard_handle(shard).cell().kill();
             self.mark("kills");
         }
     }
@@ -337,39 +340,46 @@ impl World {
             _ => ReferenceAsOf::Now(Timestamp(wall)),
         };
         let at_least = if self.random.chance(200) { self.log_end() } else { OffsetVector::default() };
-        self.ask(view, &name, as_of, at_least).await;
+        self.check_read(view, &name, as_of, at_least).await;
     }
 
     /// Reads a key and checks the result against the reference implementation. Returns whether there was a result.
-    async fn ask(&mut self, view: &'static str, name: &str, as_of: ReferenceAsOf, at_least: OffsetVector) -> bool {
+    async fn check_read(
+        &mut self,
+        view: &'static str,
+        name: &str,
+        as_of: ReferenceAsOf,
+        at_least: OffsetVector,
+    ) -> bool {
         let mut bytes = Vec::new();
         key::encode([name], &mut bytes);
         let range = RangeId::of(KeyHash::of(&bytes), RANGES.ilog2() as u8);
-        let life = self.life(self.feeds[&range].shard);
+        let shard_handle = self.shard_handle(self.feeds[&range].shard);
         let at = self.plan.views.iter().position(|it| it.name == view).expect("the view is defined");
         let seen_from = match as_of {
             ReferenceAsOf::At(at) => window::AsOf::At(at),
             ReferenceAsOf::Now(clock) => window::AsOf::Now { clock },
         };
         let item = ShardReadItem { slot: 0, selection: 0, key: bytes.as_slice().into(), as_of: seen_from, row: 0 };
-        let asked = ShardRead {
+        let request = ShardRead {
             index: self.plan.index,
             selections: [ResultSelection::whole(&self.plan, at)].into(),
             sent: [].into(),
             items: [item].into(),
             at_least: Arc::new(at_least.clone()),
         };
-        let Ok(outcomes) = life.read(asked).await else {
+        let Ok(outcomes) = shard_handle.read(request).await else {
             self.mark("asked_the_dead");
             return false;
         };
         match &outcomes[..] {
             [(0, ShardReadOutcome::Reading(got, v))] => {
-                let want = self.judge.read(got.index, v, view, &bytes, as_of).expect("the index and view exist");
+                let want = self.reference.read(got.index, v, view, &bytes, as_of).expect("the index and view exist");
                 assert!(v.covers(&at_least), "{view} {name}: {v:?} is older than {at_least:?}");
                 let got = (got.evaluation_time, got.edge, &got.readings);
                 assert_eq!(got, (want.evaluation_time, want.edge, &want.readings), "{view} {name} {as_of:?} {v:?}");
-                self.told.trace = xxh3_64_with_seed(format!("{view} {name} {v:?} {got:?}").as_bytes(), self.told.trace);
+                self.report.trace =
+                    xxh3_64_with_seed(format!("{view} {name} {v:?} {got:?}").as_bytes(), self.report.trace);
                 self.mark("answers");
                 return true;
             }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
-use super::Scratch;
+use super::TestFolder;
 
 /// The address of the TLS and SASL listener, and the path of its CA certificate.
 #[cfg(feature = "tls")]
@@ -25,9 +25,9 @@ pub(crate) fn brokers() -> &'static str {
 
 /// The address, and the broker's folder.
 fn start() -> (&'static str, &'static str) {
-    static BROKER: OnceLock<(String, String, Scratch)> = OnceLock::new();
+    static BROKER: OnceLock<(String, String, TestFolder)> = OnceLock::new();
     let (address, path, _) = BROKER.get_or_init(|| {
-        let folder = Scratch::new();
+        let folder = TestFolder::new();
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("kafka/broker");
         let output = Command::new(script)
             .args(["start", &folder.at("kafka")])

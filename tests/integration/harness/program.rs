@@ -5,14 +5,14 @@ use std::process::{Child, Command, Stdio};
 use featuregrid_tests::binary;
 use serde_json::Value;
 
-pub(crate) struct Run {
+pub(crate) struct FinishedCommand {
     pub(crate) code: Option<i32>,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
 }
 
 /// A running process; killed on drop.
-pub(crate) struct Program(Child);
+pub(crate) struct BackgroundProcess(Child);
 
 fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new(binary());
@@ -20,14 +20,14 @@ fn command(arguments: &[&str]) -> Command {
     command
 }
 
-impl Run {
+impl FinishedCommand {
     /// Runs to the end.
     pub(crate) fn of(arguments: &[&str]) -> Self {
-        Self::within(&[], arguments)
+        Self::with_env(&[], arguments)
     }
 
     /// Runs to the end, with these variables in its environment.
-    pub(crate) fn within(environment: &[(&str, &str)], arguments: &[&str]) -> Self {
+    pub(crate) fn with_env(environment: &[(&str, &str)], arguments: &[&str]) -> Self {
         let output = command(arguments).envs(environment.iter().copied()).output().expect("the binary starts");
         Self {
             code: output.status.code(),
@@ -49,14 +49,14 @@ impl Run {
     }
 }
 
-impl Program {
+impl BackgroundProcess {
     /// Starts the binary in the background; it inherits the test's stderr.
     pub(crate) fn start(arguments: &[&str]) -> Self {
         Self(command(arguments).stdout(Stdio::null()).spawn().expect("the binary starts"))
     }
 
     /// Like [`Self::start`], with additional environment variables.
-    pub(crate) fn within(environment: &[(&str, &str)], arguments: &[&str]) -> Self {
+    pub(crate) fn with_env(environment: &[(&str, &str)], arguments: &[&str]) -> Self {
         let mut command = command(arguments);
         Self(command.envs(environment.iter().copied()).stdout(Stdio::null()).spawn().expect("the binary starts"))
     }
@@ -83,7 +83,7 @@ impl Program {
     }
 }
 
-impl Drop for Program {
+impl Drop for BackgroundProcess {
     fn drop(&mut self) {
         // Already gone after kill_9 or terminate: then this does nothing.
         drop(self.0.kill());

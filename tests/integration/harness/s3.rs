@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use super::Scratch;
+use super::TestFolder;
 
 fn script(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("s3").join(name)
@@ -19,14 +19,14 @@ fn environment(endpoint: &str) -> Vec<(&str, &str)> {
 }
 
 /// A server with one bucket, `grid`; ends with its test.
-pub(crate) struct S3 {
-    folder: Scratch,
+pub(crate) struct S3Server {
+    folder: TestFolder,
     endpoint: String,
 }
 
-impl S3 {
+impl S3Server {
     pub(crate) fn start() -> Self {
-        let folder = Scratch::new();
+        let folder = TestFolder::new();
         let output = Command::new(script("server"))
             .args(["start", &folder.at("s3")])
             .env("UNTIL_PID", std::process::id().to_string())
@@ -59,7 +59,7 @@ impl S3 {
     }
 }
 
-impl Drop for S3 {
+impl Drop for S3Server {
     fn drop(&mut self) {
         let mut stop = Command::new(script("server"));
         drop(stop.args(["stop", &self.folder.at("s3")]).stderr(Stdio::null()).status());
@@ -67,12 +67,12 @@ impl Drop for S3 {
 }
 
 /// A server that ignores conditions; ends with its test.
-pub(crate) struct Careless {
+pub(crate) struct UnconditionalS3Server {
     process: Child,
     endpoint: String,
 }
 
-impl Careless {
+impl UnconditionalS3Server {
     pub(crate) fn start() -> Self {
         let mut process = Command::new(script("careless.py")).stdout(Stdio::piped()).spawn().expect("Python starts");
         let mut endpoint = String::new();
@@ -86,7 +86,7 @@ impl Careless {
     }
 }
 
-impl Drop for Careless {
+impl Drop for UnconditionalS3Server {
     fn drop(&mut self) {
         drop(self.process.kill());
         drop(self.process.wait());

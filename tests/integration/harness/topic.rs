@@ -13,13 +13,13 @@ use rdkafka::{Offset, TopicPartitionList};
 use super::brokers;
 
 /// Long enough for a broker on a busy machine.
-const WAIT: Duration = Duration::from_secs(60);
+const BROKER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A handle to a topic; dropping it does not delete the topic.
-pub(crate) struct Topic(pub(crate) &'static str);
+pub(crate) struct TestTopic(pub(crate) &'static str);
 
 /// A record: its partition, its timestamp in ms, its key and its value.
-pub(crate) type Line<'a> = (i32, i64, Option<&'a str>, Option<&'a [u8]>);
+pub(crate) type TestTopicRecord<'a> = (i32, i64, Option<&'a str>, Option<&'a [u8]>);
 
 fn client(settings: &[(&str, &str)]) -> ClientConfig {
     let mut config = ClientConfig::new();
@@ -35,19 +35,19 @@ fn admin() -> AdminClient<DefaultClientContext> {
 }
 
 /// Waits for an answer of the broker.
-fn answer<T>(asked: impl Future<Output = Result<T, KafkaError>>) -> T {
+fn block_on<T>(request: impl Future<Output = Result<T, KafkaError>>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    runtime.block_on(asked).expect("the broker answers")
+    runtime.block_on(request).expect("the broker answers")
 }
 
-impl Topic {
+impl TestTopic {
     /// Creates the topic and waits until every partition has a leader.
     pub(crate) fn create(name: &'static str, partitions: i32, settings: &[(&str, &str)]) -> Self {
         let mut new = NewTopic::new(name, partitions, TopicReplication::Fixed(1));
         for (name, value) in settings {
             new = new.set(name, value);
         }
-        let results = answer(admin().create_topics([&new], &AdminOptions::new()));
+        let results = block_on(admin().create_topics([&new], &AdminOptions::new()));
         results.into_iter().for_each(|result| drop(result.expect("the topic is new")));
         let topic = Self(name);
         topic.wait_until(|led| led == partitions as usize);
@@ -56,7 +56,7 @@ impl Topic {
 
     /// Deletes it, and waits until it is gone.
     pub(crate) fn delete(self) {
-        let results = answer(admin().delete_topics(&[self.0], &AdminOptions::new()));
+        let results = block_on(admin().delete_topics(&[self.0], &AdminOptions::new()));
         results.into_iter().for_each(|result| drop(result.expect("the topic is there")));
         self.wait_until(|led| led == 0);
     }
@@ -64,27 +64,27 @@ impl Topic {
     /// Increases the number of partitions to `partitions`.
     pub(crate) fn grow(&self, partitions: usize) {
         let results =
-            answer(admin().create_partitions(&[NewPartitions::new(self.0, partitions)], &AdminOptions::new()));
+            block_on(admin().create_partitions(&[NewPartitions::new(self.0, partitions)], &AdminOptions::new()));
         results.into_iter().for_each(|result| drop(result.expect("there are fewer")));
         self.wait_until(|led| led == partitions);
     }
 
     /// Deletes the records of a partition before an offset, as retention does.
-    pub(crate) fn cut(&self, partition: i32, before: i64) {
+    pub(crate) fn delete_before(&self, partition: i32, before: i64) {
         let mut list = TopicPartitionList::new();
         list.add_partition_offset(self.0, partition, Offset::Offset(before)).expect("an offset in range");
-        drop(answer(admin().delete_records(&list, &AdminOptions::new())));
+        drop(block_on(admin().delete_records(&list, &AdminOptions::new())));
     }
 
     /// The committed offset of a consumer group for each partition, as lag monitors read it; -1 if there is none.
     pub(crate) fn committed(&self, group: &str) -> Vec<i64> {
         let consumer: BaseConsumer = client(&[("group.id", group)]).create().expect("a consumer needs no broker");
-        let metadata = consumer.fetch_metadata(Some(self.0), WAIT).expect("the broker answers");
-        let mut asked = TopicPartitionList::new();
+        let metadata = consumer.fetch_metadata(Some(self.0), BROKER_TIMEOUT).expect("the broker answers");
+        let mut request = TopicPartitionList::new();
         for partition in metadata.topics().iter().flat_map(|topic| topic.partitions()) {
-            asked.add_partition(self.0, partition.id());
+            request.add_partition(self.0, partition.id());
         }
-        let committed = consumer.committed_offsets(asked, WAIT).expect("the broker answers");
+        let committed = consumer.committed_offsets(request, BROKER_TIMEOUT).expect("the broker answers");
         let offset = |offset: Offset| if let Offset::Offset(offset) = offset { offset } else { -1 };
         committed.elements().iter().map(|element| offset(element.offset())).collect()
     }
@@ -92,20 +92,20 @@ impl Topic {
     #[expect(clippy::disallowed_methods, reason = "real brokers run in real time")]
     fn wait_until(&self, done: impl Fn(usize) -> bool) {
         let admin = admin();
-        let late = Instant::now() + WAIT;
+        let deadline = Instant::now() + BROKER_TIMEOUT;
         loop {
-            let metadata = admin.inner().fetch_metadata(Some(self.0), WAIT).expect("the broker answers");
+            let metadata = admin.inner().fetch_metadata(Some(self.0), BROKER_TIMEOUT).expect("the broker answers");
             let partitions = metadata.topics().iter().flat_map(|topic| topic.partitions());
             if done(partitions.filter(|partition| partition.leader() >= 0).count()) {
                 return;
             }
-            assert!(Instant::now() < late, "the partitions of {} stay as they are", self.0);
+            assert!(Instant::now() < deadline, "the partitions of {} stay as they are", self.0);
             std::thread::sleep(Duration::from_millis(20));
         }
     }
 
     /// Appends, and waits until everything is acknowledged.
-    pub(crate) fn produce(&self, lines: &[Line<'_>], settings: &[(&str, &str)]) {
+    pub(crate) fn produce(&self, lines: &[TestTopicRecord<'_>], settings: &[(&str, &str)]) {
         let producer: BaseProducer = self.producer(settings);
         self.send(&producer, lines);
     }
@@ -117,7 +117,7 @@ impl Topic {
     }
 
     /// Appends with a producer, and waits until everything is acknowledged.
-    pub(crate) fn send(&self, producer: &BaseProducer, lines: &[Line<'_>]) {
+    pub(crate) fn send(&self, producer: &BaseProducer, lines: &[TestTopicRecord<'_>]) {
         for (partition, timestamp, key, value) in lines {
             let mut record: BaseRecord<'_, str, [u8]> =
                 BaseRecord::to(self.0).partition(*partition).timestamp(*timestamp);
@@ -129,6 +129,6 @@ impl Topic {
                 record = back;
             }
         }
-        producer.flush(WAIT).expect("the broker acknowledges");
+        producer.flush(BROKER_TIMEOUT).expect("the broker acknowledges");
     }
 }

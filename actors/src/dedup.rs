@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use featuregrid_protocol::ids::{Offset, PartitionId, ViewId};
 use featuregrid_protocol::limits::ID_OFFSETS_MAX;
 use featuregrid_protocol::mutations;
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::row::Row;
 use featuregrid_protocol::snapshot::KnownId;
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -41,7 +41,7 @@ pub(crate) struct DedupHorizon {
 impl DedupHorizon {
     /// The horizon at `offset`, where `max` is the maximum event time before it.
     pub(crate) fn of(max: Timestamp, offset: Offset, known_for: Span) -> Self {
-        let ts = if mutations::enabled(Plant::IdKeptTooShort) { max } else { max - known_for };
+        let ts = if mutations::enabled(Mutation::IdKeptTooShort) { max } else { max - known_for };
         Self { ts, offset: offset.saturating_sub(ID_OFFSETS_MAX) }
     }
 
@@ -57,7 +57,7 @@ impl KnownIds {
     pub fn admit(&mut self, partition: PartitionId, view: ViewId, row: &Row<'_>, known_for: Span) -> bool {
         let Some(id) = row.id else { return true };
         let mut horizon = DedupHorizon::of(id.max_before, row.head.offset, known_for);
-        if mutations::enabled(Plant::IdKeptByArrival) {
+        if mutations::enabled(Mutation::IdKeptByArrival) {
             horizon.offset = 0;
         }
         let known = KnownId { key: row.head.hash, ts: row.head.ts, offset: row.head.offset, hash: id.hash };

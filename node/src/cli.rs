@@ -39,7 +39,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clap::{Parser, Subcommand, ValueEnum};
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::time::Span;
 use featuregrid_server::config::{ADDRESS, RANGES};
 use featuregrid_server::telemetry::logs::LogFormat;
@@ -277,21 +277,21 @@ fn memory_budget(configured: Option<usize>) -> usize {
 /// Enables a deliberate bug, if the build contains them.
 fn enable_mutation(name: Option<&str>) -> anyhow::Result<()> {
     let Some(name) = name else { return Ok(()) };
-    let Some(mutation) = Plant::ALL.iter().copied().find(|mutation| mutation.name() == name) else {
-        let names: Vec<&str> = Plant::ALL.iter().map(|mutation| mutation.name()).collect();
+    let Some(mutation) = Mutation::ALL.iter().copied().find(|mutation| mutation.name() == name) else {
+        let names: Vec<&str> = Mutation::ALL.iter().map(|mutation| mutation.name()).collect();
         bail!("there is no fault `{name}`; available: {}", names.join(", "));
     };
     set_mutation(mutation)
 }
 
 #[cfg(feature = "plants")]
-fn set_mutation(mutation: Plant) -> anyhow::Result<()> {
+fn set_mutation(mutation: Mutation) -> anyhow::Result<()> {
     featuregrid_protocol::mutations::choose(Some(mutation));
     Ok(())
 }
 
 #[cfg(not(feature = "plants"))]
-fn set_mutation(mutation: Plant) -> anyhow::Result<()> {
+fn set_mutation(mutation: Mutation) -> anyhow::Result<()> {
     bail!("this build cannot enable the fault `{}`; build with --features plants", mutation.name())
 }
 

@@ -7,9 +7,9 @@ macro_rules! mutations {
         /// One rule that can be switched off.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         #[repr(u32)]
-        pub enum Plant { $($(#[$doc])* $name,)* }
+        pub enum Mutation { $($(#[$doc])* $name,)* }
 
-        impl Plant {
+        impl Mutation {
             /// All mutations, in the order of the protocols.
             pub const ALL: &[Self] = &[$(Self::$name,)*];
 
@@ -119,7 +119,7 @@ mutations! {
     StalledShard => "stalled_shard",
 }
 
-impl Plant {
+impl Mutation {
     /// Whether it must be detected, as opposed to tolerated.
     #[must_use]
     pub fn breaks_a_rule(self) -> bool {
@@ -130,7 +130,7 @@ impl Plant {
 /// Whether the mutation is enabled; always false without the cargo feature.
 #[inline]
 #[must_use]
-pub fn enabled(mutation: Plant) -> bool {
+pub fn enabled(mutation: Mutation) -> bool {
     imp::enabled(mutation)
 }
 
@@ -141,23 +141,23 @@ pub use imp::choose;
 mod imp {
     use std::sync::atomic::{AtomicU32, Ordering};
 
-    use super::Plant;
+    use super::Mutation;
 
     static CHOSEN: AtomicU32 = AtomicU32::new(u32::MAX);
 
-    pub(super) fn enabled(mutation: Plant) -> bool {
+    pub(super) fn enabled(mutation: Mutation) -> bool {
         CHOSEN.load(Ordering::Relaxed) == mutation as u32
     }
 
     /// Enables one mutation for the whole process, or none.
-    pub fn choose(mutation: Option<Plant>) {
+    pub fn choose(mutation: Option<Mutation>) {
         CHOSEN.store(mutation.map_or(u32::MAX, |mutation| mutation as u32), Ordering::Relaxed);
     }
 }
 
 #[cfg(not(feature = "plants"))]
 mod imp {
-    pub(super) const fn enabled(_: super::Plant) -> bool {
+    pub(super) const fn enabled(_: super::Mutation) -> bool {
         false
     }
 }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::mutations;
-use crate::mutations::Plant;
+use crate::mutations::Mutation;
 
 /// Most digits after the point: 10^18 still fits an i64.
 pub const SCALE_MAX: u8 = 18;
@@ -165,7 +165,7 @@ impl<'a> Mantissa<'a> {
                 }
             }
         }
-        let half_up = mutations::enabled(Plant::RoundHalfUp);
+        let half_up = mutations::enabled(Mutation::RoundHalfUp);
         let up = next > 5 || (next == 5 && (more || half_up || magnitude % 2 == 1));
         Some(magnitude + u128::from(up))
     }

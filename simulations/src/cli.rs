@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use clap::{Parser, Subcommand, ValueEnum};
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 use parking_lot::Mutex;
 use serde_json::json;
 use thiserror::Error;
@@ -292,7 +292,7 @@ const MUTATION_SEEDS: (u64, u64) = (0, 20);
 fn mutations(options: &SeedArguments) -> Result<bool, CliError> {
     let seeds = options.seeds.unwrap_or(MUTATION_SEEDS);
     let mut uncaught = Vec::new();
-    let wrong: Vec<&Plant> = Plant::ALL.iter().filter(|mutation| mutation.breaks_a_rule()).collect();
+    let wrong: Vec<&Mutation> = Mutation::ALL.iter().filter(|mutation| mutation.breaks_a_rule()).collect();
     for mutation in &wrong {
         let mutation = *mutation;
         enable_mutation(Some(*mutation))?;
@@ -354,8 +354,8 @@ fn find_scenario(name: &str) -> Result<Scenario, CliError> {
     scenarios::find(name).ok_or_else(|| CliError::Scenario(name.to_owned()))
 }
 
-fn find_mutation(name: &str) -> Result<Plant, CliError> {
-    Plant::ALL
+fn find_mutation(name: &str) -> Result<Mutation, CliError> {
+    Mutation::ALL
         .iter()
         .find(|mutation| mutation.name() == name)
         .copied()
@@ -363,13 +363,13 @@ fn find_mutation(name: &str) -> Result<Plant, CliError> {
 }
 
 #[cfg(feature = "plants")]
-fn enable_mutation(mutation: Option<Plant>) -> Result<(), CliError> {
+fn enable_mutation(mutation: Option<Mutation>) -> Result<(), CliError> {
     featuregrid_protocol::mutations::choose(mutation);
     Ok(())
 }
 
 #[cfg(not(feature = "plants"))]
-fn enable_mutation(mutation: Option<Plant>) -> Result<(), CliError> {
+fn enable_mutation(mutation: Option<Mutation>) -> Result<(), CliError> {
     mutation.map_or(Ok(()), |_| Err(CliError::NoPlants))
 }
 

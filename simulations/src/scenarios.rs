@@ -12,7 +12,7 @@ pub mod random;
 mod script;
 mod values;
 
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 
 use crate::plan::{ClusterPlan, RunPlan, ScheduledFault, SimFaultKind, WorkloadPlan};
 use crate::random::RandomStream;
@@ -24,7 +24,7 @@ pub struct Scenario {
     /// One line for `sim list`.
     pub about: &'static str,
     /// The mutations that it must detect.
-    pub mutations: &'static [Plant],
+    pub mutations: &'static [Mutation],
     /// A seed's plan.
     pub expand: fn(u64) -> RunPlan,
 }
@@ -42,7 +42,7 @@ pub fn find(name: &str) -> Option<Scenario> {
 
 /// The scenario that must detect a mutation.
 #[must_use]
-pub fn of_mutation(mutation: Plant) -> Option<Scenario> {
+pub fn of_mutation(mutation: Mutation) -> Option<Scenario> {
     all().into_iter().find(|scenario| scenario.mutations.contains(&mutation))
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::{FRAME_RECORDS_MAX, FRAME_ROWS_MAX, RECORD_BYTES_MAX};
 use featuregrid_protocol::mutations;
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::plan::{LatePolicy, LatenessClock, Plan, SourcePlan};
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition, ViewCounters};
 use featuregrid_protocol::row::{EventId, RowBatch};
@@ -257,7 +257,7 @@ impl RecordDecoder {
             LatenessClock::AppendTime => event.log_timestamp,
         };
         if ts < clock - source.allowed_lateness && !event.admit {
-            if mutations::enabled(Plant::LateMovesPrefix) {
+            if mutations::enabled(Mutation::LateMovesPrefix) {
                 self.position.max = ts;
             }
             return RecordOutcome::Late;

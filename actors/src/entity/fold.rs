@@ -2,7 +2,7 @@
 //! result of a valid read.
 
 use featuregrid_protocol::mutations;
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::gathered::HeapFold;
@@ -124,7 +124,7 @@ fn target_tile(
     while start < bounds.levels[level] {
         level += 1;
         let hop = shape.levels.get(level)?.hop;
-        let hop = if mutations::enabled(Plant::FoldWrongHop) { Span(hop.0.saturating_mul(2)) } else { hop };
+        let hop = if mutations::enabled(Mutation::FoldWrongHop) { Span(hop.0.saturating_mul(2)) } else { hop };
         start = start.floor(hop);
     }
     Some((level, start))

@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::limits::RAW_ROWS_MAX;
 use featuregrid_protocol::mutations;
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::time::Timestamp;
 
 use super::gathered::RowTexts;
@@ -53,7 +53,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         self.set_raw_len(len + 1);
         let all = self.memory.words_mut();
         let is_newer =
-            |row: &&[u64]| RawRow::new(shape, row).order() > order && !mutations::enabled(Plant::RawByArrival);
+            |row: &&[u64]| RawRow::new(shape, row).order() > order && !mutations::enabled(Mutation::RawByArrival);
         let count = all[at..].chunks_exact(words).take_while(is_newer).count();
         let newer = count * words;
         all.copy_within(at..at + newer, at - words);

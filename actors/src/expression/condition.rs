@@ -6,7 +6,7 @@
 
 use featuregrid_protocol::expression::{CompareOp, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral};
 use featuregrid_protocol::mutations;
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 
 use super::shared::CompiledOperand;
 use super::{ExpressionCell, ExpressionInputs, ExpressionRow, logic};
@@ -86,7 +86,7 @@ impl RowPredicate {
 fn test(expression: &Expression, wanted: bool, inputs: &mut ExpressionInputs) -> RowPredicate {
     let found = match &expression.kind {
         // This mutation is in the three-valued code, so use that path.
-        _ if mutations::enabled(Plant::NullDecides) => None,
+        _ if mutations::enabled(Mutation::NullDecides) => None,
         ExpressionKind::Call(ExpressionFunction::And, parts) => Some(group(!wanted, parts, wanted, inputs)),
         ExpressionKind::Call(ExpressionFunction::Or, parts) => Some(group(wanted, parts, wanted, inputs)),
         ExpressionKind::Call(ExpressionFunction::Not, parts) => parts.first().map(|part| test(part, !wanted, inputs)),

@@ -6,7 +6,7 @@ use featuregrid_protocol::expression::{
     AbsenceReason, DatePart, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ValueType,
 };
 use featuregrid_protocol::mutations;
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::number::ParsedNumber;
 use featuregrid_protocol::time::{Timestamp, zone};
 use xxhash_rust::xxh3::xxh3_64;
@@ -96,7 +96,7 @@ fn operand(expression: &Expression, inputs: &mut ExpressionInputs) -> CompiledOp
 fn product(left: i128, right: i128) -> Option<i128> {
     match (i64::try_from(left), i64::try_from(right)) {
         (Ok(left), Ok(right)) => Some(i128::from(left) * i128::from(right)),
-        _ if mutations::enabled(Plant::ProductWraps) => Some(left.wrapping_mul(right)),
+        _ if mutations::enabled(Mutation::ProductWraps) => Some(left.wrapping_mul(right)),
         _ => left.checked_mul(right),
     }
 }
@@ -178,7 +178,7 @@ fn unary(
 
 /// `None` if the time zone is unknown.
 fn calendar(part: DatePart, name: &str, at: &Expression, inputs: &mut ExpressionInputs) -> Option<Code<i128>> {
-    let name = if mutations::enabled(Plant::ZoneForgotten) { "UTC" } else { name };
+    let name = if mutations::enabled(Mutation::ZoneForgotten) { "UTC" } else { name };
     let zone = zone::find(name)?;
     let at = CompiledOperand::new(at, inputs, instant::compile);
     Some(Arc::new(move |row| {

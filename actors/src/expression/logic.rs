@@ -8,7 +8,7 @@ use featuregrid_protocol::expression::{
     AbsenceReason, CompareOp, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ValueType, pattern,
 };
 use featuregrid_protocol::mutations;
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 
 use super::shared::{CellScalar, CompiledOperand, both, operands, unchecked};
 use super::{
@@ -74,7 +74,7 @@ fn joined(parts: &[Expression], inputs: &mut ExpressionInputs, short_circuit: bo
             match part.evaluate(row) {
                 Ok(value) if value == short_circuit => return Ok(short_circuit),
                 Ok(_) => {}
-                Err(_) if mutations::enabled(Plant::NullDecides) => return Err(AbsenceReason::Null),
+                Err(_) if mutations::enabled(Mutation::NullDecides) => return Err(AbsenceReason::Null),
                 Err(_) => answer = Err(AbsenceReason::Null),
             }
         }

@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 
 use ethnum::U256;
 use featuregrid_protocol::mutations;
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 
 use crate::aggregate::ratio;
 
@@ -45,7 +45,7 @@ pub(super) fn rounded(left: i128, right: i128, digits: OperandScales, to: u8) ->
     // The remainder is below the divisor, which has at most 187 bits, so it can be doubled.
     let up = match (rest << 1u32).cmp(&denominator) {
         Ordering::Less => false,
-        _ if mutations::enabled(Plant::QuotientTruncated) => false,
+        _ if mutations::enabled(Mutation::QuotientTruncated) => false,
         Ordering::Equal => whole % 2 == 1,
         Ordering::Greater => true,
     };

@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::ids::{Generation, Incarnation};
 use featuregrid_protocol::mutations;
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 
 /// A counter within one incarnation of the receiver. The incarnation is part of the id and is persisted before use, so
 /// a generation is never reused for another set.
@@ -20,7 +20,7 @@ impl GenerationAllocator {
     pub(super) fn allocate(&mut self) -> Generation {
         self.counter += 1;
         let mut incarnation = self.incarnation;
-        if mutations::enabled(Plant::A1GenerationRestarts) {
+        if mutations::enabled(Mutation::A1GenerationRestarts) {
             incarnation.boot = 0;
         }
         Generation { incarnation, counter: self.counter }

@@ -24,7 +24,7 @@ use featuregrid_protocol::ids::{
     ControlIndex, Generation, Incarnation, LeaderEpoch, NodeId, Offset, PartitionId, TopicId,
 };
 use featuregrid_protocol::mutations;
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::Timestamp;
@@ -138,7 +138,7 @@ impl FeedReceiver {
     #[must_use]
     pub fn next_offset(&self) -> Offset {
         let next = self.groups.values().map(|group| group.position.next).max().unwrap_or(0);
-        if mutations::enabled(Plant::B2ReportsLargest) { next.saturating_sub(1) } else { next }
+        if mutations::enabled(Mutation::B2ReportsLargest) { next.saturating_sub(1) } else { next }
     }
 
     /// All groups, including the frontier.

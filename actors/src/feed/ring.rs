@@ -6,7 +6,7 @@ use std::sync::Arc;
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::limits::RING_CHUNKS_MAX;
 use featuregrid_protocol::mutations;
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::row::RowBatch;
 use featuregrid_protocol::time::Timestamp;
@@ -71,7 +71,7 @@ impl ChunkRing {
             return Some(Arc::clone(chunk));
         }
         let fits = chunk.from < position.next && (chunk.max_before..=chunk.max_after).contains(&position.max);
-        if !fits && !mutations::enabled(Plant::A2IncludedFrom) {
+        if !fits && !mutations::enabled(Mutation::A2IncludedFrom) {
             return None;
         }
         let mut end = self.tail.clone();

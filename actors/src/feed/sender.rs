@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 pub use effect::{ReplayId, SenderEffect};
 use featuregrid_protocol::ids::{ControlIndex, Generation, Incarnation, LeaderEpoch, Offset, PartitionId, TopicId};
 use featuregrid_protocol::mutations;
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::position::PartitionPosition;
 use subscription::FeedSubscription;
 
@@ -120,7 +120,7 @@ impl FeedSender {
     #[must_use]
     pub fn next_offset(&self) -> Offset {
         let next = self.ring.head().next;
-        if mutations::enabled(Plant::B2ReportsLargest) { next.saturating_sub(1) } else { next }
+        if mutations::enabled(Mutation::B2ReportsLargest) { next.saturating_sub(1) } else { next }
     }
 
     #[must_use]

@@ -1,14 +1,14 @@
 //! The start position of a log reader.
 
 use featuregrid_protocol::mutations;
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::position::PartitionPosition;
 
 /// Live reads, replays and cross-checks start from a full position of a receiver or manifest: an offset alone does not
 /// determine which records are late (trace A5).
 #[must_use]
 pub fn start_of(position: &PartitionPosition) -> PartitionPosition {
-    if mutations::enabled(Plant::A5NoPrefixMax) {
+    if mutations::enabled(Mutation::A5NoPrefixMax) {
         return PartitionPosition::start(position.next);
     }
     position.clone()

@@ -5,7 +5,7 @@
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation, Nonce};
 use featuregrid_protocol::limits::RECONCILE_EVERY;
 use featuregrid_protocol::manifest::Manifest;
-use featuregrid_protocol::mutations::{Plant, enabled};
+use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::range::RangeId;
 
@@ -168,7 +168,7 @@ impl RangeClaim {
                 // The last owner may have advanced the range in its lease only, and retention may have deleted earlier
                 // records.
                 if let Some(record) = found.owner.and_then(|owner| fenced.get(&owner))
-                    && !enabled(Plant::C6RecordIgnored)
+                    && !enabled(Mutation::C6RecordIgnored)
                 {
                     record.raise(&mut found);
                 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use featuregrid_protocol::codec::{self, CodecError};
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, Nonce, PartitionId};
 use featuregrid_protocol::manifest::{Manifest, SnapshotPart};
-use featuregrid_protocol::mutations::{Plant, enabled};
+use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::position::{OffsetVector, PartitionPositions, offsets};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::RangeHead;
@@ -192,7 +192,7 @@ impl ManifestCommit {
         }
         let is_unknown = matches!(reply, StoreReply::Put { outcome: PutOutcome::Unknown, .. });
         let awaited = self.write.accept(now, reply);
-        self.deletes_part = awaited && is_unknown && enabled(Plant::C2PartsDeleted);
+        self.deletes_part = awaited && is_unknown && enabled(Mutation::C2PartsDeleted);
         awaited
     }
 
@@ -232,7 +232,7 @@ fn add_snapshot(next: &mut Manifest, snapshot: EncodedSnapshot, name: Nonce) -> 
     let want = next.index;
     let v = offsets(&snapshot.positions);
     if let Some((partition, want)) = offsets(&next.positions).0.into_iter().find(|(at, want)| v.get(*at) < *want)
-        && !enabled(Plant::C7VRegresses)
+        && !enabled(Mutation::C7VRegresses)
     {
         return Err(CommitError::Behind { range, partition, have: v.get(partition), want });
     }

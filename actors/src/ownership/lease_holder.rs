@@ -9,7 +9,7 @@ use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::Incarnation;
 use featuregrid_protocol::lease::{Lease, LeaseState};
 use featuregrid_protocol::limits::{LEASE_HOLDER, LEASE_RENEW_EVERY, LEASE_SUCCESSOR, NODE_RECORD_BYTES_MAX};
-use featuregrid_protocol::mutations::{Plant, enabled};
+use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::node_record::NodeRecord;
 
 use super::OwnershipEffect;
@@ -134,7 +134,7 @@ impl LeaseHolder {
     /// Whether effects are allowed at `now`. Check it immediately before each effect.
     #[must_use]
     pub fn is_valid(&self, now: MonotonicTime) -> bool {
-        let length = if enabled(Plant::C8EqualClocks) { LEASE_SUCCESSOR } else { LEASE_HOLDER };
+        let length = if enabled(Mutation::C8EqualClocks) { LEASE_SUCCESSOR } else { LEASE_HOLDER };
         match &self.state {
             HolderState::Held { renewed, .. } => now < *renewed + length && !self.leaving,
             HolderState::Creating(_) | HolderState::Lost(_) => false,

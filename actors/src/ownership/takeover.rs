@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use featuregrid_protocol::ids::Incarnation;
 use featuregrid_protocol::lease::{Lease, LeaseState};
 use featuregrid_protocol::limits::{LEASE_STALE_AFTER, LEASE_SUCCESSOR, RECONCILE_EVERY};
-use featuregrid_protocol::mutations::{Plant, enabled};
+use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::node_record::NodeRecord;
 
 use super::control::participant::{decode_or_report, encode_or_report};
@@ -155,7 +155,7 @@ impl LeaseTakeover {
             self.on_fence_verdict(now, verdict, out);
         }
         if matches!(self.phase, TakeoverPhase::Waiting)
-            && (self.observer.has_expired(now) || enabled(Plant::ClaimWithoutWaiting))
+            && (self.observer.has_expired(now) || enabled(Mutation::ClaimWithoutWaiting))
         {
             self.phase = TakeoverPhase::Complete;
         }
@@ -230,7 +230,7 @@ impl LeaseTakeover {
 
     /// Keeps the latest record, because the victim may advance its ranges until it is fenced (trace C5).
     fn update_record(&mut self, record: NodeRecord) {
-        if self.record.is_none() || !enabled(Plant::C5RecordOutsideFence) {
+        if self.record.is_none() || !enabled(Mutation::C5RecordOutsideFence) {
             self.record = Some(record);
         }
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation};
 use featuregrid_protocol::limits::RECONCILE_EVERY;
 use featuregrid_protocol::manifest::Manifest;
-use featuregrid_protocol::mutations::{Plant, enabled};
+use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::position::{OffsetVector, PartitionPositions, offsets};
 use featuregrid_protocol::range::RangeId;
 use thiserror::Error;
@@ -214,7 +214,7 @@ impl RangeOwnership {
     /// later would store lower positions and invalidate the record's entry (trace C4).
     #[must_use]
     pub fn may_advance_idle(&self) -> bool {
-        self.may_act() && (self.pending_write.is_none() || enabled(Plant::C4RecordOvertakes))
+        self.may_act() && (self.pending_write.is_none() || enabled(Mutation::C4RecordOvertakes))
     }
 
     /// Advances the range through the node record. No later manifest write has lower positions.
@@ -453,7 +453,7 @@ impl RangeOwnership {
             CommitOutcome::Lost(found) => {
                 let is_old =
                     |found: &VersionedManifest| self.known.as_ref().is_some_and(|known| known.etag == found.etag);
-                if enabled(Plant::C1UnknownRelease) && found.as_ref().is_some_and(is_old) {
+                if enabled(Mutation::C1UnknownRelease) && found.as_ref().is_some_and(is_old) {
                     self.resume(out);
                     return;
                 }

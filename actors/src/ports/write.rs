@@ -13,7 +13,7 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::limits::STORE_RETRY_AFTER;
-use featuregrid_protocol::mutations::{Plant, enabled};
+use featuregrid_protocol::mutations::{Mutation, enabled};
 
 use super::{
     GetOutcome, MonotonicTime, ObjectEtag, ObjectKey, PutCondition, PutOutcome, RequestId, RequestIdAllocator,
@@ -85,7 +85,7 @@ impl ConditionalWrite {
     /// Like [`Self::new`], for the release of a range, to which the mutation of trace C1 applies.
     #[must_use]
     pub fn release(key: ObjectKey, body: Arc<[u8]>, condition: PutCondition) -> Self {
-        Self { reads_back_unknown: enabled(Plant::C1UnknownRelease), ..Self::new(key, body, condition) }
+        Self { reads_back_unknown: enabled(Mutation::C1UnknownRelease), ..Self::new(key, body, condition) }
     }
 
     /// The outcome, once it is certain.
@@ -161,7 +161,7 @@ impl ConditionalWrite {
             (Some(object), Some(sent)) if object.bytes == self.body => {
                 WriteState::Decided(WriteVerdict::Done { etag: object.etag, sent })
             }
-            (Some(object), _) if enabled(Plant::LostTakenAsRetry) => {
+            (Some(object), _) if enabled(Mutation::LostTakenAsRetry) => {
                 self.condition = PutCondition::Matches(object.etag);
                 WriteState::Send { due: now }
             }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::mutations;
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::plan::{Plan, WindowShift};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::request::TypedRequestRow;
@@ -102,7 +102,7 @@ impl Shard {
         let layout = Arc::clone(&self.ranges[at].layout);
         let plan = layout.views.get(view)?;
         let t_max = match as_of {
-            AsOf::Now { clock } if mutations::enabled(Plant::TFromWallClock) => clock,
+            AsOf::Now { clock } if mutations::enabled(Mutation::TFromWallClock) => clock,
             _ => max_event_time(self.frontiers.clocks(self.ranges[at].frontier), plan.source),
         };
         layout.bounds_of(plan, t_max, &mut self.scratch.bounds);
@@ -235,7 +235,7 @@ impl Shard {
                 }
                 let evaluation_time = match (group.anchor.is_before, before) {
                     (false, _) => evaluation_time,
-                    _ if mutations::enabled(Plant::CurrentIncluded) => evaluation_time,
+                    _ if mutations::enabled(Mutation::CurrentIncluded) => evaluation_time,
                     (true, Some(before)) => before.at,
                     (true, None) => continue,
                 };

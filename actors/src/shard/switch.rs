@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::mutations;
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::plan::{LadderPlan, Plan, ViewPlan};
 use featuregrid_protocol::position::{OffsetVector, PartitionPositions};
 use featuregrid_protocol::range::RangeId;
@@ -73,7 +73,7 @@ impl Shard {
         let ahead = |positions: &PartitionPositions| {
             positions.iter().any(|(partition, position)| position.next > at.get(*partition))
         };
-        is_older && !mutations::enabled(Plant::B7NoRestore) && self.positions(range).is_some_and(ahead)
+        is_older && !mutations::enabled(Mutation::B7NoRestore) && self.positions(range).is_some_and(ahead)
     }
 
     /// Activates `plan` for one range with an older index that was replayed up to the activation.

@@ -8,7 +8,7 @@
 
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::mutations;
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::position::{OffsetVector, PartitionPositions, offsets};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::{IdList, RangeHead, SnapshotPage};
@@ -203,7 +203,7 @@ impl SnapshotScan {
         let (from, since) = settled.map_or((0, None), |(from, since)| (from, Some(since)));
         let is_first_delta = state.generation == FIRST_GENERATION + 1 && since.is_some();
         let from =
-            if mutations::enabled(Plant::C3DirtySincePromotion) && is_first_delta { state.generation } else { from };
+            if mutations::enabled(Mutation::C3DirtySincePromotion) && is_first_delta { state.generation } else { from };
         let ids = ids(state, &positions, since.as_ref());
         let mut head = RangeHead {
             range: state.range,
@@ -213,7 +213,7 @@ impl SnapshotScan {
             rows: state.rows_by_view(),
             ids,
         };
-        if mutations::enabled(Plant::TornSnapshot)
+        if mutations::enabled(Mutation::TornSnapshot)
             && let Some(position) = head.positions.values_mut().find(|position| position.next > 0)
         {
             position.next += 1;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::mutations;
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::time::{Span, Timestamp};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +67,7 @@ impl VisibilityCheckpoints {
         }
         self.applied_at = applied_at;
         let last_without =
-            if mutations::enabled(Plant::TrainingSeesLater) { applied_at - Span::TICK } else { applied_at };
+            if mutations::enabled(Mutation::TrainingSeesLater) { applied_at - Span::TICK } else { applied_at };
         while self.times.get(self.position_at.len()).is_some_and(|mark| *mark < last_without) {
             self.position_at.push(position);
         }

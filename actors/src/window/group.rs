@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use featuregrid_protocol::limits::DECAY_PERIODS_MAX;
 use featuregrid_protocol::mutations;
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::plan::{CalendarWindow, ExponentialDecay, LadderLevel, SessionWindow, Window, WindowShift};
 use featuregrid_protocol::time::{Span, Timestamp};
 
@@ -49,7 +49,7 @@ impl WindowTail {
     pub(crate) fn edge(&self, from: Timestamp) -> Timestamp {
         match self {
             Self::Level(LadderLevel { hop, span }) => (from - *span).floor(*hop),
-            Self::Exact(LadderLevel { hop, span }) if mutations::enabled(Plant::ExactNotCut) => {
+            Self::Exact(LadderLevel { hop, span }) if mutations::enabled(Mutation::ExactNotCut) => {
                 (from - *span).floor(*hop)
             }
             Self::Exact(LadderLevel { span, .. }) => from - *span,

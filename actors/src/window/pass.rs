@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use featuregrid_protocol::mutations;
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::group::WindowGroup;
@@ -156,7 +156,7 @@ impl<'a> WindowPass<'a> {
             let crowded = window.edge_hop(from).filter(&is_crowded);
             out.rounded.push(crowded.is_some());
             let edge = crowded.map_or_else(|| window.edge(from), |piece| piece.start);
-            (if mutations::enabled(Plant::TailOffByOne) { edge + window.hop() } else { edge }, index)
+            (if mutations::enabled(Mutation::TailOffByOne) { edge + window.hop() } else { edge }, index)
         }));
         out.edges.sort_unstable_by(|a, b| b.cmp(a));
         out.words.clear();
@@ -272,5 +272,5 @@ impl<'a> WindowPass<'a> {
 
 /// The exclusive end of a window, unless a mutation makes it inclusive.
 fn exclusive_end(head: Timestamp) -> Timestamp {
-    if mutations::enabled(Plant::HeadInclusive) { head + Span::TICK } else { head }
+    if mutations::enabled(Mutation::HeadInclusive) { head + Span::TICK } else { head }
 }

@@ -38,23 +38,23 @@ fn random_worlds_keep_the_invariants() {
 #[cfg(feature = "plants")]
 #[test]
 fn every_mutation_causes_a_violation() {
-    use featuregrid_protocol::mutations::{Plant, choose};
+    use featuregrid_protocol::mutations::{Mutation, choose};
     let _one = ONE_AT_A_TIME.lock();
     // Trace C8 is left to a simulator scenario, because random runs seldom reach it.
     let mutations = [
-        Plant::B1HoldTimesOut,
-        Plant::B2ReportsLargest,
-        Plant::B4JoinerIgnores,
-        Plant::B5DeadOwnerAhead,
-        Plant::B6NewPartition,
-        Plant::B7NoRestore,
-        Plant::B8OnlyCoordinatorAborts,
-        Plant::B9WithoutPrevious,
-        Plant::C1UnknownRelease,
-        Plant::C7VRegresses,
-        Plant::C9OldIncarnation,
-        Plant::LostTakenAsRetry,
-        Plant::ClaimWithoutWaiting,
+        Mutation::B1HoldTimesOut,
+        Mutation::B2ReportsLargest,
+        Mutation::B4JoinerIgnores,
+        Mutation::B5DeadOwnerAhead,
+        Mutation::B6NewPartition,
+        Mutation::B7NoRestore,
+        Mutation::B8OnlyCoordinatorAborts,
+        Mutation::B9WithoutPrevious,
+        Mutation::C1UnknownRelease,
+        Mutation::C7VRegresses,
+        Mutation::C9OldIncarnation,
+        Mutation::LostTakenAsRetry,
+        Mutation::ClaimWithoutWaiting,
     ];
     let mut missed = Vec::new();
     for mutation in mutations {

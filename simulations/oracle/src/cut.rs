@@ -311,7 +311,7 @@ impl<'a> ReferenceState<'a> {
     ) -> FeatureReading {
         let column = view.ladders[feature.ladder].columns[feature.column];
         let measure = &view.measures[column.measure];
-        let inputs = |WindowBounds { start, end, .. }: WindowBounds| -> Vec<crate::list::Placed> {
+        let inputs = |WindowBounds { start, end, .. }: WindowBounds| -> Vec<crate::list::OrderedInput> {
             rows.iter()
                 .filter(|row| start <= row.ts && row.ts < end && self.follows(row, column.since))
                 .filter_map(|row| Some((row.ts, row.at, row.input(measure.id)?.clone())))

@@ -42,7 +42,7 @@ use num_bigint::{BigInt, BigUint};
 use crate::category::ReferenceCategories;
 use crate::item::{ReferenceItem, number};
 use crate::judge::ReferenceInput;
-use crate::list::Placed;
+use crate::list::OrderedInput;
 use crate::statistics::{mean, nearest, variance};
 use crate::{anomaly, decay, distinct, list, percentile};
 
@@ -74,15 +74,15 @@ pub(crate) struct FeatureQuery {
     /// End of the window.
     pub(crate) end: Timestamp,
     /// End and inputs of the baseline window; no inputs if the operator has no baseline.
-    pub(crate) baseline: (Timestamp, Vec<Placed>),
+    pub(crate) baseline: (Timestamp, Vec<OrderedInput>),
     pub(crate) partial_coverage: bool,
     /// Whether the start of the window was rounded down.
     pub(crate) rounded: bool,
 }
 
 /// Evaluates the feature over the inputs in its window.
-pub(crate) fn answer(query: &FeatureQuery, mut inputs: Vec<Placed>) -> FeatureReading {
-    let is_bad = |(.., input): &Placed| *input == ReferenceInput::Bad;
+pub(crate) fn answer(query: &FeatureQuery, mut inputs: Vec<OrderedInput>) -> FeatureReading {
+    let is_bad = |(.., input): &OrderedInput| *input == ReferenceInput::Bad;
     let inexact_input = inputs.iter().chain(&query.baseline.1).any(is_bad);
     count(&mut inputs, query.window);
     let (value, status) = apply_operator(query, &inputs);
@@ -92,7 +92,7 @@ pub(crate) fn answer(query: &FeatureQuery, mut inputs: Vec<Placed>) -> FeatureRe
 }
 
 /// Drops bad rows, sorts the rest in the total order, and applies the limit of a last-n window.
-fn count(inputs: &mut Vec<Placed>, window: Window) {
+fn count(inputs: &mut Vec<OrderedInput>, window: Window) {
     inputs.retain(|(.., input)| *input != ReferenceInput::Bad);
     // Sort keys are unique.
     inputs.sort_by_key(|(ts, at, _)| (*ts, *at));
@@ -102,8 +102,8 @@ fn count(inputs: &mut Vec<Placed>, window: Window) {
 }
 
 /// `rows` must be in the total order and contain no bad rows.
-fn apply_operator(query: &FeatureQuery, rows: &[Placed]) -> (Value, ValueStatus) {
-    let item = |(.., input): &'_ Placed| match input {
+fn apply_operator(query: &FeatureQuery, rows: &[OrderedInput]) -> (Value, ValueStatus) {
+    let item = |(.., input): &'_ OrderedInput| match input {
         ReferenceInput::Value(item) | ReferenceInput::Ranked(_, item) => Some(item.clone()),
         ReferenceInput::Counted | ReferenceInput::Bad => None,
     };
@@ -152,7 +152,7 @@ fn of_categories(query: &FeatureQuery, categories: &ReferenceCategories) -> (Val
 }
 
 /// `None` where there is no value.
-fn of_rows(query: &FeatureQuery, rows: &[Placed], items: &[ReferenceItem]) -> Option<Value> {
+fn of_rows(query: &FeatureQuery, rows: &[OrderedInput], items: &[ReferenceItem]) -> Option<Value> {
     let numbers: Vec<i64> = items.iter().map(ReferenceItem::number).collect();
     let sum: i128 = numbers.iter().map(|number| i128::from(*number)).sum();
     let times: Vec<i128> = rows.iter().map(|(ts, ..)| i128::from(ts.0)).collect();

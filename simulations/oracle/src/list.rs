@@ -7,7 +7,7 @@ use crate::item::ReferenceItem;
 use crate::judge::ReferenceInput;
 
 /// An input and its place in the total order.
-pub(crate) type Placed = (Timestamp, Position, ReferenceInput);
+pub(crate) type OrderedInput = (Timestamp, Position, ReferenceInput);
 
 /// The `n` earliest items, earliest first; `items` are in the total order.
 pub(crate) fn first(items: &[ReferenceItem], n: u8) -> Vec<ReferenceItem> {
@@ -27,9 +27,9 @@ pub(crate) fn last_distinct(items: &[ReferenceItem], n: u8) -> Vec<ReferenceItem
 }
 
 /// All items by rank, ties in the total order; `rows` are in that order.
-pub(crate) fn ranked(rows: &[Placed]) -> Vec<&ReferenceItem> {
-    let rank = |(.., input): &'_ Placed| if let ReferenceInput::Ranked(rank, _) = input { *rank } else { 0 };
-    let mut sorted: Vec<&Placed> = rows.iter().collect();
+pub(crate) fn ranked(rows: &[OrderedInput]) -> Vec<&ReferenceItem> {
+    let rank = |(.., input): &'_ OrderedInput| if let ReferenceInput::Ranked(rank, _) = input { *rank } else { 0 };
+    let mut sorted: Vec<&OrderedInput> = rows.iter().collect();
     // The sort is stable.
     sorted.sort_by_key(|row| rank(row));
     sorted

@@ -1,6 +1,6 @@
 //! Scenarios for the traces of protocol B (definitions changes).
 
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 
 use super::{RunPlanBuilder, Scenario};
 use crate::environment::net::{MessageClass, NetRuleAction};
@@ -12,55 +12,55 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario {
         name: "b1_decision_lands_late",
         about: "ACTIVE is written in time and stored two seconds later",
-        mutations: &[Plant::B1HoldTimesOut],
+        mutations: &[Mutation::B1HoldTimesOut],
         expand: b1,
     },
     Scenario {
         name: "b2_next_not_largest",
         about: "definitions change repeatedly under load",
-        mutations: &[Plant::B2ReportsLargest],
+        mutations: &[Mutation::B2ReportsLargest],
         expand: b2,
     },
     Scenario {
         name: "b3_zombie_reader",
         about: "a fenced reader resumes at the activation offset and reads on with the old definitions",
-        mutations: &[Plant::B3ZombieIndex],
+        mutations: &[Mutation::B3ZombieIndex],
         expand: b3,
     },
     Scenario {
         name: "b4_joiner_under_hold",
         about: "a node starts while a control log entry is undecided",
-        mutations: &[Plant::B4JoinerIgnores],
+        mutations: &[Mutation::B4JoinerIgnores],
         expand: b4,
     },
     Scenario {
         name: "b5_dead_owner_ahead",
         about: "the manifests of a dead owner are ahead of the offsets that other nodes report",
-        mutations: &[Plant::B5DeadOwnerAhead],
+        mutations: &[Mutation::B5DeadOwnerAhead],
         expand: b5,
     },
     Scenario {
         name: "b6_partition_after_report",
         about: "the topic gets partitions while a control log entry is undecided",
-        mutations: &[Plant::B6NewPartition],
+        mutations: &[Mutation::B6NewPartition],
         expand: b6,
     },
     Scenario {
         name: "b7_leased_again",
         about: "a disconnected node reads past the activation offset, then gets a new lease",
-        mutations: &[Plant::B7NoRestore],
+        mutations: &[Mutation::B7NoRestore],
         expand: b7,
     },
     Scenario {
         name: "b8_coordinator_dies",
         about: "the coordinator dies between control log entry and decision",
-        mutations: &[Plant::B8OnlyCoordinatorAborts],
+        mutations: &[Mutation::B8OnlyCoordinatorAborts],
         expand: b8,
     },
     Scenario {
         name: "b9_activation_never_falls",
         about: "the node that was ahead at one activation is dead at the next",
-        mutations: &[Plant::B9WithoutPrevious],
+        mutations: &[Mutation::B9WithoutPrevious],
         expand: b9,
     },
 ];

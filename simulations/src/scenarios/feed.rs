@@ -1,6 +1,6 @@
 //! Scenarios for the traces of protocol A (the replication feed).
 
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 
 use super::{RunPlanBuilder, Scenario};
 use crate::environment::net::{MessageClass, NetFaultRates, NetRuleAction};
@@ -11,43 +11,43 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario {
         name: "a1_old_frame_after_restart",
         about: "a frame from before a restart arrives after it, when its generation number belongs to other ranges",
-        mutations: &[Plant::A1GenerationRestarts],
+        mutations: &[Mutation::A1GenerationRestarts],
         expand: a1,
     },
     Scenario {
         name: "a2_decoded_before_included",
         about: "a new owner is behind all frames that the reader still has",
-        mutations: &[Plant::A2IncludedFrom],
+        mutations: &[Mutation::A2IncludedFrom],
         expand: a2,
     },
     Scenario {
         name: "a3_frame_of_an_old_set",
         about: "frames for fewer ranges arrive after another range was added",
-        mutations: &[Plant::A3OldGeneration],
+        mutations: &[Mutation::A3OldGeneration],
         expand: a3,
     },
     Scenario {
         name: "a4_replay_beside_the_frontier",
         about: "one range is replayed while the others continue",
-        mutations: &[Plant::A4ReplayShared],
+        mutations: &[Mutation::A4ReplayShared],
         expand: a4,
     },
     Scenario {
         name: "a5_reader_begins_anew",
         about: "readers restart and move while late records come",
-        mutations: &[Plant::A5NoPrefixMax],
+        mutations: &[Mutation::A5NoPrefixMax],
         expand: a5,
     },
     Scenario {
         name: "a6_reader_believes_a_map",
         about: "ranges move while readers know only the old owners",
-        mutations: &[Plant::A6StaleMap],
+        mutations: &[Mutation::A6StaleMap],
         expand: a6,
     },
     Scenario {
         name: "gaps_and_duplicates",
         about: "frames are lost, duplicated and reordered",
-        mutations: &[Plant::MaxOffsetDedup],
+        mutations: &[Mutation::MaxOffsetDedup],
         expand: gaps,
     },
 ];

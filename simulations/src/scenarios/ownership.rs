@@ -1,6 +1,6 @@
 //! Scenarios for the traces of protocol C (range ownership).
 
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 
 use super::script::ALWAYS;
 use super::{RunPlanBuilder, Scenario};
@@ -13,67 +13,67 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario {
         name: "c1_unknown_release",
         about: "the release of a range gets no reply and is stored later",
-        mutations: &[Plant::C1UnknownRelease],
+        mutations: &[Mutation::C1UnknownRelease],
         expand: c1,
     },
     Scenario {
         name: "c2_unknown_commit",
         about: "a commit gets no reply and is stored later, during garbage collection",
-        mutations: &[Plant::C2PartsDeleted],
+        mutations: &[Mutation::C2PartsDeleted],
         expand: c2,
     },
     Scenario {
         name: "c3_first_delta",
         about: "an old replica becomes the owner, and its first incremental snapshot is restored",
-        mutations: &[Plant::C3DirtySincePromotion],
+        mutations: &[Mutation::C3DirtySincePromotion],
         expand: c3,
     },
     Scenario {
         name: "c4_record_and_commit",
         about: "manifests of unchanged ranges are undecided while the lease advances their offsets",
-        mutations: &[Plant::C4RecordOvertakes],
+        mutations: &[Mutation::C4RecordOvertakes],
         expand: c4,
     },
     Scenario {
         name: "c5_record_until_the_fence",
         about: "a disconnected owner advances the offsets of unchanged ranges until it is fenced",
-        mutations: &[Plant::C5RecordOutsideFence],
+        mutations: &[Mutation::C5RecordOutsideFence],
         expand: c5,
     },
     Scenario {
         name: "c6_record_of_the_dead",
         about: "an owner dies, and the log has deleted the records before the offsets in its lease",
-        mutations: &[Plant::C6RecordIgnored],
+        mutations: &[Mutation::C6RecordIgnored],
         expand: c6,
     },
     Scenario {
         name: "c7_standby_behind",
         about: "a replica that is behind the manifest becomes the owner",
-        mutations: &[Plant::C7VRegresses],
+        mutations: &[Mutation::C7VRegresses],
         expand: c7,
     },
     Scenario {
         name: "c8_clocks_apart",
         about: "the owner has a slow clock and is disconnected; its successor has a fast clock",
-        mutations: &[Plant::C8EqualClocks],
+        mutations: &[Mutation::C8EqualClocks],
         expand: c8,
     },
     Scenario {
         name: "c9_restart_within_lease",
         about: "a process restarts while the lease of the previous process is still valid",
-        mutations: &[Plant::C9OldIncarnation],
+        mutations: &[Mutation::C9OldIncarnation],
         expand: c9,
     },
     Scenario {
         name: "rival_claims",
         about: "two disconnected nodes claim the same ranges",
-        mutations: &[Plant::LostTakenAsRetry],
+        mutations: &[Mutation::LostTakenAsRetry],
         expand: rivals,
     },
     Scenario {
         name: "takeover_of_the_living",
         about: "an owner is suspected dead and does not renew its lease, but still writes",
-        mutations: &[Plant::ClaimWithoutWaiting],
+        mutations: &[Mutation::ClaimWithoutWaiting],
         expand: takeover,
     },
 ];

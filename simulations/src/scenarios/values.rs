@@ -1,6 +1,6 @@
 //! Scenarios for value semantics, without node failures: windows, edges, ties, lateness, rounding, snapshots.
 
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 
 use super::{RunPlanBuilder, Scenario};
 use crate::plan::{RunPlan, SimFaultKind};
@@ -10,55 +10,55 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario {
         name: "tail_edges",
         about: "reads at the start of windows",
-        mutations: &[Plant::TailOffByOne, Plant::ExactNotCut],
+        mutations: &[Mutation::TailOffByOne, Mutation::ExactNotCut],
         expand: tails,
     },
     Scenario {
         name: "head_edges",
         about: "reads at the times of events",
-        mutations: &[Plant::HeadInclusive, Plant::CurrentIncluded],
+        mutations: &[Mutation::HeadInclusive, Mutation::CurrentIncluded],
         expand: heads,
     },
     Scenario {
         name: "slow_and_fast_clocks",
         about: "nodes with different clocks return equal values",
-        mutations: &[Plant::TFromWallClock],
+        mutations: &[Mutation::TFromWallClock],
         expand: clocks,
     },
     Scenario {
         name: "late_records",
         about: "many records are late",
-        mutations: &[Plant::LateMovesPrefix],
+        mutations: &[Mutation::LateMovesPrefix],
         expand: late,
     },
     Scenario {
         name: "frequent_snapshots",
         about: "frequent snapshots and restores",
-        mutations: &[Plant::TornSnapshot],
+        mutations: &[Mutation::TornSnapshot],
         expand: snapshots,
     },
     Scenario {
         name: "coarse_tiles",
         about: "old tiles are merged into larger ones",
-        mutations: &[Plant::FoldWrongHop],
+        mutations: &[Mutation::FoldWrongHop],
         expand: tiles,
     },
     Scenario {
         name: "ties",
         about: "one hot key, many out-of-order events",
-        mutations: &[Plant::RawByArrival],
+        mutations: &[Mutation::RawByArrival],
         expand: ties,
     },
     Scenario {
         name: "retries",
         about: "producers send duplicate records and reuse event ids",
-        mutations: &[Plant::IdKeptTooShort, Plant::IdKeptByArrival],
+        mutations: &[Mutation::IdKeptTooShort, Mutation::IdKeptByArrival],
         expand: retries,
     },
     Scenario {
         name: "half_cents",
         about: "amounts that are rounded",
-        mutations: &[Plant::RoundHalfUp],
+        mutations: &[Mutation::RoundHalfUp],
         expand: halves,
     },
 ];

@@ -75,30 +75,30 @@ fn seed_determines_the_run() {
 #[cfg(feature = "plants")]
 mod plants {
     //! Each mutation of the record path must cause a difference.
-    use featuregrid_protocol::mutations::{Plant, choose};
+    use featuregrid_protocol::mutations::{Mutation, choose};
 
     use super::*;
 
-    const CAUGHT: &[Plant] = &[
-        Plant::IdKeptTooShort,
-        Plant::IdKeptByArrival,
-        Plant::TailOffByOne,
-        Plant::ExactNotCut,
-        Plant::TFromWallClock,
-        Plant::LateMovesPrefix,
-        Plant::FoldWrongHop,
-        Plant::HeadInclusive,
-        Plant::CurrentIncluded,
-        Plant::RawByArrival,
-        Plant::RoundHalfUp,
-        Plant::TornSnapshot,
-        Plant::NullDecides,
-        Plant::QuotientTruncated,
-        Plant::ProductWraps,
-        Plant::ZoneForgotten,
-        Plant::ListsByArrival,
-        Plant::OtherForgotten,
-        Plant::TrainingSeesLater,
+    const CAUGHT: &[Mutation] = &[
+        Mutation::IdKeptTooShort,
+        Mutation::IdKeptByArrival,
+        Mutation::TailOffByOne,
+        Mutation::ExactNotCut,
+        Mutation::TFromWallClock,
+        Mutation::LateMovesPrefix,
+        Mutation::FoldWrongHop,
+        Mutation::HeadInclusive,
+        Mutation::CurrentIncluded,
+        Mutation::RawByArrival,
+        Mutation::RoundHalfUp,
+        Mutation::TornSnapshot,
+        Mutation::NullDecides,
+        Mutation::QuotientTruncated,
+        Mutation::ProductWraps,
+        Mutation::ZoneForgotten,
+        Mutation::ListsByArrival,
+        Mutation::OtherForgotten,
+        Mutation::TrainingSeesLater,
     ];
 
     #[test]

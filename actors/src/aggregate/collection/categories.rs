@@ -5,7 +5,7 @@
 
 use featuregrid_protocol::limits::CATEGORIES_MAX;
 use featuregrid_protocol::mutations;
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::varint::{ByteReader, CorruptState, put};
 
 use super::{CollectionItem, mix, put_value, take_value};
@@ -63,7 +63,7 @@ impl CategorySketch {
         for CategoryCount { hash, word, text, n } in &other.counted {
             self.count(*hash, *word, text.as_deref(), *n);
         }
-        if !mutations::enabled(Plant::OtherForgotten) {
+        if !mutations::enabled(Mutation::OtherForgotten) {
             self.other += other.other;
         }
     }

@@ -3,7 +3,7 @@
 
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::mutations;
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
@@ -83,7 +83,7 @@ impl CollectedRows {
 
     pub(super) fn add(&mut self, item: &CollectionItem<'_>) {
         let order = self.order((item.word, item.ts, item.position));
-        let is_before = |row: &CollectedRow| match mutations::enabled(Plant::ListsByArrival) {
+        let is_before = |row: &CollectedRow| match mutations::enabled(Mutation::ListsByArrival) {
             true => row.ts <= item.ts,
             false => self.order_of(row) < order,
         };

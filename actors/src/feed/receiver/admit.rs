@@ -8,7 +8,7 @@ use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::{Generation, LeaderEpoch};
 use featuregrid_protocol::limits::{NACK_EVERY, REQUEST_RETRY_AFTER};
 use featuregrid_protocol::mutations;
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::time::Timestamp;
 
 use super::effect::{DropReason, FrameVerdict, ReceiverEffect};
@@ -76,7 +76,7 @@ impl FeedReceiver {
         let Some(group) = self.groups.get_mut(&generation) else {
             return FrameVerdict::Dropped(DropReason::StaleGeneration);
         };
-        if frame.max_before != group.position.max && !mutations::enabled(Plant::MaxOffsetDedup) {
+        if frame.max_before != group.position.max && !mutations::enabled(Mutation::MaxOffsetDedup) {
             return self.mismatch(now, generation, frame, out);
         }
         group.advance(frame);
@@ -93,7 +93,7 @@ impl FeedReceiver {
         if self.groups.contains_key(&generation) {
             return Some(generation);
         }
-        if mutations::enabled(Plant::A3OldGeneration) { self.shared } else { None }
+        if mutations::enabled(Mutation::A3OldGeneration) { self.shared } else { None }
     }
 
     fn check_leader(
@@ -120,7 +120,7 @@ impl FeedReceiver {
 
     fn locate(&mut self, generation: Generation, frame: &Frame) -> FrameLocation {
         let next = self.groups.get(&generation).map_or(0, |group| group.position.next);
-        if mutations::enabled(Plant::MaxOffsetDedup) && frame.from < frame.to {
+        if mutations::enabled(Mutation::MaxOffsetDedup) && frame.from < frame.to {
             let seen = self.to_largest;
             self.to_largest = seen.max(frame.to);
             return if frame.to <= seen { FrameLocation::Behind } else { FrameLocation::Next };
@@ -162,7 +162,7 @@ impl FeedReceiver {
         indexes: &impl ControlIndexLookup,
         out: &mut Vec<ReceiverEffect>,
     ) -> Result<(), DropReason> {
-        if mutations::enabled(Plant::B3ZombieIndex) {
+        if mutations::enabled(Mutation::B3ZombieIndex) {
             return Ok(());
         }
         if frame.index > indexes.newest() {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::Generation;
 use featuregrid_protocol::mutations;
-use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::time::Timestamp;
 
 use super::subscription::{FeedSubscription, SubscriptionStage};
@@ -106,7 +106,7 @@ impl FeedSender {
         let rows = subscription.coverage.filter(&chunk.rows);
         #[cfg(feature = "plants")]
         let rows = match self.stale_map.get(&subscription.subscriber.node) {
-            Some(owned) if mutations::enabled(Plant::A6StaleMap) => owned.filter(&rows),
+            Some(owned) if mutations::enabled(Mutation::A6StaleMap) => owned.filter(&rows),
             _ => rows,
         };
         ring::advance_position(&mut subscription.cursor, chunk);
@@ -132,7 +132,9 @@ impl FeedSender {
     /// The generation for a frame: always that of the set that its rows were filtered by (trace A4).
     fn tag(&self, generation: Generation) -> Generation {
         let Some(subscription) = self.subscriptions.get(&generation) else { return generation };
-        if mutations::enabled(Plant::A4ReplayShared) && matches!(subscription.stage, SubscriptionStage::Replay { .. }) {
+        if mutations::enabled(Mutation::A4ReplayShared)
+            && matches!(subscription.stage, SubscriptionStage::Replay { .. })
+        {
             let of_same = |(_, other): &(&Generation, &FeedSubscription)| other.subscriber == subscription.subscriber;
             let largest = self.subscriptions.iter().rev().filter(of_same).max_by_key(|(_, other)| other.set.len());
             return largest.map_or(generation, |(name, _)| *name);

@@ -12,7 +12,7 @@ use featuregrid_protocol::ids::{ControlIndex, Incarnation};
 use featuregrid_protocol::lease::{Lease, LeaseState};
 use featuregrid_protocol::limits::HOLD_MAX;
 use featuregrid_protocol::manifest::Manifest;
-use featuregrid_protocol::mutations::{Plant, enabled};
+use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::position::{OffsetVector, offsets};
 use featuregrid_protocol::range::RangeId;
 
@@ -251,10 +251,10 @@ impl ControlCoordinator {
         }
         let mut at = OffsetVector::default();
         self.reports.values().for_each(|frontier| at.raise(frontier));
-        if !enabled(Plant::B5DeadOwnerAhead) {
+        if !enabled(Mutation::B5DeadOwnerAhead) {
             manifests.values().for_each(|manifest| at.raise(&offsets(&manifest.positions)));
         }
-        if !enabled(Plant::B9WithoutPrevious) {
+        if !enabled(Mutation::B9WithoutPrevious) {
             at.raise(&self.proposal.active.1);
         }
         ControlDecision::Active(at)

@@ -41,7 +41,9 @@ impl ActivationHistory {
         }
         debug_assert!(
             at.covers(&latest.at)
-                || featuregrid_protocol::mutations::enabled(featuregrid_protocol::mutations::Plant::B9WithoutPrevious),
+                || featuregrid_protocol::mutations::enabled(
+                    featuregrid_protocol::mutations::Mutation::B9WithoutPrevious
+                ),
             "A never falls: {:?} after {:?}",
             at,
             latest.at

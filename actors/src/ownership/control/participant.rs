@@ -7,7 +7,7 @@ use featuregrid_protocol::codec::{self, CodecError};
 use featuregrid_protocol::control::{ControlChange, ControlDecision, ControlEntry};
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, Offset, PartitionId};
 use featuregrid_protocol::limits::{CONTROL_POLL_EVERY, HOLD_MAX, REPORT_EVERY};
-use featuregrid_protocol::mutations::{Plant, enabled};
+use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::position::OffsetVector;
 
 use crate::ownership::{OwnershipEffect, OwnershipMessage};
@@ -122,7 +122,7 @@ impl ControlParticipant {
         let Some(frontier) = &hold.frontier else { return Some(0) };
         match frontier.0.get(&partition) {
             Some(next) => Some(*next),
-            None if enabled(Plant::B6NewPartition) => None,
+            None if enabled(Mutation::B6NewPartition) => None,
             // The partition was not reported, so A may be 0 for it.
             None => Some(0),
         }
@@ -141,7 +141,7 @@ impl ControlParticipant {
             && hold.frontier.is_none()
         {
             hold.report = frontier.clone();
-            if enabled(Plant::B2ReportsLargest) {
+            if enabled(Mutation::B2ReportsLargest) {
                 hold.report.0.values_mut().for_each(|next| *next = next.saturating_sub(1));
             }
             hold.frontier = Some(frontier);
@@ -165,10 +165,10 @@ impl ControlParticipant {
                 out.push(OwnershipEffect::Send { to: hold.entry.coordinator, message });
             }
             if !hold.ignored && now - hold.since >= HOLD_MAX {
-                if enabled(Plant::B1HoldTimesOut) {
+                if enabled(Mutation::B1HoldTimesOut) {
                     hold.ignored = true;
                     out.push(OwnershipEffect::Abort { index: hold.entry.index });
-                } else if hold.entry.coordinator == self.me || !enabled(Plant::B8OnlyCoordinatorAborts) {
+                } else if hold.entry.coordinator == self.me || !enabled(Mutation::B8OnlyCoordinatorAborts) {
                     let key = ObjectKey::Decision(hold.entry.index);
                     if hold.abort.is_none()
                         && let Some(body) = encode_or_report(&key, &ControlDecision::Aborted, out)
@@ -294,7 +294,7 @@ impl ControlParticipant {
     }
 
     fn hold(&mut self, now: MonotonicTime, entry: ControlEntry, out: &mut Vec<OwnershipEffect>) {
-        let ignored = !self.caught_up && enabled(Plant::B4JoinerIgnores);
+        let ignored = !self.caught_up && enabled(Mutation::B4JoinerIgnores);
         self.caught_up = true;
         if !ignored {
             out.push(OwnershipEffect::Hold { index: entry.index });

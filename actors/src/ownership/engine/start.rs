@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use featuregrid_protocol::ids::{Incarnation, NodeId};
 use featuregrid_protocol::lease::{Lease, LeaseState};
-use featuregrid_protocol::mutations::{Plant, enabled};
+use featuregrid_protocol::mutations::{Mutation, enabled};
 
 use crate::ownership::OwnershipEffect;
 use crate::ownership::control::participant::decode_or_report;
@@ -51,7 +51,7 @@ impl BootStep {
         match self {
             Self::FindBoot => progress.chosen.then_some(Self::Lease),
             Self::Lease => progress.leased.then_some(Self::ReadControl),
-            Self::ReadControl if progress.caught_up && enabled(Plant::B7NoRestore) => Some(Self::Running),
+            Self::ReadControl if progress.caught_up && enabled(Mutation::B7NoRestore) => Some(Self::Running),
             Self::ReadControl => progress.caught_up.then_some(Self::RestoreManifests),
             Self::RestoreManifests => progress.restored.then_some(Self::Running),
             Self::Running => None,
@@ -82,7 +82,8 @@ impl BootPlan {
         }
         let boot = incarnations.keys().map(|incarnation| incarnation.boot + 1).max().unwrap_or(1);
         incarnations.retain(|_, lease| lease.as_ref().is_none_or(|(lease, _)| lease.state == LeaseState::Active));
-        let adopt = incarnations.values().next_back().cloned().flatten().filter(|_| enabled(Plant::C9OldIncarnation));
+        let adopt =
+            incarnations.values().next_back().cloned().flatten().filter(|_| enabled(Mutation::C9OldIncarnation));
         match adopt {
             Some((lease, etag)) => Self { me: lease.holder, predecessors: Vec::new(), adopt: Some((lease, etag)) },
             None => {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use featuregrid_protocol::mutations::{Plant, enabled};
+use featuregrid_protocol::mutations::{Mutation, enabled};
 
 use super::ShardObserver;
 use crate::routing::ReadRouter;
@@ -14,7 +14,7 @@ const STALL: Duration = Duration::from_secs(3);
 
 /// Stalls the first shard once, as soon as frames flow.
 pub(super) fn stall_a_shard(router: &Arc<ReadRouter>, observer: &Arc<ShardObserver>) {
-    if !enabled(Plant::StalledShard) {
+    if !enabled(Mutation::StalledShard) {
         return;
     }
     let router = Arc::clone(router);

@@ -107,7 +107,7 @@ impl SimNode {
     /// Gives readers the possibly stale ownership map, for the mutation of trace A6.
     #[cfg(feature = "plants")]
     pub(super) fn set_stale_map(&mut self, context: &SimNodeContext<'_>) {
-        if !featuregrid_protocol::mutations::enabled(featuregrid_protocol::mutations::Plant::A6StaleMap) {
+        if !featuregrid_protocol::mutations::enabled(featuregrid_protocol::mutations::Mutation::A6StaleMap) {
             return;
         }
         let map = self.map(context);

@@ -11,13 +11,13 @@
 
 mod chunk;
 mod json;
-mod ends;
-mod interpreter;
+mod log_ends;
+mod record_decoder;
 mod project;
 mod typed;
 
 pub use chunk::DecodedChunk;
-pub use ends::{LogEndHistory, LogEndSample};
-pub use interpreter::{DeadReason, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
 pub use json::{DecodedField, JsonDecoder};
+pub use log_ends::{LogEndHistory, LogEndSample};
+pub use record_decoder::{DeadReason, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
 pub use typed::parse_timestamp;

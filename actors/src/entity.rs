@@ -14,7 +14,7 @@
 mod canonical;
 mod cell;
 mod fold;
-mod gathered;
+mod heap;
 mod inspect;
 mod page;
 mod raw;
@@ -22,11 +22,11 @@ mod read;
 mod remap;
 mod rows;
 mod tiles;
-mod turn;
+mod apply_row;
 mod weight;
 
 pub(crate) use canonical::{decode, encode};
-pub(crate) use gathered::PageHeap;
+pub(crate) use heap::PageHeap;
 pub use inspect::{LastApplied, LevelFacts, PageFacts};
 pub(crate) use page::{
     EntityPage, PageMemory, StandalonePage, has_key, initial_words, key_in, newest_raw_word, tail_words,

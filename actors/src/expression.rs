@@ -12,7 +12,7 @@ mod condition;
 mod derived;
 mod exact;
 mod float;
-mod instant;
+mod timestamp;
 mod logic;
 mod quotient;
 mod shared;
@@ -122,7 +122,7 @@ impl CompiledExpression {
             }
             ValueType::Float => TypedCode::Float(CompiledOperand::new(expression, inputs, float::compile)),
             ValueType::Text => TypedCode::Text(text::compile(expression, inputs)),
-            ValueType::Timestamp => TypedCode::Timestamp(CompiledOperand::new(expression, inputs, instant::compile)),
+            ValueType::Timestamp => TypedCode::Timestamp(CompiledOperand::new(expression, inputs, timestamp::compile)),
         })
     }
 

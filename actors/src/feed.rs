@@ -14,9 +14,9 @@
 //! `now` is the node's monotonic clock; only differences matter. Effects are pushed to `out` and must be executed in
 //! order. The [`FeedSender`] does not depend on range ownership.
 //!
-//! Parts: [`messages`], [`halt`], [`receiver`], [`sender`], and [`choice`], which selects the log reader.
+//! Parts: [`messages`], [`halt`], [`receiver`], [`sender`], and [`reader_selection`], which selects the log reader.
 
-pub mod choice;
+pub mod reader_selection;
 mod coverage;
 mod generation;
 pub mod halt;
@@ -27,13 +27,13 @@ pub mod sender;
 mod start;
 mod throttle;
 
-pub use choice::ReaderSelection;
 pub use coverage::HashCoverage;
 pub use halt::HaltReason;
 pub use messages::{
     FeedMessage, FrameAck, FrameNack, NackReason, SubscribeRequest, SubscriptionAccepted, SubscriptionRefusalReason,
     SubscriptionRefused, ToReader, ToReceiver, UnsubscribeRequest,
 };
+pub use reader_selection::ReaderSelection;
 pub use receiver::{ControlIndexLookup, CrossCheck, DropReason, FeedReceiver, FrameVerdict};
 pub use sender::{FeedSender, ReplayId};
 pub use start::start_of;

@@ -4,8 +4,8 @@
 //! The history reads the log a second time, with the same [`decode`](crate::decode) rules and never beyond the visible
 //! offsets, so it holds exactly the events of the state.
 
-mod passage;
+mod segment;
 mod visibility;
 
-pub use passage::{HistorySegment, SegmentStep};
+pub use segment::{HistorySegment, SegmentStep};
 pub use visibility::VisibilityTracker;

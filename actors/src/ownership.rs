@@ -3,7 +3,7 @@
 //! A node may act on a range only while its lease is valid and the range's manifest names it as owner.
 //!
 //! [`LeaseHolder`] renews this incarnation's lease; [`LeaseObserver`] and [`LeaseTakeover`] fence that of a failed one. Per
-//! range, [`RangeClaim`] acquires ownership, [`ManifestCommit`] writes a snapshot or releases the range, [`planned_move`] hands it
+//! range, [`RangeClaim`] acquires ownership, [`ManifestCommit`] writes a snapshot or releases the range, [`transfer`] hands it
 //! over, and [`RangeOwnership`] runs one of these at a time. [`RangeRestore`] reads a snapshot back. The positions of idle ranges
 //! are stored in the lease, so fencing freezes them (traces C4 to C6).
 
@@ -17,12 +17,12 @@ mod lease_holder;
 mod message;
 mod observer;
 pub mod placement;
-pub mod planned_move;
+pub mod transfer;
 mod restore;
 #[cfg(test)]
 pub(crate) mod script;
 mod takeover;
-pub mod tenure;
+pub mod range_ownership;
 
 pub use claim::RangeClaim;
 pub use commit::{CommitError, EncodedSnapshot, ManifestCommit, VersionedManifest};
@@ -30,6 +30,6 @@ pub use effect::{OwnershipEffect, ProposalOutcome};
 pub use lease_holder::{LeaseHolder, LeaseLoss, ProgressSource};
 pub use message::OwnershipMessage;
 pub use observer::LeaseObserver;
+pub use range_ownership::{RangeOwnership, RangeRole, TransferError};
 pub use restore::RangeRestore;
 pub use takeover::{FencedNodes, LeaseTakeover};
-pub use tenure::{RangeOwnership, RangeRole, TransferError};

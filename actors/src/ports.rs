@@ -1,5 +1,5 @@
 //! The object store interface of the state machines: requests and replies. The caller, real or simulated, executes the
-//! requests. Parts: [`key`] (paths), [`mod@write`] (a conditional write with a certain outcome), [`gather`] (many
+//! requests. Parts: [`key`] (paths), [`mod@write`] (a conditional write with a certain outcome), [`batch_get`] (many
 //! reads), [`objects`] (an in-memory store) and [`MonotonicTime`].
 //!
 //! **The caller's contract.** Every request gets exactly one reply within [`StoreRequest::deadline`]. On timeout the
@@ -7,7 +7,7 @@
 //! [`DeleteOutcome::Unknown`]. A store client must not retry a conditional write itself, because that would turn its
 //! own success into a 412. Reads see every write that was acknowledged before they began.
 
-pub mod gather;
+pub mod batch_get;
 pub mod key;
 mod monotonic;
 pub mod objects;

@@ -12,14 +12,14 @@
 
 mod apply;
 mod bounded;
-mod busy;
+mod hot_keys;
 mod digest;
 mod frontier;
 mod inspect;
 mod install;
 mod layout;
 mod mark;
-mod passive;
+mod eviction;
 mod range;
 mod read;
 mod router;
@@ -27,42 +27,40 @@ mod slab;
 mod snapshot;
 mod switch;
 mod translate;
-mod walk;
-
-pub use crate::entity::{LastApplied, LevelFacts, PageFacts};
-pub use bounded::{BoundedShard, EvictionStore, MemoryBound, MemoryEvictionStore};
-pub use busy::HotKey;
-pub use digest::{Digest, DigestBuilder, IDS, PageBytes};
-pub use inspect::ActorFacts;
-pub use install::InstallError;
-pub use passive::EvictedRecord;
-pub use read::{ResultSelection, ViewReading};
-pub use snapshot::RangeSnapshot;
-pub use walk::{ScanProgress, ScannedRange};
+mod scan;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub use bounded::{BoundedShard, EvictionStore, MemoryBound, MemoryEvictionStore};
+pub use digest::{Digest, DigestBuilder, IDS, PageBytes};
+pub use eviction::EvictedRecord;
 use featuregrid_protocol::ids::{ControlIndex, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPositions;
 use featuregrid_protocol::range::RangeId;
+pub use featuregrid_protocol::snapshot::RowCounts;
 use featuregrid_protocol::value::FeatureReading;
+pub use hot_keys::HotKey;
+pub use inspect::ActorFacts;
+pub use install::InstallError;
+pub use read::{ResultSelection, ViewReading};
+pub use scan::{ScanProgress, ScannedRange};
 use smallvec::SmallVec;
-
-use self::frontier::FrontierTable;
-use self::layout::PlanLayout;
-use self::passive::EvictionState;
-use self::range::RangeState;
-use self::router::{RangeLookup, RangeLookupTable};
-use self::slab::PageSlab;
-use self::translate::{RowTranslation, TranslatedValues};
-use self::walk::GenerationStarts;
-use crate::window::{LadderBounds, WindowResults};
+pub use snapshot::RangeSnapshot;
 
 pub use self::apply::AppliedFrame;
-pub use featuregrid_protocol::snapshot::RowCounts;
+use self::eviction::EvictionState;
+use self::frontier::FrontierTable;
+use self::layout::PlanLayout;
+use self::range::RangeState;
+use self::router::{RangeLookup, RangeLookupTable};
+use self::scan::GenerationStarts;
+use self::slab::PageSlab;
+use self::translate::{RowTranslation, TranslatedValues};
+pub use crate::entity::{LastApplied, LevelFacts, PageFacts};
+use crate::window::{LadderBounds, WindowResults};
 
 /// The entities of a set of ranges that do not overlap.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
-//! Snapshot policy: when a range is snapshotted ([`cadence`]), whether as a base or a delta ([`compaction`]), and how
+//! Snapshot policy: when a range is snapshotted ([`scheduler`]), whether as a base or a delta ([`compaction`]), and how
 //! it is restored ([`mod@rebuild`]).
 
-pub mod cadence;
+pub mod scheduler;
 pub mod compaction;
 pub mod rebuild;
 

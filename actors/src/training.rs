@@ -10,10 +10,10 @@
 //! before that time, so no read is out of range or rounded.
 
 mod history;
-mod questions;
+mod queries;
 mod rows;
 mod visibility;
-mod walk;
+mod replay;
 
 pub use history::{TrainingHistory, TrainingHistoryError};
-pub use questions::{QueryHandler, TrainingMode, TrainingQueries, VisibilityCutoff};
+pub use queries::{QueryHandler, TrainingMode, TrainingQueries, VisibilityCutoff};

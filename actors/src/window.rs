@@ -11,15 +11,15 @@
 
 mod bounds;
 mod group;
-mod instant;
+mod evaluation_time;
 mod pass;
 mod session;
 mod shape;
 mod units;
 
 pub(crate) use bounds::LadderBounds;
+pub use evaluation_time::{AsOf, EvaluationTime, NewestEvents, requested_time, resolve};
 pub(crate) use group::{WindowGroup, WindowTail};
-pub use instant::{AsOf, EvaluationTime, NewestEvents, requested_time, resolve};
 pub(crate) use pass::{PassInterval, WindowPass, WindowResults};
 pub(crate) use session::{SessionExtent, SessionPiece};
 pub(crate) use shape::{CollectionSpec, ColumnInput, LadderShape, WindowIndex};

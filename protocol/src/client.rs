@@ -6,7 +6,7 @@
 //! - [`UnresponsiveNodes`]: tracks unresponsive nodes, which are tried last.
 
 mod budget;
-mod hearing;
+mod unresponsive_nodes;
 mod routes;
 
 use std::collections::BTreeMap;
@@ -21,8 +21,8 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
 use self::budget::HedgingBudget;
-pub use self::hearing::UnresponsiveNodes;
 use self::routes::RoutingTable;
+pub use self::unresponsive_nodes::UnresponsiveNodes;
 use crate::wire::v1::admin_client::AdminClient;
 use crate::wire::v1::feature_grid_client::FeatureGridClient;
 use crate::wire::v1::{GetFeaturesRequest, GetFeaturesResponse, GetMembersRequest, GetRangesRequest};

@@ -11,8 +11,8 @@ mod shape;
 mod yaml;
 
 pub use self::change::{ChangeEffect, ChangeKind, PlanChange, changes};
-use crate::diagnostics::mistake::{DefinitionErrors, ErrorCollector};
-use crate::diagnostics::place::{SourceText, TextLocation};
+use crate::diagnostics::errors::{DefinitionErrors, ErrorCollector};
+use crate::diagnostics::location::{SourceText, TextLocation};
 use crate::ids::ControlIndex;
 use crate::limits;
 use crate::plan::Plan;

@@ -1,6 +1,6 @@
-//! Errors in definitions and expressions: their text ([`mistake`]), their line and column ([`place`]), and suggestions
+//! Errors in definitions and expressions: their text ([`errors`]), their line and column ([`location`]), and suggestions
 //! for misspelt names ([`suggest`]).
 
-pub mod mistake;
-pub(crate) mod place;
+pub mod errors;
+pub(crate) mod location;
 pub mod suggest;

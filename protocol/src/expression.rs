@@ -14,7 +14,7 @@ mod canonical;
 mod check;
 pub mod functions;
 mod literal;
-mod outside;
+mod patterns;
 mod parse;
 
 use std::fmt;
@@ -24,9 +24,8 @@ use serde::{Deserialize, Serialize};
 pub use self::canonical::canonical;
 pub use self::check::read;
 pub(crate) use self::check::{NameResolver, TypeClass, check};
-pub use self::outside::pattern;
-
 pub(crate) use self::parse::{ExpressionText, SyntaxTree, parse, request_name};
+pub use self::patterns::pattern;
 use crate::number::NumericDomain;
 use crate::time::Timestamp;
 

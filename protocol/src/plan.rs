@@ -1,5 +1,5 @@
 //! The plan: compiled definitions with fields by slot, measures by index and windows by ladder level. Its parts are
-//! `operator`, `calendar` and `session` windows, `derived` features, and entity size bounds in `largest`.
+//! `operator`, `calendar` and `session` windows, `derived` features, and entity size bounds in `entity_size`.
 //!
 //! A plan depends only on the control log: `compile(definitions n, plan n - 1)`. A measure of plan n - 1 keeps its
 //! column; a new one starts at the activation of n (`since`). Windows that the ladders of n - 1 do not cover get their
@@ -7,21 +7,20 @@
 
 mod calendar;
 mod derived;
-mod largest;
+mod entity_size;
 mod operator;
 mod session;
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
-
 pub use calendar::{CalendarUnit, CalendarWindow, ZoneName};
 pub use derived::{DerivedFeature, FormulaInput, RequestValue};
-pub use largest::{LargestEntity, LargestPage};
+pub use entity_size::{LargestEntity, LargestPage};
 pub use operator::{
     AccumulatorSet, AnomalyBaseline, Operator, OperatorArgument, PercentileLevel, ResultType, SECONDS, SigmaThreshold,
     VarianceKind,
 };
+use serde::{Deserialize, Serialize};
 pub use session::SessionWindow;
 
 use crate::expression::{Expression, ValueType};

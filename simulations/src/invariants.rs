@@ -38,7 +38,7 @@ use featuregrid_protocol::position::{OffsetVector, PartitionCounters, PartitionP
 use featuregrid_protocol::range::RangeId;
 pub(crate) use no_effect_without_lease::NoEffectWithoutLease;
 
-use crate::environment::heap::SimMicros;
+use crate::environment::event_queue::SimMicros;
 
 /// An event of the simulation, as seen by a global observer.
 #[derive(Clone, Copy, Debug)]

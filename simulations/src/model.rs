@@ -12,11 +12,11 @@
 //! Not checked: the control log, boot, the contents of parts, multiple ranges, a pause between checking the lease and
 //! having an effect, and orderings within a time step other than that of messages.
 //!
-//! Parts: `world`, `process` and `store` (state); `step` and `choices` (transitions); `likeness` and `shared` (state
+//! Parts: `world`, `process` and `store` (state); `step` and `choices` (transitions); `fingerprint` and `shared` (state
 //! identity); `rules`; `search`.
 
 mod choices;
-mod likeness;
+mod fingerprint;
 mod process;
 mod rules;
 mod search;

@@ -9,7 +9,7 @@ use featuregrid_actors::decode::RecordDecoder;
 use featuregrid_actors::shard::{RangeSnapshot, Shard, ViewReading};
 use featuregrid_actors::window::AsOf;
 use featuregrid_oracle::{ReferenceModel, ReferenceRecord};
-use featuregrid_protocol::diagnostics::mistake::DefinitionErrors;
+use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition, PartitionPositions, offsets};

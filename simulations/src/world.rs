@@ -2,21 +2,21 @@
 //! [`crate::invariants`].
 //!
 //! - Environment: [`heap`], [`clock`], [`log`], [`store`], [`net`], [`faults`].
-//! - Participants: [`node`], [`message`], [`library`], [`producer`], [`clients`].
-//! - Observation: [`watch`], [`judge`], [`looks`], [`durable`].
+//! - Participants: [`node`], [`message`], [`plan_cache`], [`producer`], [`clients`].
+//! - Observation: [`observer`], [`reference`], [`inspection`], [`durable`].
 
 pub mod clock;
 pub mod durable;
 pub mod faults;
-pub mod judge;
-pub mod library;
+pub mod reference;
+pub mod plan_cache;
 pub mod log;
 pub mod message;
 pub mod node;
 pub mod clients;
-pub mod looks;
+pub mod inspection;
 pub mod producer;
-pub mod watch;
+pub mod observer;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,15 +32,15 @@ use featuregrid_protocol::lease::Lease;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
-use judge::ReferenceAdapter;
-use library::{SimPlanCache, TEXTS};
 use log::SimLog;
 use message::SimMessage;
 use node::{PlacementOverrides, SimAction, SimNode, SimNodeContext};
+use observer::RunObserver;
+use plan_cache::{SimPlanCache, TEXTS};
 use producer::SimProducer;
-use watch::RunObserver;
+use reference::ReferenceAdapter;
 
-use crate::environment::heap::{EventQueue, SimMicros};
+use crate::environment::event_queue::{EventQueue, SimMicros};
 use crate::environment::net::SimNet;
 use crate::environment::store::{SimStore, WriteClass};
 use crate::invariants::ObservedFact;

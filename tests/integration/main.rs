@@ -7,7 +7,7 @@ mod demo;
 mod digest;
 mod durable;
 mod eval;
-mod grid;
+mod cluster;
 mod harness;
 mod kafka;
 mod kills;

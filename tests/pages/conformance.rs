@@ -10,8 +10,8 @@
 use featuregrid_protocol::time::Timestamp;
 
 use super::script::{ExamplePage, ExampleScript};
-use super::world::ScriptRunner;
 use super::{compare_partition_orders, eval_agrees, page, run_example};
+use crate::runner::ScriptRunner;
 
 pub(super) const SECOND: i64 = 1_000_000;
 const MINUTE: i64 = 60 * SECOND;

@@ -11,15 +11,15 @@
 mod conformance;
 mod script;
 mod sensors;
-mod world;
+mod runner;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
 use serde_json::Value as Json;
 
+use self::runner::ScriptRunner;
 use self::script::{ExamplePage, ExampleScript, ExpectedResult, ScriptLine};
-use self::world::ScriptRunner;
 
 /// The folder of the pages, and the page with the definitions that all examples share.
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../protocol");

@@ -20,15 +20,15 @@ use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::limits::{EXACT_ROWS_MAX, RAW_ROWS_MAX};
 use featuregrid_protocol::row::{Position, text_word};
 use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 
 use super::cell;
-use super::gathered::RowTexts;
+use super::heap::RowTexts;
 use super::page::{EntityPage, POSITION_WORDS, PageMemory, StandalonePage, initial_words};
 use super::raw::{RawHead, RawRow, RowOrder};
 use super::rows::TileRows;
 use crate::aggregate::{CellForm, TileCollections, ValueCollection, put_text, take_text};
 use crate::window::{CollectionSpec, ColumnInput, LadderShape};
-use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 
 const VERSION: u8 = 1;
 

@@ -5,7 +5,7 @@ use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use super::gathered::HeapFold;
+use super::heap::HeapFold;
 use super::page::{EntityPage, PageMemory};
 use crate::aggregate::{ValueCollection, merge};
 use crate::window::{LadderBounds, LadderShape};

@@ -19,7 +19,7 @@
 
 use featuregrid_protocol::time::Timestamp;
 
-use super::gathered::PageHeap;
+use super::heap::PageHeap;
 use super::raw::{RawRow, RawRows};
 use super::tiles::TileSlice;
 use crate::aggregate::CellForm;

@@ -7,7 +7,7 @@ use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::row::{Position, Row};
 use featuregrid_protocol::time::Timestamp;
 
-use super::gathered::RowTexts;
+use super::heap::RowTexts;
 use crate::aggregate::{CellForm, CellInput, CollectionItem, ValueCollection};
 use crate::window::{CollectionSpec, ColumnInput, LadderShape};
 

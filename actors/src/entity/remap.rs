@@ -1,7 +1,7 @@
 //! Converts a page to a new plan. Retained columns move with their collections and rows, dropped columns are discarded,
 //! and new ones start empty.
 
-use super::gathered::RowTexts;
+use super::heap::RowTexts;
 use super::page::{EntityPage, POSITION_WORDS, PageMemory, StandalonePage, initial_words};
 use super::raw::{RawHead, RawRow};
 use super::rows::TileRows;

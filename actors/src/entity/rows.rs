@@ -5,7 +5,7 @@
 
 use featuregrid_protocol::limits::EXACT_ROWS_MAX;
 
-use super::gathered::{RowTexts, bytes_of};
+use super::heap::{RowTexts, bytes_of};
 use super::raw::RawRow;
 use crate::window::LadderShape;
 

@@ -12,7 +12,7 @@ use featuregrid_protocol::time::{Timestamp, zone};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::shared::{CompiledOperand, both, bucket, fold, operands, unchecked};
-use super::{Code, ExpressionInputs, float, instant, quotient, shared, text};
+use super::{Code, ExpressionInputs, float, quotient, shared, text, timestamp};
 
 pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) -> Code<i128> {
     if let Some(code) = shared::compile(expression, inputs, compile) {
@@ -64,7 +64,7 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
             bucket(operand(value, inputs), operands(bounds, inputs, compile))
         }
         (ExpressionFunction::Between, [left, right]) => {
-            let [left, right] = [left, right].map(|side| CompiledOperand::new(side, inputs, instant::compile));
+            let [left, right] = [left, right].map(|side| CompiledOperand::new(side, inputs, timestamp::compile));
             Arc::new(move |row| {
                 let (left, right) = both(left.evaluate(row), right.evaluate(row))?;
                 Ok(i128::from(left.0) - i128::from(right.0))
@@ -180,7 +180,7 @@ fn unary(
 fn calendar(part: DatePart, name: &str, at: &Expression, inputs: &mut ExpressionInputs) -> Option<Code<i128>> {
     let name = if mutations::enabled(Mutation::ZoneForgotten) { "UTC" } else { name };
     let zone = zone::find(name)?;
-    let at = CompiledOperand::new(at, inputs, instant::compile);
+    let at = CompiledOperand::new(at, inputs, timestamp::compile);
     Some(Arc::new(move |row| {
         let Timestamp(micros) = at.evaluate(row)?;
         let timestamp = jiff::Timestamp::from_microsecond(micros).map_err(|_| AbsenceReason::Bad)?;

@@ -12,8 +12,8 @@ use featuregrid_protocol::mutations::Mutation;
 
 use super::shared::{CellScalar, CompiledOperand, both, operands, unchecked};
 use super::{
-    Code, CompiledExpression, ExpressionCell, ExpressionInputs, ExpressionRow, TextCode, exact, float, instant, shared,
-    text,
+    Code, CompiledExpression, ExpressionCell, ExpressionInputs, ExpressionRow, TextCode, exact, float, shared, text,
+    timestamp,
 };
 
 pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) -> Code<bool> {
@@ -119,7 +119,7 @@ fn compare(op: CompareOp, left: &Expression, right: &Expression, inputs: &mut Ex
         _ => match left.of {
             ValueType::Bool => ordered(op, [left, right], inputs, compile, bool::cmp),
             ValueType::Int | ValueType::Decimal(_) => ordered(op, [left, right], inputs, exact::compile, i128::cmp),
-            ValueType::Timestamp => ordered(op, [left, right], inputs, instant::compile, Ord::cmp),
+            ValueType::Timestamp => ordered(op, [left, right], inputs, timestamp::compile, Ord::cmp),
             // There is no NaN.
             ValueType::Float => ordered(op, [left, right], inputs, float::compile, f64::total_cmp),
             ValueType::Text => {
@@ -162,7 +162,7 @@ fn is_in(value: &Expression, list: &[Expression], inputs: &mut ExpressionInputs)
         ValueType::Bool => member(value, list, inputs, compile),
         ValueType::Int | ValueType::Decimal(_) => member(value, list, inputs, exact::compile),
         ValueType::Float => member(value, list, inputs, float::compile),
-        ValueType::Timestamp => member(value, list, inputs, instant::compile),
+        ValueType::Timestamp => member(value, list, inputs, timestamp::compile),
         ValueType::Text => {
             let value: TextCode = text::compile(value, inputs);
             let texts = list.iter().filter_map(|one| match &one.kind {

@@ -11,7 +11,7 @@ use featuregrid_protocol::value::Value;
 
 use super::condition::CompiledCondition;
 use super::shared::{all, both, unchecked};
-use super::{ExpressionCell, ExpressionInputs, TextCode, exact, float, instant, logic};
+use super::{ExpressionCell, ExpressionInputs, TextCode, exact, float, logic, timestamp};
 
 /// The characters that `trim` removes.
 const SPACE: [char; 4] = [' ', '\t', '\n', '\r'];
@@ -103,7 +103,7 @@ fn convert(value: &Expression, inputs: &mut ExpressionInputs) -> TextCode {
             Arc::new(move |row| value(row).map(|value| made(value.to_string())).map_err(|_| AbsenceReason::Null))
         }
         ValueType::Timestamp => {
-            let value = instant::compile(value, inputs);
+            let value = timestamp::compile(value, inputs);
             Arc::new(move |row| value(row).map(|value| made(value.to_string())))
         }
         ValueType::Text => compile(value, inputs),

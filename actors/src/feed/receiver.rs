@@ -6,19 +6,20 @@
 //! when the offsets are equal. A group advances only by frames of its own generation, because a frame of an older one
 //! may lack the rows of a range added since.
 //!
-//! Parts: `admit` (frame checks), `group`, `join`, `ranges`, `hold`, `opinion`, `tick` (timeouts) and `effect`.
+//! Parts: `admit` (frame checks), `group`, `join`, `ranges`, `hold`, `cross_check`, `tick` (timeouts) and `effect`.
 
 mod admit;
 mod effect;
 mod group;
 mod hold;
 mod join;
-mod opinion;
+mod cross_check;
 mod ranges;
 mod tick;
 
 use std::collections::BTreeMap;
 
+pub use cross_check::CrossCheck;
 pub use effect::{DropReason, FrameVerdict, ReceiverEffect};
 use featuregrid_protocol::ids::{
     ControlIndex, Generation, Incarnation, LeaderEpoch, NodeId, Offset, PartitionId, TopicId,
@@ -29,7 +30,6 @@ use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::Timestamp;
 use group::RangeGroup;
-pub use opinion::CrossCheck;
 
 use super::generation::GenerationAllocator;
 use super::halt::HaltReason;

@@ -5,12 +5,12 @@
 //! The caller invokes an input method with its monotonic time, executes the returned [`OwnershipEffect`]s in order, and calls
 //! [`OwnershipEngine::tick`] at least every 50 ms. Each effect is returned once, and late replies are dropped by their id.
 //!
-//! Parts: `start` (boot sequence), `turn` (input dispatch), `standing`, `holdings`, `effect` and `message`.
+//! Parts: `start` (boot sequence), `dispatch` (input dispatch), `idle_ranges`, `part_references`, `effect` and `message`.
 
-mod holdings;
-mod standing;
+mod part_references;
+mod idle_ranges;
 mod start;
-mod turn;
+mod dispatch;
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Offset, Parti
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::{RangeId, RangeSet};
-pub use standing::IdleAdvanceError;
+pub use idle_ranges::IdleAdvanceError;
 pub use start::{BootPlan, BootProgress, BootStep};
 use thiserror::Error;
 
@@ -30,7 +30,7 @@ use crate::ownership::{
     CommitError, EncodedSnapshot, FencedNodes, LeaseHolder, LeaseLoss, LeaseTakeover, ProgressSource, RangeOwnership,
     RangeRestore, RangeRole, TransferError,
 };
-use crate::ports::gather::BatchGet;
+use crate::ports::batch_get::BatchGet;
 use crate::ports::{MonotonicTime, NonceGenerator, RequestIdAllocator, StoreReply};
 
 /// A range's state machine has this id plus the range index; all other machines are numbered from [`OTHER_MACHINE_IDS`] on.

@@ -20,7 +20,7 @@ use featuregrid_protocol::time::Span;
 
 use super::OwnershipEffect;
 use super::control::participant::decode_or_report;
-use crate::ports::gather::BatchGet;
+use crate::ports::batch_get::BatchGet;
 use crate::ports::{
     ListOutcome, MonotonicTime, ObjectKey, ObjectPrefix, RequestId, RequestIdAllocator, StoreReply, StoreRequest,
 };

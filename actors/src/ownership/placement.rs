@@ -6,18 +6,17 @@
 //! ```
 //! Two nodes with different views may claim the same range; the conditional write of the manifest decides.
 
-mod adviser;
+mod rebalancer;
 mod claims;
 mod rendezvous;
 
 use std::sync::Arc;
 
-use featuregrid_protocol::ids::{Incarnation, NodeId};
-use serde::{Deserialize, Serialize};
-
-pub use adviser::Rebalancer;
 pub use claims::AnnouncedClaims;
+use featuregrid_protocol::ids::{Incarnation, NodeId};
+pub use rebalancer::Rebalancer;
 pub use rendezvous::{Placement, PlacementCandidate, fallback_owner, reader_of};
+use serde::{Deserialize, Serialize};
 
 /// The state of a node according to the failure detector.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -9,7 +9,7 @@ use featuregrid_protocol::range::RangeId;
 
 use super::OwnershipEffect;
 use super::control::participant::decode_or_report;
-use crate::ports::gather::BatchGet;
+use crate::ports::batch_get::BatchGet;
 use crate::ports::{MonotonicTime, ObjectKey, RequestIdAllocator, StoreReply};
 
 /// A restore in progress.

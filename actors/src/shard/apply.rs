@@ -7,7 +7,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::row::Row;
 
-use super::busy::SAMPLE_INTERVAL;
+use super::hot_keys::SAMPLE_INTERVAL;
 use super::range::{RangeState, bucket_hint, horizon_of, ids_known_for};
 use super::router::RangeLookupTable;
 use super::slab::PageSlab;

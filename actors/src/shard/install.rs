@@ -14,8 +14,8 @@ use thiserror::Error;
 use super::layout::PlanLayout;
 use super::mark::PageMark;
 use super::range::{PageEntry, RangeState, find, horizon_of, spread};
+use super::scan::{FIRST_GENERATION, GenerationStarts};
 use super::slab::PageSlab;
-use super::walk::{FIRST_GENERATION, GenerationStarts};
 use super::{RangeSnapshot, Shard};
 use crate::entity::{StandalonePage, decode, tail_words};
 

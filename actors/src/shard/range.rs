@@ -13,12 +13,12 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry as TableEntry;
 
-use super::busy::HotKeyTracker;
+use super::eviction::EvictedIndex;
+use super::hot_keys::HotKeyTracker;
 use super::layout::PlanLayout;
 use super::mark::PageMark;
-use super::passive::EvictedIndex;
+use super::scan::{FIRST_GENERATION, GenerationStarts, SnapshotScan};
 use super::slab::{PageSlab, SlabSlot};
-use super::walk::{FIRST_GENERATION, GenerationStarts, SnapshotScan};
 use crate::dedup::{DedupHorizon, KnownIds};
 use crate::entity::{EntityPage, IncomingRow, has_key, initial_words};
 use crate::window::{LadderBounds, LadderShape};

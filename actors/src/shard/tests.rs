@@ -8,11 +8,11 @@ mod ids;
 mod inspect;
 mod memory;
 mod naive;
-mod passivation;
+mod eviction;
 mod sessions;
 #[cfg(feature = "host")]
-mod shells;
-mod some;
+mod supervised;
+mod selection;
 mod support;
-mod walks;
+mod scans;
 mod values;

@@ -10,7 +10,7 @@ use featuregrid_protocol::row::RowHead;
 use featuregrid_protocol::time::{Span, Timestamp};
 use thiserror::Error;
 
-use super::questions::{TrainingMode, TrainingQueries};
+use super::queries::{TrainingMode, TrainingQueries};
 use super::rows::{RetainedRow, RetainedRows};
 use super::visibility::{VisibilityCheckpoints, VisiblePosition};
 use crate::decode::{ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};

@@ -3,7 +3,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test stops where its world is damaged")]
 
-mod dice;
+mod rng;
 mod node;
 mod store;
 mod world;

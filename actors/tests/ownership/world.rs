@@ -12,8 +12,8 @@ use featuregrid_protocol::lease::{Lease, LeaseState};
 use featuregrid_protocol::position::{OffsetVector, offsets};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 
-use crate::dice::EngineTestRng;
 use crate::node::EngineTestNode;
+use crate::rng::EngineTestRng;
 use crate::store::InvariantCheckingStore;
 
 const NODES: u32 = 3;

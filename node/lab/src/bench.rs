@@ -13,13 +13,13 @@ pub mod ingest;
 pub mod memory;
 pub mod read;
 mod rows;
-pub mod six;
+pub mod six_windows;
 pub mod traffic;
 pub mod training;
 pub mod windows;
 
 use featuregrid_protocol::definition;
-use featuregrid_protocol::diagnostics::mistake::DefinitionErrors;
+use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_simulations::workload::w1::DEFINITIONS;

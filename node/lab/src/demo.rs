@@ -6,7 +6,7 @@
 //! - `verify`, `replies`: compare a node's state and recorded replies.
 //! - `chaos`, `kills`: fault schedules.
 
-pub mod play;
+pub mod producer;
 pub mod replies;
 pub mod session;
 pub mod verify;

@@ -7,7 +7,7 @@
 
 pub mod definitions;
 mod owners;
-mod readers;
+mod clients;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -21,11 +21,11 @@ use featuregrid_server::ingest::EventLog;
 use featuregrid_server::tls::NodeDialer;
 use serde::Serialize;
 
+use self::clients::LoadClients;
+pub use self::clients::ReadStatistics;
 use self::owners::OwnerWatcher;
-use self::readers::LoadClients;
-pub use self::readers::ReadStatistics;
 use crate::bench::cpu::MachineCpuTimes;
-use crate::demo::play::{ProducerPace, WorkloadProducer};
+use crate::demo::producer::{ProducerPace, WorkloadProducer};
 use crate::demo::verify::{ValueComparison, read_log};
 use crate::demo::workload::{GeneratorSettings, SimulatedWorkload};
 

@@ -1,7 +1,7 @@
 //! Runs nodes as child processes that do not outlive this program, and reserves their ports. `local_cluster` manages a
 //! cluster of them.
 
-pub mod grid;
+pub mod local_cluster;
 
 use std::ffi::OsString;
 use std::fs::OpenOptions;

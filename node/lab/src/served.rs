@@ -19,7 +19,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_server::convert::json::to_json;
 use featuregrid_server::history::{HistoryChain, HistoryFileBuilder, HistoryReader};
-use featuregrid_server::training::answers::StatusAndFlags;
+use featuregrid_server::training::results::StatusAndFlags;
 use featuregrid_server::training::spine::token_json;
 use featuregrid_simulations::served::{AppliedRecord, DEFINITIONS, ServedRead, ServedView, ServingRun};
 use parquet::arrow::ArrowWriter;

@@ -10,9 +10,9 @@
 //! ```
 //! `object` defines the store interface; `local`, `s3` and `memory` implement it; `meter` and `kept` wrap it;
 //! `settings` and `open` configure it; `selftest` checks it. `begins`, `topics` and `log_ends` store log metadata.
-//! `dead_letters` stores rejected records and `passive` evicted entities.
+//! `dead_letters` stores rejected records and `eviction` evicted entities.
 
-pub mod passive;
+pub mod eviction;
 #[cfg(test)]
 pub(crate) mod sim_disk;
 

@@ -7,23 +7,22 @@
 //! Parts: [`HistoryFileBuilder`] builds one file, `EventEncoder` encodes its columns, [`HistoryChain`] keeps the files of a partition contiguous.
 
 mod chain;
-mod draft;
-mod historian;
-mod library;
-mod sheet;
+mod file_builder;
+mod writer;
+mod reader;
+mod encoder;
 #[cfg(test)]
 mod tests;
-
-pub use self::chain::HistoryChain;
-pub use self::draft::{EncodedHistoryFile, HistoryFileBuilder};
-pub use self::historian::{HistoryContext, HistorySettings, HistoryStats, HistoryWriter};
-pub use self::library::HistoryReader;
 
 use featuregrid_protocol::codec::CodecError;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use parquet::errors::ParquetError;
 use thiserror::Error;
 
+pub use self::chain::HistoryChain;
+pub use self::file_builder::{EncodedHistoryFile, HistoryFileBuilder};
+pub use self::reader::HistoryReader;
+pub use self::writer::{HistoryContext, HistorySettings, HistoryStats, HistoryWriter};
 use crate::ingest::LogError;
 
 /// A failure to read or write a history file. Existing files are unchanged.

@@ -1,25 +1,25 @@
 //! The event log interface, implemented by `kafka` and `embedded`, and the code that consumes it.
 //!
-//! `reader` supervises a `worker` thread, which runs one feed per partition (`partition`, `walk`, `replay`). `barrier`
+//! `reader` supervises a `worker` thread, which runs one feed per partition (`partition`, `partition_decoder`, `replay`). `barrier`
 //! stops the workers for a definitions change, `watch` monitors topics, and `progress` and `rebuild` track offsets.
 //!
 //! Offsets are sparse (transaction markers, compaction), so the log reports the end of a partition explicitly. Offsets
 //! are never reset: an offset that the log no longer holds is an error and halts the partition.
 
 pub mod barrier;
-pub mod begins;
+pub mod start_offsets;
 pub mod dead_letters;
 pub mod embedded;
 pub mod kafka;
-mod letter;
+mod rejection;
 pub mod log_ends;
 pub mod partition;
 pub mod reader;
 mod replay;
-mod stall;
-pub mod surroundings;
+mod pause;
+pub mod context;
 pub mod topics;
-pub mod walk;
+pub mod partition_decoder;
 pub mod watch;
 pub mod worker;
 

@@ -1,6 +1,6 @@
 //! Builds, starts and stops a [`Node`]: log, log readers, shards and read router.
 //!
-//! `actors` starts the supervised shards and readers, `observed` instruments the shards, `plant` injects a stall.
+//! `actors` starts the supervised shards and readers, `observer` instruments the shards, `mutation` injects a stall.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -16,7 +16,7 @@ use ractor::ActorRef;
 use thiserror::Error;
 use tokio::sync::oneshot;
 
-use self::observed::ShardObserver;
+use self::observer::ShardObserver;
 use crate::cluster::ownership::{OwnershipHandle, OwnershipTask, OwnershipTaskError};
 use crate::cluster::peers::ClusterMembers;
 use crate::cluster::replicas::ReplicaManager;
@@ -30,8 +30,8 @@ use crate::ingest::kafka::KafkaCluster;
 use crate::ingest::watch::TopicWatcherHandle;
 use crate::ingest::{EventLog, LogError, OpenLog, log_ends};
 use crate::object_store::object::ObjectStore;
-use crate::object_store::once::WriteOnceError;
 use crate::object_store::read::StoreTimeoutError;
+use crate::object_store::write_once::WriteOnceError;
 use crate::routing::{ReadRouter, ReplicaState};
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
@@ -368,9 +368,9 @@ fn bounds(log: &dyn EventLog, partitions: &[PartitionId]) -> Result<(OffsetVecto
 
 mod actors;
 pub mod digest;
-pub mod lag;
-mod observed;
+pub mod offset_commit;
+mod observer;
 #[cfg(feature = "plants")]
-mod plant;
+mod mutation;
 mod start;
 pub mod status;

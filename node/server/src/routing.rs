@@ -5,12 +5,12 @@
 //! partitions are exempt, so that they do not block reads. A read with `max_staleness` ignores the floor and accepts
 //! any state that is recent enough.
 //!
-//! [`elsewhere`] forwards reads of ranges without a local replica, `question` has the messages for that, and `holdings`
+//! [`remote_reads`] forwards reads of ranges without a local replica, `remote_request` has the messages for that, and `replica_table`
 //! tracks the state of local replicas.
 
-mod elsewhere;
-mod holdings;
-mod question;
+mod remote_reads;
+mod replica_table;
+mod remote_request;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,9 +34,9 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio::sync::Notify;
 
-pub use self::elsewhere::{RemoteFuture, RemoteReads};
-pub use self::holdings::{ReplicaState, ReplicaTable};
-pub use self::question::{RemoteReply, RemoteRequest};
+pub use self::remote_reads::{RemoteFuture, RemoteReads};
+pub use self::remote_request::{RemoteReply, RemoteRequest};
+pub use self::replica_table::{ReplicaState, ReplicaTable};
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
 use crate::state::recovery::RecoveryTracker;

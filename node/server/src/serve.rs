@@ -12,7 +12,7 @@ pub mod monitoring;
 mod push;
 mod response;
 mod service;
-mod wanted;
+mod requested;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -12,7 +12,7 @@
 //! Parts: [`names`] declares the metrics, [`metrics`] holds their values, [`http`] serves them and the probes, [`logs`]
 //! sets up logging, [`traces`] exports spans.
 
-pub mod answered;
+pub mod feature_status;
 pub mod freshness;
 mod histogram;
 mod ingested;

@@ -3,10 +3,10 @@
 //! Both sides present a certificate from an authority that the other trusts. The files may change at any time and apply
 //! to new connections. Node addresses change, so all node certificates carry one cluster-wide name.
 //!
-//! `files` loads certificates, `dial` and `incoming` establish connections, `complaint` explains failures, and
+//! `files` loads certificates, `dial` and `incoming` establish connections, `diagnosis` explains failures, and
 //! `authority` issues test certificates.
 
-mod complaint;
+mod diagnosis;
 mod dial;
 mod files;
 mod incoming;
@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-pub use self::complaint::{explain_tls_error, probe_tls_failure};
+pub use self::diagnosis::{explain_tls_error, probe_tls_failure};
 pub use self::dial::NodeDialer;
 use self::files::{PemFiles, TlsConfigs};
 pub use self::files::{TlsError, TlsIdentity, TlsSettings};

@@ -1,10 +1,10 @@
 //! Builds training sets from files: takes a spine and events, and returns the spine with feature values. The values are
 //! computed by `actors`, with the code that serves reads.
 //!
-//! Parts: [`spine`] and [`events`] read the input (JSONL or Parquet), [`answers`] holds the values, [`table`] writes
+//! Parts: [`spine`] and [`events`] read the input (JSONL or Parquet), [`results`] holds the values, [`table`] writes
 //! the output, [`compare`] checks it against served values.
 
-pub mod answers;
+pub mod results;
 mod columnar;
 pub mod compare;
 pub mod events;
@@ -25,8 +25,8 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_protocol::request::TypedRequestColumns;
 
-use self::answers::TrainingResults;
 use self::events::EventInput;
+use self::results::TrainingResults;
 use self::spine::Spine;
 
 /// Whether the file name ends in `.parquet`. All other files are JSON lines.

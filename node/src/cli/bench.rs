@@ -2,7 +2,7 @@
 //! `memory` and `read`.
 
 mod durable;
-pub(super) mod grid;
+pub(super) mod cluster;
 mod memory;
 mod read;
 
@@ -104,7 +104,7 @@ pub(super) enum BenchCommand {
     ///
     /// Measures CPU time per event and read, latency, the moves when a node joins, and how soon a lost node is detected and replaced.
     #[command(name = "grid")]
-    Cluster(grid::ClusterBenchArguments),
+    Cluster(cluster::ClusterBenchArguments),
 }
 
 #[derive(Debug, clap::Args)]
@@ -198,7 +198,7 @@ pub(super) async fn run(command: BenchCommand) -> anyhow::Result<ExitCode> {
         BenchCommand::Ingest(arguments) => return ingest(arguments).await,
         BenchCommand::Read(arguments) => return read::run(arguments).await,
         BenchCommand::Durable(arguments) => return durable::run(arguments).await,
-        BenchCommand::Cluster(arguments) => return grid::run(arguments).await,
+        BenchCommand::Cluster(arguments) => return cluster::run(arguments).await,
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -1,13 +1,13 @@
 //! `featuregrid validate`, `plan` and `schema`: check definitions and report their memory cost without a node.
 //! `largest_entity` prints the size bound of an entity.
 
-mod largest;
+mod largest_entity;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use featuregrid_protocol::definition;
-use featuregrid_protocol::diagnostics::mistake::DefinitionErrors;
+use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::{Plan, ViewPlan};
@@ -70,7 +70,7 @@ pub(super) fn plan(arguments: &PlanArguments) -> anyhow::Result<ExitCode> {
             let memory = memory.iter().map(|(view, before, after)| {
                 json!({
                     "view": view, "largest_entity_bytes_before": before, "largest_entity_bytes_after": after,
-                    "largest_entity": new.view(view).map(|view| largest::as_json(&new, view)),
+                    "largest_entity": new.view(view).map(|view| largest_entity::as_json(&new, view)),
                 })
             });
             let changes: Vec<_> = changes.collect();
@@ -93,7 +93,7 @@ pub(super) fn plan(arguments: &PlanArguments) -> anyhow::Result<ExitCode> {
             say!("");
             table(&["view", "largest entity before (bytes)", "after"], &rows.collect::<Vec<_>>());
             say!("");
-            largest::show(&new);
+            largest_entity::show(&new);
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -146,7 +146,7 @@ fn as_json(plan: &Plan) -> serde_json::Value {
         json!({
             "request": request.collect::<Vec<_>>(), "name": view.name, "entity": view.entity, "keys": key_names(view), "source": plan.source_of(view).name,
             "features": view.results().count(), "tiles": largest.tiles(), "largest_entity_bytes": largest.bytes(),
-            "largest_entity": largest::as_json(plan, view),
+            "largest_entity": largest_entity::as_json(plan, view),
         })
     });
     let services = plan.services.iter().map(|service| json!({"name": service.name, "features": service.results.len()}));
@@ -164,7 +164,7 @@ fn show(plan: &Plan) {
     });
     table(&["view", "entity", "keys", "source", "features"], &rows.collect::<Vec<_>>());
     say!("");
-    largest::show(plan);
+    largest_entity::show(plan);
     if !plan.services.is_empty() {
         let rows = plan.services.iter().map(|service| vec![service.name.clone(), service.results.len().to_string()]);
         say!("");

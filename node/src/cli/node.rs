@@ -15,10 +15,10 @@ use featuregrid_server::ingest::OpenLog;
 use featuregrid_server::ingest::embedded::EmbeddedLog;
 use featuregrid_server::ingest::kafka::{KafkaCluster, KafkaLog, check_topics, create_topic, missing_topics};
 use featuregrid_server::node::{DeadLetterTopicName, Node, NodeSettings};
-use featuregrid_server::object_store::kept::SnapshotCache;
 use featuregrid_server::object_store::open::open;
 use featuregrid_server::object_store::selftest;
 use featuregrid_server::object_store::settings::StoreLocation;
+use featuregrid_server::object_store::snapshot_cache::SnapshotCache;
 use featuregrid_server::tls::TlsContext;
 
 use super::setting_flags::{HasFlagGroup, SettingFlags};
@@ -139,7 +139,7 @@ impl<'c> PreparedNode<'c> {
         }
         #[cfg(feature = "plants")]
         {
-            objects = Arc::new(featuregrid_server::object_store::lethal::CrashingStore::new(objects));
+            objects = Arc::new(featuregrid_server::object_store::crashing::CrashingStore::new(objects));
         }
         let log: Box<OpenLog> = match &cluster {
             Some(cluster) => KafkaLog::for_plans(cluster, config.group.clone()),

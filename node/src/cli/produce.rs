@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use clap::ValueEnum;
-use featuregrid_lab::demo::play::{ProducerPace, WorkloadProducer};
+use featuregrid_lab::demo::producer::{ProducerPace, WorkloadProducer};
 use featuregrid_lab::demo::workload::{GeneratorSettings, SimulatedWorkload, UNLIMITED_RECORDS};
 use featuregrid_server::clock;
 use featuregrid_server::ingest::EventLog;

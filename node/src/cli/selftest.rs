@@ -1,7 +1,7 @@
 //! `featuregrid selftest`: checks the object store (this file), TLS (`tls`) and a running cluster (`cluster`, with a
 //! test record from `record`).
 
-mod grid;
+mod cluster;
 mod record;
 mod tls;
 
@@ -24,7 +24,7 @@ pub(super) enum SelftestCommand {
     ///
     /// Also checks that the accounting of each node holds, no partition is halted, and each range has an owner.
     #[command(name = "grid")]
-    Cluster(grid::ClusterSelftestArguments),
+    Cluster(cluster::ClusterSelftestArguments),
     /// Check that an object store supports conditional writes.
     ///
     /// In each round, concurrent writers create the same object (If-None-Match), then replace the same version of it (If-Match); exactly
@@ -55,7 +55,7 @@ pub(super) struct StoreSelftestArguments {
 
 pub(super) async fn perform(command: SelftestCommand) -> anyhow::Result<ExitCode> {
     match command {
-        SelftestCommand::Cluster(arguments) => grid::run(arguments).await,
+        SelftestCommand::Cluster(arguments) => cluster::run(arguments).await,
         SelftestCommand::Store(arguments) => check_store(arguments).await,
         SelftestCommand::Tls(arguments) => tls::run(arguments).await,
     }

@@ -8,7 +8,7 @@ use featuregrid_lab::processes::exit_with_parent;
 use featuregrid_server::clock;
 use featuregrid_server::config::{EffectiveSettings, FlagGroup, ListenAddress, NodeConfig};
 use featuregrid_server::node::Node;
-use featuregrid_server::node::lag::commit_durable_offsets;
+use featuregrid_server::node::offset_commit::commit_durable_offsets;
 use featuregrid_server::serve::monitoring::MonitoringServer;
 use featuregrid_server::serve::{FeastServer, GrpcServer};
 use featuregrid_server::telemetry::traces::TraceExporter;

@@ -17,8 +17,8 @@ use std::collections::BTreeMap;
 
 use self::fields::FieldResolver;
 use super::draft::{DefinitionsDraft, SourceDraft, ViewDraft};
-use crate::diagnostics::mistake::{ErrorCollector, quoted};
-use crate::diagnostics::place::{LocatedText, TextLocation};
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::ids::{ControlIndex, SourceId};
 use crate::limits;
 use crate::plan::{FieldKind, FieldPlan, Plan, SourcePlan};

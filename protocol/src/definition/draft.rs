@@ -7,8 +7,8 @@ mod window;
 
 use super::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, reject};
 use super::yaml::{YamlNode, YamlValue};
-use crate::diagnostics::mistake::{ErrorCollector, quoted};
-use crate::diagnostics::place::{LocatedText, LocatedValue, SourceText, TextLocation};
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText, TextLocation};
 use crate::expression::{self, ExpressionText, SyntaxTree};
 use crate::limits;
 use crate::plan::{FieldKind, LatePolicy, LatenessClock, Operator, Window, WindowShift};

@@ -1,8 +1,8 @@
 //! Typed access to the YAML tree, with syntax checks: sections with known keys, names, durations and paths.
 
 use super::yaml::{YamlNode, YamlScalar, YamlValue};
-use crate::diagnostics::mistake::{ErrorCollector, quoted};
-use crate::diagnostics::place::{LocatedText, TextLocation, YamlStyle};
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::diagnostics::location::{LocatedText, TextLocation, YamlStyle};
 use crate::limits;
 use crate::time::Span;
 

@@ -6,7 +6,7 @@ mod page;
 mod plans;
 mod properties;
 mod schema;
-mod successions;
+mod plan_evolution;
 
 use super::*;
 

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use saphyr_parser::{Event, Marker, Parser, ScalarStyle, ScanError};
 
-use crate::diagnostics::mistake::{ErrorCollector, quoted};
-use crate::diagnostics::place::{LocatedText, TextLocation, YamlStyle};
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::diagnostics::location::{LocatedText, TextLocation, YamlStyle};
 use crate::limits;
 
 #[derive(Clone, Debug)]

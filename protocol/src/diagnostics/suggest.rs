@@ -1,6 +1,6 @@
 //! "Did you mean" suggestions for misspelled names.
 
-use super::mistake::quoted;
+use super::errors::quoted;
 use crate::time::zone;
 
 /// Maximum number of candidates compared.

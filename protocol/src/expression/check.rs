@@ -8,8 +8,8 @@ use super::parse::{ExpressionText, SyntaxKind, SyntaxTree, parse};
 use super::{
     CompareOp, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ValueType, functions, literal,
 };
-use crate::diagnostics::mistake::{DefinitionErrors, ErrorCollector, quoted};
-use crate::diagnostics::place::{LocatedText, SourceText, TextLocation, YamlStyle};
+use crate::diagnostics::errors::{DefinitionErrors, ErrorCollector, quoted};
+use crate::diagnostics::location::{LocatedText, SourceText, TextLocation, YamlStyle};
 
 /// A type that does not distinguish kinds of numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,14 +1,14 @@
 //! Aggregation operators, with their argument and result types.
 //!
-//! `keeps` has the accumulators that they need, `parameter` and `baseline` their parameters, and `describe` their
+//! `accumulators` has the accumulators that they need, `parameter` and `baseline` their parameters, and `describe` their
 //! documentation.
 
 mod baseline;
-mod keeps;
+mod accumulators;
 mod parameter;
 
+pub use accumulators::AccumulatorSet;
 pub use baseline::{AnomalyBaseline, SigmaThreshold};
-pub use keeps::AccumulatorSet;
 pub use parameter::PercentileLevel;
 use serde::{Deserialize, Serialize};
 

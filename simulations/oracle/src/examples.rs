@@ -7,7 +7,7 @@ mod defaults;
 mod derived;
 mod exact;
 mod ids;
-mod instants;
+mod evaluation_time;
 mod last;
 mod lists;
 mod percentiles;

@@ -14,7 +14,7 @@ use featuregrid_protocol::value;
 use num_bigint::BigInt;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::instant;
+use crate::timestamp;
 
 /// A value of any type.
 #[derive(Clone, Debug, PartialEq)]
@@ -253,7 +253,7 @@ fn convert(value: &ReferenceValue, from: ValueType, to: ValueType) -> Option<Ref
         (ReferenceValue::Text(text), ValueType::Float) => {
             text.parse().ok().and_then(number::finite).map(ReferenceValue::Float)
         }
-        (ReferenceValue::Text(text), ValueType::Timestamp) => instant::of_text(text).map(ReferenceValue::Timestamp),
+        (ReferenceValue::Text(text), ValueType::Timestamp) => timestamp::of_text(text).map(ReferenceValue::Timestamp),
         (ReferenceValue::Text(text), _) => match crate::number::read(text, to.scale()?) {
             crate::number::ReferenceNumber::Unscaled(unscaled) => Some(ReferenceValue::Number(unscaled.into())),
             crate::number::ReferenceNumber::Bad | crate::number::ReferenceNumber::Malformed => None,
@@ -299,7 +299,7 @@ fn calendar(part: DatePart, name: &str, at: Timestamp) -> Option<i128> {
     let seconds = at.0.div_euclid(1_000_000) + offset;
     let days = seconds.div_euclid(86_400);
     let second = seconds.rem_euclid(86_400);
-    let (year, month, day) = instant::date(days);
+    let (year, month, day) = timestamp::date(days);
     Some(i128::from(match part {
         DatePart::Hour => second / 3_600,
         // 1970 began on a Thursday.

@@ -6,9 +6,9 @@ use featuregrid_protocol::plan::{FieldSlot, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
 
 use crate::expression::{ReferenceValue, evaluate};
-use crate::instant;
 use crate::json::ReferenceJson;
 use crate::number::{self, ReferenceNumber};
+use crate::timestamp;
 
 /// A field's value does not match its declared type. Views that use the field reject the record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,7 +89,7 @@ impl<'a> ReferenceFields<'a> {
             (ValueType::Bool, _) => self.bool(slot)?.map(ReferenceValue::Bool),
             (ValueType::Timestamp, _) => match self.value(slot) {
                 ReferenceJson::Null => None,
-                value => Some(ReferenceValue::Timestamp(instant::read(value).ok_or(ReferenceTypeError)?)),
+                value => Some(ReferenceValue::Timestamp(timestamp::read(value).ok_or(ReferenceTypeError)?)),
             },
             _ => self.text(slot)?.map(|text| ReferenceValue::Text(text.to_owned())),
         };

@@ -3,18 +3,17 @@
 
 use featuregrid_protocol::expression::Expression;
 use featuregrid_protocol::ids::{ColumnId, PartitionId, ViewId};
-use featuregrid_protocol::key;
-use featuregrid_protocol::limits;
 use featuregrid_protocol::plan::{JoinKey, LatenessClock, Plan, ViewPlan};
 use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::{key, limits};
 
 use crate::expression::ReferenceValue;
 use crate::field::{self, ReferenceFields, ReferenceTypeError};
-use crate::instant;
 use crate::item::ReferenceItem;
 use crate::json::ReferenceJson;
 use crate::log::ReferenceRecord;
+use crate::timestamp;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReferenceVerdict {
@@ -116,7 +115,7 @@ pub(crate) fn classify(
         return refused(ReferenceVerdict::DeadLettered);
     }
     let Some(json) = ReferenceJson::object(payload) else { return refused(ReferenceVerdict::DeadLettered) };
-    let Some(ts) = instant::read(&json.at(&source.event_timestamp)) else {
+    let Some(ts) = timestamp::read(&json.at(&source.event_timestamp)) else {
         return refused(ReferenceVerdict::DeadLettered);
     };
     let ahead = i128::from(ts.0) - i128::from(record.log_timestamp.0);

@@ -4,7 +4,7 @@
 //! keeps every record, parses JSON, numbers and timestamps itself, checks lateness record by record, has no tiles, and
 //! answers reads by scanning all rows of the key. Mutations of the product therefore cannot affect it.
 //!
-//! Reading order: [`log`], [`judge`] (with [`json`], [`instant`], [`number`], [`field`], [`item`]), [`fold`], [`cut`]
+//! Reading order: [`log`], [`judge`] (with [`json`], [`timestamp`], [`number`], [`field`], [`item`]), [`fold`], [`cut`]
 //! (with [`window`], [`session`], [`derived`], [`expression`]), [`feature`] (with [`statistics`], [`decay`],
 //! [`percentile`], [`anomaly`], [`distinct`], [`list`], [`category`]).
 //!
@@ -17,7 +17,7 @@
 
 mod log;
 mod json;
-mod instant;
+mod timestamp;
 mod number;
 mod field;
 mod item;

@@ -3,7 +3,7 @@
 use featuregrid_protocol::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::heap::SimMicros;
+use super::event_queue::SimMicros;
 use crate::random::RandomStream;
 
 /// The message classes that scenario rules can match.

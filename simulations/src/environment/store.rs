@@ -14,7 +14,7 @@ use featuregrid_protocol::lease::{Lease, LeaseState};
 use featuregrid_protocol::manifest::Manifest;
 use serde::{Deserialize, Serialize};
 
-use super::heap::SimMicros;
+use super::event_queue::SimMicros;
 use crate::random::RandomStream;
 
 /// The write classes that scenario rules can match.

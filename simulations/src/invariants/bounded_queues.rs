@@ -1,7 +1,7 @@
 //! Law 7: no queue is longer than its bound, in any run.
 
 use super::{ObservedFact, SimInvariant};
-use crate::environment::heap::SimMicros;
+use crate::environment::event_queue::SimMicros;
 
 #[derive(Debug)]
 pub(super) struct BoundedQueues;

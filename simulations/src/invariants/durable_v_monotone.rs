@@ -4,7 +4,7 @@
 use featuregrid_protocol::position;
 
 use super::{ObservedFact, SimInvariant};
-use crate::environment::heap::SimMicros;
+use crate::environment::event_queue::SimMicros;
 
 #[derive(Debug)]
 pub(crate) struct DurableVMonotone;

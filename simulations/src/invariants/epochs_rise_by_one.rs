@@ -1,7 +1,7 @@
 //! The epoch of a range rises by one with every claim, and with nothing else.
 
 use super::{ObservedFact, SimInvariant};
-use crate::environment::heap::SimMicros;
+use crate::environment::event_queue::SimMicros;
 
 #[derive(Debug)]
 pub(crate) struct EpochsRiseByOne;

@@ -3,7 +3,7 @@
 use featuregrid_protocol::limits::HOLD_MAX;
 
 use super::{ObservedFact, SimInvariant};
-use crate::environment::heap::SimMicros;
+use crate::environment::event_queue::SimMicros;
 
 /// Allowance for a slow clock, the node's tick interval, and the round trips that create and read a decision.
 const MARGIN: SimMicros = 2_500_000;

@@ -2,7 +2,7 @@
 //! of the log under the newest definitions, and no intact partition is halted.
 
 use super::{ObservedFact, SimInvariant};
-use crate::environment::heap::SimMicros;
+use crate::environment::event_queue::SimMicros;
 
 #[derive(Debug)]
 pub(super) struct LivenessInvariant;

@@ -2,7 +2,7 @@
 //! own release is written.
 
 use super::{ObservedFact, SimInvariant};
-use crate::environment::heap::SimMicros;
+use crate::environment::event_queue::SimMicros;
 
 #[derive(Debug)]
 pub(crate) struct NoEffectWithoutLease;

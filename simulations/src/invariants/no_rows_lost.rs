@@ -1,7 +1,7 @@
 //! A range has applied exactly the rows before its offset vector, each once.
 
 use super::{ObservedFact, SimInvariant};
-use crate::environment::heap::SimMicros;
+use crate::environment::event_queue::SimMicros;
 
 #[derive(Debug)]
 pub(super) struct NoRowsLost;

@@ -2,7 +2,7 @@
 //! feature's value and status.
 
 use super::{ObservedFact, SimInvariant};
-use crate::environment::heap::SimMicros;
+use crate::environment::event_queue::SimMicros;
 
 #[derive(Debug)]
 pub(super) struct ReadsEqualOracle;

@@ -7,7 +7,7 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
 
 use super::{ObservedFact, SimInvariant};
-use crate::environment::heap::SimMicros;
+use crate::environment::event_queue::SimMicros;
 
 #[derive(Debug, Default)]
 pub(super) struct RecoveryRepeats {

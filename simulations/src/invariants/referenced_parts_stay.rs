@@ -1,7 +1,7 @@
 //! A part is deleted only if neither the current manifest nor one in flight refers to it.
 
 use super::{ObservedFact, SimInvariant};
-use crate::environment::heap::SimMicros;
+use crate::environment::event_queue::SimMicros;
 
 #[derive(Debug)]
 pub(super) struct ReferencedPartsStay;

@@ -1,7 +1,7 @@
 //! Every stored manifest can be restored on its own: its parts exist, decode, and match its positions and index.
 
 use super::{ObservedFact, SimInvariant};
-use crate::environment::heap::SimMicros;
+use crate::environment::event_queue::SimMicros;
 
 #[derive(Debug)]
 pub(super) struct SnapshotRestorable;

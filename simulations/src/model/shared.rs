@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use featuregrid_actors::ports::MonotonicTime;
 
-use super::likeness::StateFingerprint;
+use super::fingerprint::StateFingerprint;
 
 #[derive(Clone, Debug)]
 pub(super) struct CopyOnWrite<T>(Rc<(T, OnceCell<StateFingerprint>)>);

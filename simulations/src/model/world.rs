@@ -3,7 +3,7 @@
 use featuregrid_actors::ports::{MonotonicTime, StoreReply, StoreRequest};
 use featuregrid_protocol::ids::NodeId;
 
-use super::likeness::StateFingerprint;
+use super::fingerprint::StateFingerprint;
 use super::process::{InFlightMessage, InFlightRequest, ModelProcess, ReplyDelay};
 use super::shared::CopyOnWrite;
 use super::step::{ModelStep, ProcessIndex};

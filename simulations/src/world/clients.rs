@@ -9,7 +9,7 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::message::{SimRead, SimReadReply};
 use super::{EPOCH, MachineState, SimEvent, SimWorld};
-use crate::environment::heap::SimMicros;
+use crate::environment::event_queue::SimMicros;
 use crate::invariants::ObservedFact;
 use crate::plan::WorkloadPlan;
 use crate::random::RandomStream;

@@ -4,7 +4,7 @@ use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::EPOCH;
-use crate::environment::heap::SimMicros;
+use crate::environment::event_queue::SimMicros;
 
 #[derive(Clone, Copy, Debug)]
 pub struct SimClock {

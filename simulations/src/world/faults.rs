@@ -5,7 +5,7 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
 
 use super::{MachineState, SimEvent, SimWorld, TEXTS};
-use crate::environment::heap::SimMicros;
+use crate::environment::event_queue::SimMicros;
 use crate::environment::net::{LinkCut, NetFaultRates};
 use crate::environment::store::StoreFaultRates;
 use crate::invariants::ObservedFact;

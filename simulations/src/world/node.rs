@@ -1,19 +1,18 @@
 //! A simulated node: a thin shell that passes inputs to the product's state machines and performs their effects.
 //!
-//! Parts: `duties` (ownership effects), `copies` (replicas), `feeding`, `reading` and `walk` (replication feed),
+//! Parts: `effects` (ownership effects), `replicas` (replicas), `feed`, `partition_reader` and `decoder` (replication feed),
 //! `reads`, and [`peers`] (a substitute for gossip).
 
-mod copies;
-mod duties;
-mod feeding;
+mod replicas;
+mod effects;
+mod feed;
 mod peers;
-mod reading;
+mod partition_reader;
 mod reads;
-mod walk;
+mod decoder;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use copies::SimReplica;
 use featuregrid_actors::feed::receiver::FeedReceiver;
 use featuregrid_actors::ownership::ProgressSource;
 use featuregrid_actors::ownership::control::ActivationHistory;
@@ -26,14 +25,15 @@ use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation, NodeId, Nonce,
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::{Span, Timestamp};
+use partition_reader::SimPartitionReader;
 use peers::SimPeers;
-use reading::SimPartitionReader;
 use reads::SimWaitingRead;
+use replicas::SimReplica;
 
-use super::library::SimPlanCache;
 use super::log::SimLog;
 use super::message::{SimMessage, SimReadReply};
-use crate::environment::heap::SimMicros;
+use super::plan_cache::SimPlanCache;
+use crate::environment::event_queue::SimMicros;
 use crate::plan::ClusterPlan;
 use crate::random::RandomStream;
 

@@ -11,7 +11,7 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::EPOCH;
 use super::log::SimLog;
-use crate::environment::heap::SimMicros;
+use crate::environment::event_queue::SimMicros;
 use crate::plan::WorkloadPlan;
 use crate::random::RandomStream;
 

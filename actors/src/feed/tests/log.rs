@@ -6,7 +6,7 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::row::RowBatch;
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use super::kit::{TestActivations, row};
+use super::fixtures::{TestActivations, row};
 use crate::decode::DecodedChunk;
 use crate::feed::receiver::ControlIndexLookup;
 use crate::feed::ring;

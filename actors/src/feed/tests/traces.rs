@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::range::{RangeId, RangeSet};
 
-use super::kit::quarters;
+use super::fixtures::quarters;
 use super::world::{FeedTestMessage, FeedTestWorld, ModelRangeState};
 use crate::feed::messages::ToReceiver;
 

@@ -8,7 +8,7 @@ use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use super::kit::{TestActivations, incarnation};
+use super::fixtures::{TestActivations, incarnation};
 use super::log::{FeedTestLog, ModelRows};
 use crate::feed::messages::{ToReader, ToReceiver};
 use crate::feed::receiver::{self, ControlIndexLookup, CrossCheck, FeedReceiver, FrameVerdict};

@@ -18,7 +18,7 @@ use featuregrid_protocol::range::RangeId;
 
 use super::participant::{decode_or_report, encode_or_report};
 use crate::ownership::{OwnershipEffect, OwnershipMessage, ProposalOutcome};
-use crate::ports::gather::{BatchGet, FetchedObjects};
+use crate::ports::batch_get::{BatchGet, FetchedObjects};
 use crate::ports::write::{ConditionalWrite, WriteVerdict};
 use crate::ports::{MonotonicTime, ObjectKey, ObjectPrefix, PutCondition, RequestIdAllocator, StoreReply};
 

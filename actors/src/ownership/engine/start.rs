@@ -15,7 +15,7 @@ use featuregrid_protocol::mutations::{Mutation, enabled};
 
 use crate::ownership::OwnershipEffect;
 use crate::ownership::control::participant::decode_or_report;
-use crate::ports::gather::FetchedObjects;
+use crate::ports::batch_get::FetchedObjects;
 use crate::ports::{ObjectEtag, ObjectKey};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

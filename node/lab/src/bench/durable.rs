@@ -31,8 +31,8 @@ use tokio::task::spawn_blocking;
 
 use super::ingest::UsageMeter;
 use super::round;
-use super::traffic::ask::BenchClients;
 use super::traffic::cases::{CASES, definitions};
+use super::traffic::clients::BenchClients;
 use super::traffic::latency::{LatencyPercentiles, median, median_value};
 use super::traffic::load::BackgroundLoad;
 use super::traffic::now;

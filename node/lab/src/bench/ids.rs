@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::definition;
-use featuregrid_protocol::diagnostics::mistake::DefinitionErrors;
+use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::limits::FRAME_ROWS_MAX;
 use featuregrid_protocol::time::Span;

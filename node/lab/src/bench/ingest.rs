@@ -15,7 +15,7 @@ use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_server::ingest::kafka::{KafkaCluster, KafkaLog, SourceTopics};
 use featuregrid_server::ingest::partition::{FeedAction, PartitionFeed};
-use featuregrid_server::ingest::walk::PartitionDecoder;
+use featuregrid_server::ingest::partition_decoder::PartitionDecoder;
 use featuregrid_server::ingest::{EventLog, LogEvent};
 use rdkafka::Message;
 use rdkafka::consumer::{BaseConsumer, Consumer};

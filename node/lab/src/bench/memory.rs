@@ -92,12 +92,12 @@ pub fn memory(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bench::six;
+    use crate::bench::six_windows;
 
     #[test]
     fn an_entity_is_bounded_by_its_windows() {
         let of = |events| {
-            let plan = six::plan(six::COUNT_AND_SUM).unwrap();
+            let plan = six_windows::plan(six_windows::COUNT_AND_SUM).unwrap();
             memory(plan, 10, events, Span::seconds(30 * 86_400), |event| event % 10, |_| {})
         };
         let few = of(20_000);

@@ -4,7 +4,7 @@
 //! - `freshness`: time from an acknowledged event to a reply that includes it.
 //! - `redis`: the baseline, `MGET` of precomputed blobs.
 
-mod fresh;
+mod freshness;
 mod redis;
 
 use std::sync::Arc;
@@ -23,8 +23,9 @@ pub use redis::RedisTarget;
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 
-use super::traffic::ask::{self, BenchClients};
 use super::traffic::cases::{CASES, ReadCase, USERS, definitions};
+use super::traffic::clients;
+use super::traffic::clients::BenchClients;
 use super::traffic::latency::{LatencyPercentiles, median};
 use super::traffic::load::BackgroundLoad;
 use crate::demo::append;
@@ -108,7 +109,7 @@ async fn measure(
     }
     let mut fresh = Vec::new();
     for _ in 0..rounds {
-        fresh.push(fresh::round(&node.log, &readers, duration).await?);
+        fresh.push(freshness::round(&node.log, &readers, duration).await?);
     }
     let lag = lag(node).await?;
     let reached = load.stop().await?;
@@ -126,7 +127,7 @@ async fn measure(
             "reached_events_per_s": reached.round(),
             "behind_at_the_end_events": lag,
         },
-        "event_to_readable": fresh::report(&fresh),
+        "event_to_readable": freshness::report(&fresh),
         "redis_mget_1000x10": redis.map(|redis| redis.report(&mget)),
     }))
 }
@@ -162,7 +163,7 @@ fn cores() -> usize {
 /// The rounds of every case.
 #[derive(Default)]
 struct CaseResults {
-    rounds: [Vec<ask::ReadRound>; CASES.len()],
+    rounds: [Vec<clients::ReadRound>; CASES.len()],
 }
 
 impl CaseResults {
@@ -178,7 +179,7 @@ impl CaseResults {
     }
 
     fn report(&self) -> Value {
-        let case = |(case, rounds): (&ReadCase, &Vec<ask::ReadRound>)| {
+        let case = |(case, rounds): (&ReadCase, &Vec<clients::ReadRound>)| {
             let percentiles: Vec<LatencyPercentiles> = rounds.iter().map(|round| round.percentiles).collect();
             let LatencyPercentiles { p50_ms, p99_ms, p999_ms } = median(&percentiles);
             let (values, present) =

@@ -7,7 +7,7 @@
 //! - `load`: appends events at a fixed rate.
 //! - `pace`: the open-loop timer.
 
-pub(super) mod ask;
+pub(super) mod clients;
 pub(super) mod cases;
 pub mod latency;
 pub(super) mod load;

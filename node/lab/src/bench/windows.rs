@@ -10,7 +10,7 @@ mod read;
 
 use std::time::Duration;
 
-use featuregrid_protocol::diagnostics::mistake::DefinitionErrors;
+use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
 
 use super::cpu;
 

@@ -1,10 +1,10 @@
 //! SWIM membership (Das, Gupta and Motivala, 2002) using foca, with encrypted datagrams. Gossip affects latency only:
 //! ownership is decided in the object store.
 //!
-//! `keyring` encrypts, `seat` identifies a member, `thread` runs the event loop.
+//! `keyring` encrypts, `member_id` identifies a member, `thread` runs the event loop.
 
 mod keyring;
-mod seat;
+mod member_id;
 mod thread;
 
 use std::net::{SocketAddr, UdpSocket};
@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
 pub use self::keyring::{ClusterKeyError, ClusterKeyring};
-pub use self::seat::MemberId;
+pub use self::member_id::MemberId;
 use self::thread::GossipThread;
 
 /// Seeds are resolved repeatedly, because the pods behind a name change.

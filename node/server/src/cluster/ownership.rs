@@ -5,13 +5,13 @@
 //! progress, commits and restores snapshots, and finally releases the lease. Store requests run on the runtime, so a
 //! slow one delays no other.
 //!
-//! `shell` is the event loop and `company` its view of the cluster. `applying` tracks a pending definitions change and
-//! `moving` the transfers in progress.
+//! `event_loop` is the event loop and `cluster_view` its view of the cluster. `pending_apply` tracks a pending definitions change and
+//! `transfers` the transfers in progress.
 
-mod applying;
-mod company;
-mod moving;
-mod shell;
+mod pending_apply;
+mod cluster_view;
+mod transfers;
+mod event_loop;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -25,7 +25,7 @@ use featuregrid_actors::ownership::engine::{IdleAdvanceError, ProposeError};
 use featuregrid_actors::ownership::placement::Placement;
 use featuregrid_actors::ownership::{CommitError, EncodedSnapshot, LeaseLoss, OwnershipMessage, TransferError};
 use featuregrid_actors::ports::StoreReply;
-use featuregrid_protocol::diagnostics::mistake::DefinitionErrors;
+use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
 use featuregrid_protocol::ids::{Incarnation, NodeId};
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::plan::Plan;
@@ -35,10 +35,10 @@ use parking_lot::RwLock;
 use thiserror::Error;
 use tokio::sync::{oneshot, watch};
 
-pub use self::applying::{AppliedDefinitions, ApplyError};
-pub use self::company::{ClusterView, SingleNode};
-pub use self::moving::TransferTracker;
-use self::shell::OwnershipEventLoop;
+pub use self::cluster_view::{ClusterView, SingleNode};
+use self::event_loop::OwnershipEventLoop;
+pub use self::pending_apply::{AppliedDefinitions, ApplyError};
+pub use self::transfers::TransferTracker;
 use crate::ingest::LogError;
 use crate::ingest::barrier::ReaderBarrier;
 use crate::object_store::object::ObjectStore;

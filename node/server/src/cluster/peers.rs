@@ -4,11 +4,11 @@
 //! gossip (UDP)                   liveness
 //! gRPC (TCP, same port number)   heartbeats, ownership messages, feed frames, forwarded reads
 //! ```
-//! `hearsay` holds the membership state, `message` the message types, `links` the outgoing streams, `asking` the client
+//! `membership` holds the membership state, `message` the message types, `links` the outgoing streams, `read_client` the client
 //! for forwarded reads, and `server` the receiving side.
 
-mod asking;
-mod hearsay;
+mod read_client;
+mod membership;
 mod links;
 mod message;
 mod server;
@@ -28,17 +28,17 @@ use parking_lot::{Mutex, MutexGuard};
 use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64;
 
-use self::asking::PeerReadClient;
-pub use self::hearsay::ClusterMember;
-use self::hearsay::Membership;
 use self::links::PeerLinks;
+pub use self::membership::ClusterMember;
+use self::membership::Membership;
 use self::message::{Heartbeat, PeerMessage};
+use self::read_client::PeerReadClient;
 use self::server::{PeerServer, PeerService};
 use super::gossip;
 use super::gossip::{ClusterKeyring, GossipProfile, GossipService, MemberId};
 use super::ownership::{ClusterView, OwnershipHandle};
 use super::snapshots::offsets::durable;
-use crate::ingest::surroundings::FeedPeers;
+use crate::ingest::context::FeedPeers;
 use crate::listening::BoundPort;
 use crate::routing::{ReadRouter, RemoteFuture, RemoteReads, RemoteReply, RemoteRequest, ReplicaState};
 use crate::tls::{NodeDialer, TlsContext};

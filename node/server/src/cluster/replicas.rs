@@ -22,8 +22,8 @@ use super::ownership::OwnershipHandle;
 use super::peers::ClusterMembers;
 use super::snapshots::restore::{RestoreError, restore};
 use crate::background;
+use crate::ingest::context::{IngestContext, ReaderCommand, StartPosition};
 use crate::ingest::reader::ReaderChannels;
-use crate::ingest::surroundings::{IngestContext, ReaderCommand, StartPosition};
 use crate::routing::{ReadRouter, RemoteReads, ReplicaState};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);

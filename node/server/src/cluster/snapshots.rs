@@ -5,14 +5,14 @@
 //! changed range -> scan (in slices) -> encode (background) -> upload -> manifest by CAS -> offsets for lag tools
 //! idle ranges   -> offsets recorded in one batch, with the next lease renewal
 //! ```
-//! `debt` bounds pending uploads, `record` advances idle ranges, `handover` supports transfers, `lag` publishes
+//! `pending_uploads` bounds pending uploads, `idle_ranges` advances idle ranges, `handover` supports transfers, `lag` publishes
 //! offsets, and `restore` and `recovery` load snapshots.
 
-mod debt;
+mod pending_uploads;
 mod handover;
 pub mod inventory;
 pub mod offsets;
-mod record;
+mod idle_ranges;
 pub mod restore;
 
 use std::collections::BTreeSet;
@@ -22,8 +22,8 @@ use std::time::Duration;
 
 use featuregrid_actors::ownership::{CommitError, EncodedSnapshot};
 use featuregrid_actors::ports::MonotonicTime;
-use featuregrid_actors::snapshot::cadence::SnapshotScheduler;
 use featuregrid_actors::snapshot::compaction::base_is_due;
+use featuregrid_actors::snapshot::scheduler::SnapshotScheduler;
 use featuregrid_protocol::limits::{BLOCK_BYTES, ID_BYTES_MAX, PART_BYTES_MAX, SNAPSHOT_RECORDS};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
@@ -31,7 +31,7 @@ use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::task::JoinSet;
 
-use self::debt::PendingUploads;
+use self::pending_uploads::PendingUploads;
 use super::ownership::{OwnershipHandle, SnapshotCommitError};
 use crate::routing::{ReadRouter, ReplicaState};
 use crate::{background, clock};
@@ -149,7 +149,7 @@ impl SnapshotTasks {
         let scheduler = Arc::new(Mutex::new(SnapshotScheduler::new(interval, SNAPSHOT_RECORDS)));
         let context =
             SnapshotContext { router, ownership, durability: Arc::clone(&durability), is_record_full: Arc::default() };
-        let recording = tokio::spawn(record::run(context.clone(), Arc::clone(&scheduler)));
+        let recording = tokio::spawn(idle_ranges::run(context.clone(), Arc::clone(&scheduler)));
         let handing = tokio::spawn(handover::run(context.clone()));
         let task = tokio::spawn(run(context, Arc::clone(&scheduler), applied));
         Self { scheduler, durability, tasks: [task, recording, handing] }

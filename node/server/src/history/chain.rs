@@ -16,7 +16,7 @@ use featuregrid_protocol::ids::{Offset, PartitionId};
 use parquet::file::metadata::ParquetMetaDataReader;
 
 use super::EventHistoryError;
-use super::draft::EncodedHistoryFile;
+use super::file_builder::EncodedHistoryFile;
 use crate::entropy;
 use crate::object_store::object::ObjectStore;
 use crate::object_store::read::try_get;

@@ -1,20 +1,20 @@
 //! The event log on Kafka, through librdkafka: manual partition assignment, committed records only, no offset reset. It
 //! joins no consumer group and commits offsets only for lag monitoring.
 //!
-//! Configuration: `cluster`, `settings`. Records: `reader`, `batch`, `producer`. Offsets: `bounds`, `group`. Topics:
-//! `topic`, `identity`, `native`. Startup checks: `described`, `advice`, `append_time`.
+//! Configuration: `cluster`, `settings`. Records: `consumer`, `batch`, `producer`. Offsets: `bounds`, `group`. Topics:
+//! `topic`, `identity`, `native`. Startup checks: `topic_config`, `advice`, `append_time`.
 
 mod advice;
 mod append_time;
 mod batch;
 mod bounds;
 mod cluster;
-mod described;
+mod topic_config;
 mod group;
 mod identity;
 mod native;
 mod producer;
-mod reader;
+mod consumer;
 pub mod settings;
 mod topic;
 
@@ -35,14 +35,14 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
 pub use self::append_time::AppendTimeError;
 pub use self::cluster::KafkaCluster;
-pub use self::described::check_topics;
+use self::consumer::KafkaConsumer;
 use self::group::ConsumerGroup;
 pub use self::group::GroupName;
 use self::producer::{HeaderRef, KafkaProducer, OutgoingRecord};
-use self::reader::KafkaConsumer;
 pub(crate) use self::settings::HIDDEN;
 pub use self::settings::{KafkaSettings, KafkaSettingsError};
 pub use self::topic::{create_topic, missing_topics};
+pub use self::topic_config::check_topics;
 use super::{EventLog, LogConsumer, LogError, NewRecord, OpenLog, PartitionBounds, RecordHeader, TopicIdentity};
 
 /// Timeout of broker requests; long enough for a broker restart.

@@ -12,7 +12,7 @@ use featuregrid_protocol::log_ends::LogEnds;
 use featuregrid_protocol::time::{Span, Timestamp};
 use tokio::task::JoinHandle;
 
-use crate::object_store::decided::drive_write;
+use crate::object_store::drive_write::drive_write;
 use crate::object_store::object::ObjectStore;
 use crate::object_store::read::{StoreTimeoutError, get};
 use crate::state::progress::IngestProgress;

@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use featuregrid_actors::decode::DecodedChunk;
-use featuregrid_actors::feed::choice::{ReaderSelection, SelectionInput};
+use featuregrid_actors::feed::reader_selection::{ReaderSelection, SelectionInput};
 use featuregrid_actors::feed::receiver::ReceiverEffect;
 use featuregrid_actors::feed::sender::{FeedOrigin, ReplayId, SenderEffect};
 use featuregrid_actors::feed::{
@@ -27,7 +27,7 @@ use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::Timestamp;
 
-use super::walk::PartitionDecoder;
+use super::partition_decoder::PartitionDecoder;
 
 /// An action for the worker. Actions must be performed in order.
 #[derive(Debug)]

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr};
 
 use super::LogError;
-use super::surroundings::{IngestContext, PositionGroups, ReaderCommand, StartPosition};
+use super::context::{IngestContext, PositionGroups, ReaderCommand, StartPosition};
 use super::worker::{Inbox, IngestWorker};
 use crate::routing::ReadRouter;
 use crate::state::progress::IngestProgress;

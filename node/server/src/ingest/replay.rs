@@ -10,8 +10,8 @@ use featuregrid_actors::feed::ReplayId;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::position::PartitionPosition;
 
-use super::surroundings::IngestContext;
-use super::walk::PartitionDecoder;
+use super::context::IngestContext;
+use super::partition_decoder::PartitionDecoder;
 use super::{LogConsumer, LogError, LogEvent, close_in_background};
 
 /// Poll timeout. Short, because the same thread also reads the live log.

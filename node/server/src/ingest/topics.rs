@@ -8,7 +8,7 @@ use featuregrid_protocol::ids::TopicId;
 use featuregrid_protocol::topics::KnownTopic;
 
 use crate::object_store::object::ObjectStore;
-use crate::object_store::once::{WriteOnceError, get_or_create};
+use crate::object_store::write_once::{WriteOnceError, get_or_create};
 
 /// The recorded topic ids, with a local cache.
 #[derive(Debug)]

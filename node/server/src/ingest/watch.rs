@@ -12,13 +12,13 @@ use std::time::{Duration, Instant};
 use featuregrid_actors::decode::LogEndSample;
 use featuregrid_protocol::limits::LOG_POLL_EVERY;
 
-use super::begins::StartOffsets;
+use super::context::ReaderCommand;
 use super::reader::ReaderChannels;
-use super::surroundings::ReaderCommand;
+use super::start_offsets::StartOffsets;
 use super::topics::KnownTopics;
 use super::{EventLog, LogError, TopicIdentity};
 use crate::clock;
-use crate::object_store::once::WriteOnceError;
+use crate::object_store::write_once::WriteOnceError;
 use crate::routing::ReplicaTable;
 use crate::state::progress::IngestProgress;
 

@@ -22,12 +22,12 @@ use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::time::Timestamp;
 
 use super::barrier::BarrierParticipant;
+use super::context::{IngestContext, PositionGroups, ReaderCommand, StartPosition};
 use super::dead_letters::writer::DeadLetterTicket;
-use super::letter::dead_letter;
 use super::partition::{FeedAction, PartitionFeed};
+use super::pause::{PAUSE_AFTER, PauseReason, PauseState, STOP_CHECK_INTERVAL};
+use super::rejection::dead_letter;
 use super::replay::ActiveReplays;
-use super::stall::{PAUSE_AFTER, PauseReason, PauseState, STOP_CHECK_INTERVAL};
-use super::surroundings::{IngestContext, PositionGroups, ReaderCommand, StartPosition};
 use super::{LogConsumer, LogError, LogEvent, close_in_background};
 use crate::clock;
 use crate::telemetry::{BackpressureCause, PartitionMeter, PipelineStage, PollTally};

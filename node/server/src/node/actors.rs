@@ -13,12 +13,12 @@ use ractor::{ActorCell, ActorRef, SpawnErr};
 use tokio::sync::oneshot;
 
 use super::NodeStartError;
-use super::observed::{ShardObserver, fold_hook, slice_hook};
+use super::observer::{ShardObserver, fold_hook, slice_hook};
 use crate::cluster::ownership::OwnershipHandle;
 use crate::cluster::snapshots::restore::{RestoreError, restore};
-use crate::disk::passive::EvictionFolder;
+use crate::disk::eviction::EvictionFolder;
+use crate::ingest::context::{IngestContext, StartPosition};
 use crate::ingest::reader::{PartitionReader, ReaderArguments, ReaderChannels};
-use crate::ingest::surroundings::{IngestContext, StartPosition};
 use crate::routing::{ReadRouter, RemoteReads, ReplicaTable, RouterDependencies};
 use crate::state::recovery::RecoveryTracker;
 

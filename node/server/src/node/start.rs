@@ -12,7 +12,7 @@ use featuregrid_protocol::time::Span;
 use parking_lot::Mutex;
 
 use super::actors::{ActorDependencies, RunningActors};
-use super::observed::{ShardObserver, liveness_check};
+use super::observer::{ShardObserver, liveness_check};
 use super::{DeadLetterTopicName, Node, NodeSettings, NodeStartError, bounds};
 use crate::clock;
 use crate::cluster::ownership::{
@@ -22,24 +22,24 @@ use crate::cluster::peers::ClusterMembers;
 use crate::cluster::replicas::ReplicaManager;
 use crate::cluster::snapshots::SnapshotTasks;
 use crate::cluster::{ownership, peers, replicas};
-use crate::disk::passive::EvictionFolder;
+use crate::disk::eviction::EvictionFolder;
 use crate::history::{self, HistorySettings, HistoryWriter};
 use crate::ingest::barrier::ReaderBarrier;
-use crate::ingest::begins::StartOffsets;
+use crate::ingest::context::{FeedPeers, IngestContext};
 use crate::ingest::dead_letters::DeadLetterStore;
 use crate::ingest::dead_letters::counted::CountedLetters;
 use crate::ingest::dead_letters::file::DeadLetterFile;
 use crate::ingest::dead_letters::topic::DeadLetterTopic;
 use crate::ingest::dead_letters::writer::DeadLetterWriter;
 use crate::ingest::reader::ReaderChannels;
-use crate::ingest::surroundings::{FeedPeers, IngestContext};
+use crate::ingest::start_offsets::StartOffsets;
 use crate::ingest::topics::KnownTopics;
 use crate::ingest::watch::{self, TopicWatcher, TopicWatcherHandle};
 use crate::ingest::{EventLog, log_ends};
 use crate::object_store::local::LocalStore;
 use crate::object_store::meter::MeteredStore;
 use crate::object_store::object::ObjectStore;
-use crate::object_store::once::WriteOnceError;
+use crate::object_store::write_once::WriteOnceError;
 use crate::routing::{ReadRouter, RemoteReads, ReplicaState, ReplicaTable};
 use crate::state::progress::IngestProgress;
 use crate::state::recovery::RecoveryTracker;
@@ -70,7 +70,7 @@ impl Node {
         let RunningActors { router, readers, supervisor, fatal_error } = parts.clone().start().await?;
         let watch = opened.watch(&parts, readers)?;
         #[cfg(feature = "plants")]
-        super::plant::stall_a_shard(&router, &parts.observer);
+        super::mutation::stall_a_shard(&router, &parts.observer);
         // A previous process may have served everything that the log holds now, and reads must not go back.
         router.raise_floors(&ends);
         ownership_task.set_liveness_check(liveness_check(&router, &context.progress, &parts.observer));

@@ -8,8 +8,8 @@ use std::pin::Pin;
 
 use featuregrid_actors::ports::{StoreReply, StoreRequest};
 
-use super::kept::SnapshotCacheStats;
 use super::meter::StoreUsage;
+use super::snapshot_cache::SnapshotCacheStats;
 
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 

@@ -5,15 +5,15 @@
 //! with jitter, until the request's deadline ([`retry`]).
 //!
 //! `connect` builds the client; `read`, `write` and `multipart` make the calls; `failure` classifies errors and
-//! `complaints` logs them; `wire` has the SDK interceptors.
+//! `failure_log` logs them; `interceptors` has the SDK interceptors.
 
-mod complaints;
+mod failure_log;
 mod connect;
 mod failure;
 mod multipart;
 mod read;
 mod retry;
-mod wire;
+mod interceptors;
 mod write;
 
 use std::sync::Arc;
@@ -23,9 +23,9 @@ use aws_sdk_s3::Client;
 use featuregrid_actors::ports::{ObjectKey, StoreReply, StoreRequest};
 use tokio::time::Instant;
 
-use self::complaints::FailureLog;
 pub(super) use self::connect::connect;
 pub(super) use self::failure::S3Failure;
+use self::failure_log::FailureLog;
 use super::meter::StoreMeter;
 use super::object::{BoxFuture, ObjectStore};
 use super::settings::{S3Encryption, StoreLocation};

@@ -17,7 +17,7 @@ use thiserror::Error;
 use tokio::sync::Barrier;
 use tokio::task::JoinSet;
 
-use super::decided::drive_write;
+use super::drive_write::drive_write;
 use super::object::ObjectStore;
 use super::read::get;
 use crate::entropy;

@@ -10,8 +10,8 @@ use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
+use super::requested::find_view;
 use super::service::{event_micros, read_status};
-use super::wanted::find_view;
 use crate::convert::encode;
 use crate::node::Node;
 

@@ -3,7 +3,7 @@
 //! Parts: routes and limits, request parsing, reply encoding, and errors in Feast's format.
 
 mod http;
-mod refusal;
+mod error;
 mod reply;
 mod request;
 

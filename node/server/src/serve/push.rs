@@ -17,9 +17,9 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
+use super::requested::RequestedResults;
 use super::response::response;
 use super::service::{read_status, sent};
-use super::wanted::RequestedResults;
 use crate::clock;
 use crate::convert::encode;
 use crate::ingest::NewRecord;

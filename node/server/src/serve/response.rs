@@ -11,11 +11,11 @@ use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueSta
 use featuregrid_protocol::wire::v1;
 use featuregrid_protocol::wire::v1::feature_column::Values;
 
-use super::wanted::RequestedResults;
+use super::requested::RequestedResults;
 use crate::convert::encode;
 use crate::node::Node;
 use crate::routing::ViewAnswer;
-use crate::telemetry::answered;
+use crate::telemetry::feature_status;
 
 /// Builds the response from the `answers` to `selections`. All view and result indices refer to `plan`.
 pub(super) fn response(
@@ -41,7 +41,7 @@ pub(super) fn response(
     let counters = node.metrics.feature_status(plan);
     let features = places.into_iter().zip(columns).map(|((selection, _, feature), column)| {
         let view = selections[selection].view;
-        answered::add(&counters, view, column.counts);
+        feature_status::add(&counters, view, column.counts);
         v1::FeatureColumn {
             view: plan.views[view].name.clone(),
             feature: feature.to_owned(),

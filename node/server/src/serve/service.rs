@@ -17,8 +17,8 @@ use tonic::{Code, Request, Response, Status};
 use tracing::{Instrument as _, field};
 
 use super::push;
+use super::requested::RequestedResults;
 use super::response::response;
-use super::wanted::RequestedResults;
 use crate::clock;
 use crate::convert::encode;
 use crate::node::Node;

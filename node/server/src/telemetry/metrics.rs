@@ -20,7 +20,8 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::{Metric, Registry, Unit};
 
-use super::answered::{self, FeatureStatusMeter};
+use super::feature_status;
+use super::feature_status::FeatureStatusMeter;
 use super::histogram::{AtomicHistogram, FRESHNESS_EDGES, READ_EDGES, STAGE_EDGES};
 use super::ingested::{PartitionMeter, SourceMeter};
 use super::names::{self, ANSWERS, MEMBER_STATES, MetricDescriptor};
@@ -285,7 +286,7 @@ impl NodeMetrics {
 
     /// The feature status counters for the views of `plan`.
     #[must_use]
-    pub fn feature_status(&self, plan: &Plan) -> answered::FeatureStatusCounters {
+    pub fn feature_status(&self, plan: &Plan) -> feature_status::FeatureStatusCounters {
         self.feature_status.of(plan)
     }
 

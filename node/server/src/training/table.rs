@@ -14,7 +14,7 @@ use serde_json::Value as Json;
 use serde_json::value::RawValue;
 
 use super::TrainingSet;
-use super::answers::TrainingResults;
+use super::results::TrainingResults;
 use super::spine::{Spine, SpineColumn};
 use crate::convert::json::to_json;
 

@@ -2,7 +2,7 @@
 
 use featuregrid_lab::bench::ids::{HORIZON, ids};
 use featuregrid_lab::bench::memory::{MemoryBenchReport, memory};
-use featuregrid_lab::bench::{plan, round, six};
+use featuregrid_lab::bench::{plan, round, six_windows};
 use featuregrid_protocol::time::Span;
 use featuregrid_simulations::random::RandomStream;
 use featuregrid_simulations::workload::zipf::ZipfSampler;
@@ -102,11 +102,12 @@ fn measure_six_windows(
     let mut measure = |case: &str, features: &[&str], limit: usize| -> anyhow::Result<MemoryBenchReport> {
         let mut random = RandomStream::new(2);
         let on_progress = |done: u64| eprintln!("{case}: {done} of {events} events");
-        let measured = memory(six::plan(features)?, keys, events, span, |_| zipf.draw(&mut random).into(), on_progress);
+        let measured =
+            memory(six_windows::plan(features)?, keys, events, span, |_| zipf.draw(&mut random).into(), on_progress);
         let tiles = measured.tiles_per_entity.iter();
         cases.push(json!({
             "case": case,
-            "workload": format!("{} over {}, {keys} keys with Zipf {exponent}, {events} events over {span}", features.join(", "), six::WINDOWS),
+            "workload": format!("{} over {}, {keys} keys with Zipf {exponent}, {events} events over {span}", features.join(", "), six_windows::WINDOWS),
             "value": measured.bytes_per_entity,
             "unit": "bytes",
             "limit": limit,
@@ -118,8 +119,8 @@ fn measure_six_windows(
         }));
         Ok(measured)
     };
-    let count_and_sum = measure("count and sum", six::COUNT_AND_SUM, COUNT_AND_SUM_BYTES)?;
-    let full = measure("full statistics", six::FULL, FULL_BYTES)?;
+    let count_and_sum = measure("count and sum", six_windows::COUNT_AND_SUM, COUNT_AND_SUM_BYTES)?;
+    let full = measure("full statistics", six_windows::FULL, FULL_BYTES)?;
     Ok(json!({
         "keys": full.entities,
         "events": events,

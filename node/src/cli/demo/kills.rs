@@ -7,7 +7,7 @@
 //!    implementation.
 
 mod clients;
-mod lives;
+mod node_process;
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use tokio::task::JoinSet;
 use tokio::time::interval;
 
 use self::clients::{ClientResults, RetryingClients};
-use self::lives::CrashingNode;
+use self::node_process::CrashingNode;
 use super::verify::{DemoVerification, EVENTS, bulk, percentile};
 use super::{CATCH_UP_TIMEOUT, DemoArguments, DemoResources, start};
 

@@ -8,7 +8,7 @@ use anyhow::Context;
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
 use featuregrid_lab::demo::append;
-use featuregrid_lab::demo::play::{ProducerPace, WorkloadProducer};
+use featuregrid_lab::demo::producer::{ProducerPace, WorkloadProducer};
 use featuregrid_lab::demo::workload::{GeneratorSettings, SimulatedWorkload, UNLIMITED_RECORDS, WorkloadDisplay};
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::key;

@@ -12,7 +12,7 @@ use featuregrid_lab::chaos::schedule::{ChaosFault, ChaosSchedule};
 use featuregrid_lab::demo::session::ENTITIES;
 use featuregrid_lab::load;
 use featuregrid_lab::load::{LoadSettings, ReadCounters};
-use featuregrid_lab::processes::grid::{LocalCluster, LocalClusterSettings, OwnershipSummary};
+use featuregrid_lab::processes::local_cluster::{LocalCluster, LocalClusterSettings, OwnershipSummary};
 use featuregrid_protocol::client::ClientTimeouts;
 use featuregrid_server::tls::NodeDialer;
 use serde_json::{Value, json};

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use featuregrid_lab::bench::round;
 use featuregrid_lab::certificates::{NODE, TestAuthority};
 use featuregrid_lab::demo::workload::SimulatedWorkload;
-use featuregrid_lab::processes::grid::{LocalCluster, LocalClusterSettings};
+use featuregrid_lab::processes::local_cluster::{LocalCluster, LocalClusterSettings};
 use featuregrid_protocol::client::{Client, ClientTimeouts};
 use featuregrid_server::disk::WorkFolder;
 use featuregrid_server::tls::{NodeDialer, TlsContext, TlsSettings, probe_tls_failure};
@@ -17,8 +17,8 @@ use tonic::transport::Endpoint;
 
 use super::super::ReportFormat;
 use super::super::bench::create_filled_topic;
-use super::super::bench::grid::{cpu_per_read, read_request};
 use super::super::output::say;
+use crate::cli::bench::cluster::{cpu_per_read, read_request};
 
 /// Number of W1 events in the topic.
 const EVENTS: u64 = 50_000;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::view::default;
 use crate::definition::draft::{self, ViewDraft};
 use crate::definition::shape::reject;
-use crate::diagnostics::mistake::{ErrorCollector, quoted};
-use crate::diagnostics::place::LocatedText;
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::diagnostics::location::LocatedText;
 use crate::expression::{self, Expression, NameResolver, TypeClass, ValueType, request_name};
 use crate::plan::{DerivedFeature, ResultType};
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::definition::draft::{DeclaredType, FieldDraft, FieldOrigin};
 use crate::definition::shape::reject;
-use crate::diagnostics::mistake::{ErrorCollector, quoted};
-use crate::diagnostics::place::{LocatedText, TextLocation};
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::expression::{self, Expression, NameResolver, SyntaxTree, TypeClass, ValueType};
 use crate::number::DEFAULT_DOMAIN;
 use crate::plan::{FieldKind, FieldSlot, JoinKey};

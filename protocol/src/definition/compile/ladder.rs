@@ -3,8 +3,8 @@
 //! Windows are processed from the finest hop to the coarsest. A window that existing levels cover needs no new level.
 //! The hop of a new level must be a multiple of the previous one, so that its tiles are merges of whole finer tiles.
 
-use crate::diagnostics::mistake::ErrorCollector;
-use crate::diagnostics::place::TextLocation;
+use crate::diagnostics::errors::ErrorCollector;
+use crate::diagnostics::location::TextLocation;
 use crate::limits;
 use crate::plan::LadderLevel;
 use crate::time::Span;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use super::ladder::{self, WindowRequirement};
 use super::view::{ResolvedResult, ResolvedView};
-use crate::diagnostics::mistake::{ErrorCollector, quoted};
+use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::ids::{ColumnId, ControlIndex};
 use crate::limits;
 use crate::plan::{

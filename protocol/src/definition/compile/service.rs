@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::definition::draft::{DefinitionsDraft, ServiceDraft};
-use crate::diagnostics::mistake::{ErrorCollector, quoted};
-use crate::diagnostics::place::LocatedText;
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::diagnostics::location::LocatedText;
 use crate::plan::{ServicePlan, ServiceResult, ViewPlan};
 
 /// Reports entries that name an unknown view.

@@ -5,8 +5,8 @@
 use std::fmt::Display;
 
 use crate::definition::draft::SourceDraft;
-use crate::diagnostics::mistake::{ErrorCollector, quoted};
-use crate::diagnostics::place::{LocatedText, TextLocation};
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::plan::{Plan, SourcePlan};
 
 /// Reports differences from `previous`. `sources` has the order of the previous plan.

@@ -3,8 +3,8 @@
 use super::{DeclaredType, FieldDraft, FieldOrigin, SourceDraft, expression};
 use crate::definition::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, duration, path, reject};
 use crate::definition::yaml::{YamlNode, YamlValue};
-use crate::diagnostics::mistake::{ErrorCollector, quoted};
-use crate::diagnostics::place::{LocatedText, LocatedValue, SourceText};
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
 use crate::limits;
 use crate::number::{NumericDomain, SCALE_MAX};
 use crate::plan::{FieldKind, LatePolicy, LatenessClock};

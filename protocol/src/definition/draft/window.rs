@@ -1,15 +1,27 @@
-//! Parses the windows of a feature and names its results. `written` parses a single window.
+//! Parses the windows of a feature and names its results. `entry` parses a single window.
 
-mod written;
+mod entry;
 
 #[cfg(test)]
-pub(super) use self::written::{CALENDAR, HOPPING, LAST, ROLLING, SERIES, SESSION, TUMBLING};
-use self::written::{EntryWindows, WindowEntry};
+pub(super) use self::entry::CALENDAR;
+#[cfg(test)]
+pub(super) use self::entry::HOPPING;
+#[cfg(test)]
+pub(super) use self::entry::LAST;
+#[cfg(test)]
+pub(super) use self::entry::ROLLING;
+#[cfg(test)]
+pub(super) use self::entry::SERIES;
+#[cfg(test)]
+pub(super) use self::entry::SESSION;
+#[cfg(test)]
+pub(super) use self::entry::TUMBLING;
+use self::entry::{EntryWindows, WindowEntry};
 use super::NamedWindow;
 use crate::definition::shape::{YamlSection, duration, nonzero_duration, reject};
 use crate::definition::yaml::{YamlNode, YamlValue};
-use crate::diagnostics::mistake::{ErrorCollector, quoted};
-use crate::diagnostics::place::{LocatedText, TextLocation};
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::limits;
 use crate::plan::{ExponentialDecay, Window, WindowShift};
 use crate::time::Span;
@@ -116,7 +128,7 @@ pub(super) fn several(
 ) -> Vec<NamedWindow> {
     let mut results: Vec<NamedWindow> = Vec::new();
     for node in node.list(what, "[5m, 1h]", errors).unwrap_or_default() {
-        let Some(written) = written::read(node, options, what, errors) else { continue };
+        let Some(written) = entry::read(node, options, what, errors) else { continue };
         let typed = written.word.clone();
         let own = named(&format!("{}_{}", feature.value, typed.value), written, options.shift);
         if results.len() + own.len() > limits::FEATURES_PER_VIEW_MAX {
@@ -152,7 +164,7 @@ pub(super) fn single(
     what: &str,
     errors: &mut ErrorCollector,
 ) -> Vec<NamedWindow> {
-    let written = written::read(node, options, what, errors);
+    let written = entry::read(node, options, what, errors);
     let results = written.map_or(Vec::new(), |written| named(&feature.value, written, options.shift));
     check_hop_is_used(&results, options.hop, what, errors);
     results
@@ -200,7 +212,7 @@ pub(super) fn baseline(section: &YamlSection<'_>, ttl: Option<Span>, errors: &mu
         return Some(Window::Decay(ExponentialDecay { half_life }));
     }
     let options = WindowOptions { hop: HopSetting::Default, ttl, shift: WindowShift::Nothing };
-    let written = written::read(node, options, &what, errors)?;
+    let written = entry::read(node, options, &what, errors)?;
     match written.windows {
         EntryWindows::One(window) => Some(window),
         EntryWindows::Series(_) => {

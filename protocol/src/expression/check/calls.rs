@@ -1,8 +1,8 @@
 //! Checks the number and types of the arguments of function calls, and lowers the calls to operations.
 
 use super::{TypeChecker, TypeClass};
-use crate::diagnostics::mistake::quoted;
-use crate::diagnostics::place::TextLocation;
+use crate::diagnostics::errors::quoted;
+use crate::diagnostics::location::TextLocation;
 use crate::diagnostics::suggest;
 use crate::expression::functions::{CallLowering, FunctionSpec, ParameterKind, ReturnType};
 use crate::expression::parse::{SyntaxKind, SyntaxTree};

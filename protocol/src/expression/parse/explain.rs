@@ -1,6 +1,6 @@
 //! Turns parser errors into helpful messages by inspecting the characters around the error position.
 
-use crate::diagnostics::mistake::quoted;
+use crate::diagnostics::errors::quoted;
 use crate::limits;
 
 /// The message for CEL's `has`, which is detected both by the parser and during translation.

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::diagnostics::place::{SourceText, YamlStyle};
+use crate::diagnostics::location::{SourceText, YamlStyle};
 
 fn read(text: &str) -> Result<String, String> {
     let source = SourceText::new(text);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use featuregrid_protocol::diagnostics::mistake::DefinitionErrors;
+use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::limits::FRAME_ROWS_MAX;
 use featuregrid_protocol::time::Span;
@@ -10,7 +10,7 @@ use featuregrid_simulations::random::RandomStream;
 
 use super::{WindowBenchCase, median, scaled};
 use crate::bench::rows::{FrameGenerator, START, shard};
-use crate::bench::six;
+use crate::bench::six_windows;
 
 const MANY: usize = 30;
 const FEW: usize = 3;
@@ -33,7 +33,7 @@ pub(super) fn case(scale: u64) -> Result<WindowBenchCase, DefinitionErrors> {
 /// CPU nanoseconds for one event.
 fn folded(measures: usize, events: u64) -> Result<f64, DefinitionErrors> {
     let sums: Vec<String> = (1..=measures).map(|digit| format!("sum: amount * {digit}")).collect();
-    let plan = Arc::new(six::plan_with_windows("5m, 1h, 24h", &sums)?);
+    let plan = Arc::new(six_windows::plan_with_windows("5m, 1h, 24h", &sums)?);
     let (mut shard, ranges) = shard(&plan, 1);
     let mut frames = FrameGenerator::new(&plan);
     let mut random = RandomStream::new(1);

@@ -7,14 +7,14 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use featuregrid_actors::window::AsOf;
-use featuregrid_protocol::diagnostics::mistake::DefinitionErrors;
+use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
 use featuregrid_protocol::limits::FRAME_ROWS_MAX;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_simulations::random::RandomStream;
 
 use super::{WindowBenchCase, median, scaled};
 use crate::bench::rows::{FrameGenerator, START, encode, pages, shard};
-use crate::bench::six;
+use crate::bench::six_windows;
 
 /// Few enough that their pages stay in the cache beside the code.
 const ENTITIES: u64 = 8;
@@ -24,7 +24,7 @@ const WINDOWS: usize = 6;
 const WORDS: usize = 8;
 
 pub(super) fn case(scale: u64) -> Result<WindowBenchCase, DefinitionErrors> {
-    let plan = Arc::new(six::plan(six::FULL)?);
+    let plan = Arc::new(six_windows::plan(six_windows::FULL)?);
     let (mut shard, ranges) = shard(&plan, 1);
     let mut frames = FrameGenerator::new(&plan);
     let mut random = RandomStream::new(1);

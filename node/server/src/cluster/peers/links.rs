@@ -15,7 +15,7 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Endpoint;
 
-use super::hearsay::Membership;
+use super::membership::Membership;
 use super::message::{Envelope, PeerMessage};
 use crate::cluster::gossip::ClusterKeyring;
 use crate::tls::NodeDialer;

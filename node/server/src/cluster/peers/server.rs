@@ -10,9 +10,9 @@ use tonic::transport::Server as Transport;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::FeedHandler;
-use super::asking::MESSAGE_BYTES_MAX;
-use super::hearsay::Membership;
+use super::membership::Membership;
 use super::message::{Envelope, PeerMessage};
+use super::read_client::MESSAGE_BYTES_MAX;
 use crate::cluster::gossip::ClusterKeyring;
 use crate::cluster::ownership::OwnershipHandle;
 use crate::listening::{BoundPort, PENDING_RESETS_MAX, RunningServer};

@@ -10,8 +10,8 @@ use featuregrid_protocol::position::offsets;
 use featuregrid_protocol::range::RangeSet;
 
 use super::VisibleOffsetsFn;
+use crate::ingest::context::IngestContext;
 use crate::ingest::reader::shard_positions;
-use crate::ingest::surroundings::IngestContext;
 use crate::ingest::worker::{Inbox, IngestWorker};
 use crate::routing::ReadRouter;
 use crate::state::progress::IngestProgress;

@@ -9,7 +9,7 @@ use thiserror::Error;
 use tokio::task::JoinSet;
 
 use crate::cluster::ownership::{OwnershipHandle, SnapshotLoadError};
-use crate::ingest::surroundings::StartPosition;
+use crate::ingest::context::StartPosition;
 use crate::state::plans::PlanRegistry;
 use crate::state::recovery::RecoveryTracker;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::time::Span;
 
-use super::described::{TIMESTAMP_TYPE, TopicConfig, TopicConfigResult};
+use super::topic_config::{TIMESTAMP_TYPE, TopicConfig, TopicConfigResult};
 
 /// Shorter retention leaves no time to repair an object store.
 const RETENTION_MIN: Span = Span::seconds(86_400);

@@ -5,7 +5,7 @@
 use featuregrid_protocol::plan::{LatenessClock, Plan, SourcePlan};
 use thiserror::Error;
 
-use super::described::{TIMESTAMP_TYPE, TopicConfigResult};
+use super::topic_config::{TIMESTAMP_TYPE, TopicConfigResult};
 
 const NEEDED: &str = "LogAppendTime";
 
@@ -66,8 +66,8 @@ mod tests {
     use featuregrid_protocol::definition;
     use featuregrid_protocol::ids::ControlIndex;
 
-    use super::super::described::TopicConfig;
     use super::*;
+    use crate::ingest::kafka::topic_config::TopicConfig;
     use crate::testing::DEFINITIONS;
 
     #[test]

@@ -14,7 +14,7 @@ use featuregrid_protocol::ids::Nonce;
 use tokio::time::Instant;
 
 use super::failure::causes;
-use super::wire::RequestCounter;
+use super::interceptors::RequestCounter;
 use super::{S3Failure, S3Store, retry};
 use crate::entropy;
 use crate::object_store::meter::StoreMeter;

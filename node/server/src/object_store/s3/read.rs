@@ -12,7 +12,7 @@ use featuregrid_protocol::limits::{OBJECT_BYTES_MAX, PART_BYTES_MAX};
 use featuregrid_protocol::time::{Span, Timestamp};
 use tokio::time::Instant;
 
-use super::wire::ServerTime;
+use super::interceptors::ServerTime;
 use super::{S3Failure, S3Store, retry};
 
 /// Keys per page: the S3 maximum.

@@ -22,13 +22,13 @@ use featuregrid_protocol::value::ValueStatus;
 use tokio::sync::Semaphore;
 use tracing::{Instrument as _, field};
 
-use super::refusal::FeastError;
+use super::error::FeastError;
 use super::reply;
 use super::request::{FeastQuery, parse_query};
 use crate::clock;
 use crate::node::Node;
 use crate::routing::{EntityLookup, RETRY_INTERVAL, ReadError, RoutedRead, ViewAnswer};
-use crate::telemetry::{PipelineStage, RequestOutcome, answered, traceparent, traces};
+use crate::telemetry::{PipelineStage, RequestOutcome, feature_status, traceparent, traces};
 
 const EVALUATION_TIME_HEADER: HeaderName = HeaderName::from_static("featuregrid-instant");
 pub(super) const JSON: [(HeaderName, HeaderValue); 1] =
@@ -147,14 +147,14 @@ async fn answer(state: &HandlerState, request: Request, deadline: Instant) -> Re
 }
 
 /// Counts the statuses that the reply has.
-fn count(counters: &answered::FeatureStatusCounters, query: &FeastQuery<'_>, answers: &[Vec<Vec<ViewAnswer>>]) {
+fn count(counters: &feature_status::FeatureStatusCounters, query: &FeastQuery<'_>, answers: &[Vec<Vec<ViewAnswer>>]) {
     for (group, rows) in query.groups.iter().zip(answers) {
         for (column, selection) in group.selections.iter().enumerate() {
             let mut counts = [0; ValueStatus::ALL.len()];
             for reading in rows.iter().flat_map(|views| &views[column].0.readings) {
                 counts[reading.status as usize] += 1;
             }
-            answered::add(counters, selection.view, counts);
+            feature_status::add(counters, selection.view, counts);
         }
     }
 }

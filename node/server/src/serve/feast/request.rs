@@ -16,9 +16,9 @@ use featuregrid_protocol::request::{self, RawRequestColumn, TypedRequestColumns}
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::super::wanted::RequestedResults;
-use super::refusal::FeastError;
+use super::error::FeastError;
 use crate::convert::json;
+use crate::serve::requested::RequestedResults;
 
 /// The body that Feast's clients send. Other fields are ignored.
 #[derive(Deserialize)]

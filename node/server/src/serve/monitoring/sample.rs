@@ -12,7 +12,7 @@ use crate::cluster::snapshots::SnapshotStats;
 use crate::ingest::LogError;
 use crate::node::Node;
 use crate::node::status::{NodeStatus, status};
-use crate::object_store::kept::SnapshotCacheStats;
+use crate::object_store::snapshot_cache::SnapshotCacheStats;
 use crate::routing::ReplicaState;
 use crate::telemetry::metrics::{ROW_OUTCOMES, SampledMetrics, labels, of, raise, seconds};
 use crate::telemetry::names;

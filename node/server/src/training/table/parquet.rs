@@ -19,7 +19,7 @@ use parquet::schema::types::ColumnPath;
 use serde_json::Value as Json;
 
 use crate::training::TrainingSet;
-use crate::training::answers::{TrainingColumn, TrainingValues};
+use crate::training::results::{TrainingColumn, TrainingValues};
 use crate::training::spine::SpineCells;
 
 /// Rows handed to the writer of a column at a time.

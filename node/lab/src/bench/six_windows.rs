@@ -2,7 +2,7 @@
 //! ladder.
 
 use featuregrid_protocol::definition;
-use featuregrid_protocol::diagnostics::mistake::DefinitionErrors;
+use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
 

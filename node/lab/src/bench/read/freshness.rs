@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 
-use crate::bench::traffic::ask::BenchClients;
+use crate::bench::traffic::clients::BenchClients;
 use crate::bench::traffic::latency::{LatencyPercentiles, median};
 use crate::bench::traffic::now;
 use crate::bench::traffic::pace::pace;

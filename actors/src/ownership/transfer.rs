@@ -1,5 +1,5 @@
 //! The transfer of a range between live nodes (PROTOCOLS C7): there is always a serving replica and never two owners.
-//! `giver` and `taker` track the phases of the two sides; [`RangeOwnership`](super::RangeOwnership) performs the writes.
+//! `source` and `target` track the phases of the two sides; [`RangeOwnership`](super::RangeOwnership) performs the writes.
 //!
 //! ```text
 //! source: prepare ->            stop effects, final snapshot, release by CAS -> released ->        hint 10 s -> forget
@@ -9,8 +9,8 @@
 //! target claims or the source reclaims. Messages only reduce latency: both sides repeat them, and the manifest
 //! decides.
 
-mod giver;
-mod taker;
+mod source;
+mod target;
 
-pub use giver::{TransferPhase, TransferSource};
-pub use taker::TransferTarget;
+pub use source::{TransferPhase, TransferSource};
+pub use target::TransferTarget;

@@ -5,7 +5,7 @@ use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::time::Timestamp;
 
-use super::gathered::RowTexts;
+use super::heap::RowTexts;
 use super::page::{EntityPage, PageMemory};
 use super::raw::{self, IncomingRow, RawRow, RawRows, RowOrder};
 use crate::aggregate::ValueCollection;

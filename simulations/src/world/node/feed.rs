@@ -11,8 +11,8 @@ use featuregrid_protocol::limits::{RING_CHUNKS_MAX, SUBSCRIPTIONS_MAX};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::range::RangeId;
 
-use super::reading::{ReaderOutbox, SimPartitionReader, SimReaderContext};
-use super::walk::SimPartitionDecoder;
+use super::decoder::SimPartitionDecoder;
+use super::partition_reader::{ReaderOutbox, SimPartitionReader, SimReaderContext};
 use super::{SimAction, SimNode, SimNodeContext};
 use crate::world::log::SimPartition;
 use crate::world::message::SimMessage;

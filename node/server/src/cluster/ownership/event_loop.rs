@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::ownership::engine::OwnershipEngine;
 use featuregrid_actors::ownership::placement::Rebalancer;
-use featuregrid_actors::ownership::planned_move::TransferPhase;
+use featuregrid_actors::ownership::transfer::TransferPhase;
 use featuregrid_actors::ownership::{LeaseLoss, OwnershipEffect, ProgressSource, ProposalOutcome, RangeRole};
 use featuregrid_actors::ports::{MonotonicTime, ObjectKey, StoreRequest};
 use featuregrid_protocol::control::{ControlChange, ControlEntry};
@@ -20,7 +20,7 @@ use featuregrid_protocol::time::Span;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
 
-use super::applying::{AppliedDefinitions, ApplyError, PendingApply};
+use super::pending_apply::{AppliedDefinitions, ApplyError, PendingApply};
 use super::{
     ClusterView, LivenessCheck, OwnershipSettings, OwnershipTaskError, PublishedState, START_TIMEOUT,
     SnapshotCommitError, SnapshotLoadError, StartedIncarnation, StoredSnapshot, TaskInput,

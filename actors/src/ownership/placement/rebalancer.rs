@@ -14,7 +14,7 @@ use super::{
     AnnouncedClaims, MemberIntent, MemberLiveness, Placement, PlacementCandidate, PlacementMember, fallback_owner,
 };
 use crate::ownership::engine::OwnershipEngine;
-use crate::ownership::planned_move::TransferPhase;
+use crate::ownership::transfer::TransferPhase;
 use crate::ownership::{OwnershipEffect, RangeOwnership};
 use crate::ports::MonotonicTime;
 

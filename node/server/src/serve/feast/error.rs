@@ -5,8 +5,8 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
 
-use super::super::wanted::UnknownName;
 use crate::routing::ReadError;
+use crate::serve::requested::UnknownName;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct FeastError {

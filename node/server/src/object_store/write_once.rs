@@ -8,7 +8,7 @@ use featuregrid_actors::ports::{ObjectKey, PutCondition, RequestIdAllocator};
 use featuregrid_protocol::codec::{self, CodecError, StoredRecord};
 use thiserror::Error;
 
-use super::decided::drive_write;
+use super::drive_write::drive_write;
 use super::object::ObjectStore;
 use crate::entropy;
 

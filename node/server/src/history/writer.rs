@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use super::chain::HistoryChain;
-use super::draft::HistoryFileBuilder;
+use super::file_builder::HistoryFileBuilder;
 use super::{EncodedHistoryFile, EventHistoryError};
 use crate::cluster::ownership::OwnershipHandle;
 use crate::ingest::{EventLog, LogEvent, PartitionBounds};

@@ -7,16 +7,16 @@ use featuregrid_protocol::ids::{ControlIndex, Incarnation};
 use featuregrid_protocol::limits::PROPOSE_RETRY_AFTER;
 use featuregrid_protocol::range::RangeId;
 
-use super::holdings::RangeOwnerships;
+use super::part_references::RangeOwnerships;
 use super::{BootPlan, BootStep, OTHER_MACHINE_IDS, OwnershipEngine, PendingProposal, RANGE_MACHINE_IDS};
 use crate::ownership::control::{ControlCoordinator, ControlParticipant, ControlProposal};
 use crate::ownership::garbage::GarbageCollector;
-use crate::ownership::tenure::OwnershipContext;
+use crate::ownership::range_ownership::OwnershipContext;
 use crate::ownership::{
     CommitError, LeaseHolder, LeaseLoss, LeaseTakeover, OwnershipEffect, OwnershipMessage, ProposalOutcome,
     RangeOwnership,
 };
-use crate::ports::gather::BatchGet;
+use crate::ports::batch_get::BatchGet;
 use crate::ports::{MonotonicTime, NonceGenerator, ObjectPrefix, RequestIdAllocator, StoreReply};
 
 impl OwnershipEngine {

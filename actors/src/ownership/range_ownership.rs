@@ -16,8 +16,8 @@ use thiserror::Error;
 
 use super::claim::{ClaimOutcome, ClaimRequest, RangeClaim};
 use super::commit::{CommitError, CommitOutcome, EncodedSnapshot, ManifestChange, ManifestCommit, VersionedManifest};
-use super::planned_move::{TransferPhase, TransferSource, TransferTarget};
 use super::takeover::FencedNodes;
+use super::transfer::{TransferPhase, TransferSource, TransferTarget};
 use super::{OwnershipEffect, OwnershipMessage};
 use crate::ports::{MonotonicTime, NonceGenerator, RequestIdAllocator, StoreReply};
 

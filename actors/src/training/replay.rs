@@ -12,7 +12,7 @@ use featuregrid_protocol::row::{RowBatch, RowHead};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::history::{TrainingHistory, TrainingHistoryError};
-use super::questions::{InternedCutoff, QueriedEntity, QueryHandler, TrainingMode, TrainingQuery};
+use super::queries::{InternedCutoff, QueriedEntity, QueryHandler, TrainingMode, TrainingQuery};
 use super::rows::RetainedRow;
 use super::visibility::VisiblePosition;
 use crate::shard::Shard;

@@ -11,7 +11,7 @@ use featuregrid_protocol::time::Timestamp;
 use parquet::errors::ParquetError;
 
 use super::EventHistoryError;
-use super::sheet::EventEncoder;
+use super::encoder::EventEncoder;
 
 /// A file being written, under one plan.
 pub struct HistoryFileBuilder {

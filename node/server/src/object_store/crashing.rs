@@ -11,9 +11,9 @@ use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::range::RangeId;
 use parking_lot::Mutex;
 
-use super::kept::SnapshotCacheStats;
 use super::meter::StoreUsage;
 use super::object::{BoxFuture, ObjectStore};
+use super::snapshot_cache::SnapshotCacheStats;
 use crate::crash::{self, CrashPoint};
 
 /// Polls of an upload before the crash. A few KB reach the kernel after two or three; a server's reply takes hundreds.

@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::message::{SimRead, SimReadReply};
 use super::{EPOCH, MachineState, SimEvent, SimWorld};
-use crate::environment::heap::SimMicros;
+use crate::environment::event_queue::SimMicros;
 use crate::invariants::ObservedFact;
 
 const INSPECT_INTERVAL: SimMicros = 350_000;

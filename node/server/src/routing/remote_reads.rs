@@ -16,7 +16,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::MutexGuard;
 
-use super::question::RemoteQuery;
+use super::remote_request::RemoteQuery;
 use super::{
     EntityLookup, RETRY_INTERVAL, ReadConsistency, ReadError, ReadRouter, RemoteReply, RemoteRequest, RoutedRead,
     ViewAnswer,

@@ -4,7 +4,7 @@ use std::fmt;
 
 use thiserror::Error;
 
-use super::place::{SourceText, TextLocation};
+use super::location::{SourceText, TextLocation};
 use super::suggest;
 use crate::limits;
 

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::environment::heap::SimMicros;
+use crate::environment::event_queue::SimMicros;
 use crate::invariants::{self, ObservedFact, SimInvariant};
 use crate::report::{InvariantViolation, RunReport};
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use featuregrid_actors::ownership::engine::IdleAdvanceError;
-use featuregrid_actors::snapshot::cadence::SnapshotScheduler;
+use featuregrid_actors::snapshot::scheduler::SnapshotScheduler;
 use featuregrid_protocol::range::RangeId;
 use parking_lot::Mutex;
 

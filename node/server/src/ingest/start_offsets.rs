@@ -8,7 +8,7 @@ use featuregrid_protocol::control::PartitionStart;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 
 use crate::object_store::object::ObjectStore;
-use crate::object_store::once::{WriteOnceError, get_or_create};
+use crate::object_store::write_once::{WriteOnceError, get_or_create};
 
 #[derive(Clone, Debug)]
 pub struct StartOffsets(Arc<dyn ObjectStore>);

@@ -3,8 +3,8 @@
 use super::{HopSetting, WindowOptions};
 use crate::definition::shape::{SectionKeys, YamlSection, duration, nonzero_duration, reject};
 use crate::definition::yaml::{YamlNode, YamlValue};
-use crate::diagnostics::mistake::{ErrorCollector, quoted};
-use crate::diagnostics::place::{LocatedText, TextLocation};
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::diagnostics::suggest;
 use crate::limits;
 use crate::plan::{CalendarUnit, CalendarWindow, LadderLevel, SessionWindow, Window, default_hop};

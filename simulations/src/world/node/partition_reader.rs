@@ -10,7 +10,7 @@ use featuregrid_protocol::ids::{Incarnation, Offset, PartitionId};
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::time::Timestamp;
 
-use super::walk::{RecordsDeleted, SimPartitionDecoder};
+use super::decoder::{RecordsDeleted, SimPartitionDecoder};
 use crate::world::log::SimLog;
 
 #[derive(Debug)]

@@ -13,7 +13,7 @@ use featuregrid_protocol::wire::peer::peer_client::PeerClient;
 use parking_lot::Mutex;
 use tonic::transport::{Channel, Endpoint};
 
-use super::hearsay::Membership;
+use super::membership::Membership;
 use crate::cluster::gossip::ClusterKeyring;
 use crate::routing::{RemoteReply, RemoteRequest};
 use crate::tls::NodeDialer;

@@ -4,7 +4,7 @@ use featuregrid_protocol::plan::{CalendarUnit, CalendarWindow};
 use featuregrid_protocol::time::{Span, Timestamp, zone};
 use jiff::tz::TimeZone;
 
-use crate::window::floor;
+use crate::timestamp::floor;
 
 const DAY: i64 = 24 * 3600;
 

@@ -221,7 +221,7 @@ impl<'a> ReferenceState<'a> {
             let is_rounded =
                 !is_exact && ladders.iter().any(|rows| newest_tiled(rows, t_max - raw_for) >= Some(requested));
             if is_rounded {
-                (window::floor(requested, limits::EVALUATION_TIME_STEP), EdgePrecision::Rounded)
+                (crate::timestamp::floor(requested, limits::EVALUATION_TIME_STEP), EdgePrecision::Rounded)
             } else {
                 (requested, EdgePrecision::Exact)
             }
@@ -390,7 +390,7 @@ fn without_value(status: ValueStatus, partial_coverage: bool) -> FeatureReading 
 fn longest_tail(ladder: &LadderPlan, rows: &[&ReferenceRow], t: Timestamp) -> Timestamp {
     match ladder.levels.last() {
         Some(level) if ladder.exact => window::begin_exact((level.span, level.hop), t, rows.iter().map(|row| row.ts)).0,
-        Some(level) if !ladder.lifetime => window::floor(t - level.span, level.hop),
+        Some(level) if !ladder.lifetime => crate::timestamp::floor(t - level.span, level.hop),
         _ => Timestamp::MIN,
     }
 }

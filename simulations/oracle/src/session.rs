@@ -8,7 +8,7 @@
 use featuregrid_protocol::plan::SessionWindow;
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use crate::window::floor;
+use crate::timestamp::floor;
 
 /// Bounds at `t` of the open session, or of the last closed one if `is_last`; empty if there is none.
 pub(crate) fn edges(

@@ -1,6 +1,6 @@
 //! Parses event timestamps from JSON, with naive date arithmetic.
 
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::time::{Span, Timestamp};
 
 use crate::json::ReferenceJson;
 
@@ -106,6 +106,14 @@ fn days_of(year: i64, month: i64) -> i64 {
         4 | 6 | 9 | 11 => 30,
         _ => 31,
     }
+}
+
+/// The largest multiple of `step` that is not after `t`.
+pub(crate) fn floor(t: Timestamp, step: Span) -> Timestamp {
+    let t = i128::from(t.0);
+    let step = i128::from(step.0);
+    let floored = t.div_euclid(step) * step;
+    Timestamp(i64::try_from(floored).unwrap_or(i64::MIN))
 }
 
 #[cfg(test)]

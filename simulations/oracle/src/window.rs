@@ -4,6 +4,7 @@ use featuregrid_protocol::limits;
 use featuregrid_protocol::plan::{ExponentialDecay, LadderLevel, Window};
 use featuregrid_protocol::time::{Span, Timestamp};
 
+use crate::timestamp::floor;
 use crate::{calendar, session};
 
 /// Start and exclusive end of a window at `t`. `times` are the event times of all rows.
@@ -70,12 +71,4 @@ pub(crate) fn begin_exact(
     let rounded = floor(t - span, hop);
     let about = rows.filter(|ts| rounded <= *ts && *ts < rounded + hop).count();
     if about > limits::EXACT_ROWS_MAX { (rounded, true) } else { (begin, false) }
-}
-
-/// The largest multiple of `step` that is not after `t`.
-pub(crate) fn floor(t: Timestamp, step: Span) -> Timestamp {
-    let t = i128::from(t.0);
-    let step = i128::from(step.0);
-    let floored = t.div_euclid(step) * step;
-    Timestamp(i64::try_from(floored).unwrap_or(i64::MIN))
 }

@@ -6,8 +6,8 @@
 //!
 //! An [`RecordDecoder`] processes one partition in offset order. Live reads and replays produce the same rows, because
 //! they depend only on the plan and the starting [`PartitionPosition`](featuregrid_protocol::position). [`JsonDecoder`]
-//! parses payloads, `typed` converts fields, `project` builds rows, a [`DecodedChunk`] collects them, and [`LogEndHistory`] bounds
-//! staleness.
+//! parses payloads, `typed` converts fields, `project` builds rows, a [`DecodedChunk`] collects them, and
+//! [`LogEndHistory`] bounds staleness.
 
 mod chunk;
 mod json;

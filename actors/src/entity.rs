@@ -1,9 +1,9 @@
 //! The state of an entity: one page per view and ladder. An entity is identified by its view and canonical key bytes,
 //! independently of node and range.
 //!
-//! [`EntityPage::apply_row`] applies one row without consulting a clock, an index or another entity. The physical state of a page
-//! (untiled rows, unfolded tiles, cell width) is not observable: every read and encoding first folds the page to T(v),
-//! the maximum event time at offsets v.
+//! [`EntityPage::apply_row`] applies one row without consulting a clock, an index or another entity. The physical state
+//! of a page (untiled rows, unfolded tiles, cell width) is not observable: every read and encoding first folds the page
+//! to T(v), the maximum event time at offsets v.
 //!
 //! - `page`, `raw`, `tiles`, `rows`, `heap`: the memory layout.
 //! - `apply_row`, `fold`, `weight`: adding rows, coarsening tiles, preventing overflow.

@@ -1,7 +1,7 @@
 //! Compiles expressions to closures over a row of typed cells.
 //!
-//! Operations, cell indexes, scales and literals are resolved at compile time. A row is a slice of [`ExpressionCell`]s, each
-//! decoded once however many expressions use it; field texts are borrowed. The semantics are defined in
+//! Operations, cell indexes, scales and literals are resolved at compile time. A row is a slice of [`ExpressionCell`]s,
+//! each decoded once however many expressions use it; field texts are borrowed. The semantics are defined in
 //! [`featuregrid_protocol::expression`].
 //!
 //! - `logic`, `exact`, `float`, `timestamp`, `text`: the operations of each result type.

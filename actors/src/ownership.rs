@@ -1,11 +1,12 @@
-//! Protocol C: leases, claims, commits, transfers and takeovers.
+//! Range ownership (protocol C): leases, claims, commits, transfers and takeovers. [`engine`] runs them for one node,
+//! together with the [`control`] log (protocol B) and the [`garbage`] collector; [`placement`] selects the owners.
 //!
 //! A node may act on a range only while its lease is valid and the range's manifest names it as owner.
 //!
-//! [`LeaseHolder`] renews this incarnation's lease; [`LeaseObserver`] and [`LeaseTakeover`] fence that of a failed one. Per
-//! range, [`RangeClaim`] acquires ownership, [`ManifestCommit`] writes a snapshot or releases the range, [`transfer`] hands it
-//! over, and [`RangeOwnership`] runs one of these at a time. [`RangeRestore`] reads a snapshot back. The positions of idle ranges
-//! are stored in the lease, so fencing freezes them (traces C4 to C6).
+//! [`LeaseHolder`] renews this incarnation's lease; [`LeaseObserver`] and [`LeaseTakeover`] fence that of a failed one.
+//! Per range, [`RangeClaim`] acquires ownership, [`ManifestCommit`] writes a snapshot or releases the range,
+//! [`transfer`] hands it over, and [`RangeOwnership`] runs one of these at a time. [`RangeRestore`] reads a snapshot
+//! back. The positions of idle ranges are stored in the lease, so fencing freezes them (traces C4 to C6).
 
 pub mod claim;
 pub mod commit;

@@ -1,7 +1,7 @@
 //! A shard: the entities of several ranges.
 //!
-//! Frames are applied unchecked, because `feed::FeedReceiver` has admitted them. Each range has its own plan and frontier,
-//! because a replaying range may lag behind.
+//! Frames are applied unchecked, because `feed::FeedReceiver` has admitted them. Each range has its own plan and
+//! frontier, because a replaying range may lag behind.
 //!
 //! - `range`, `slab`, `router`, `frontier`, `layout`: data structures.
 //! - `apply`, `read`: applying frames and reading features.

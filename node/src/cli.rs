@@ -1,7 +1,7 @@
 //! The command line: arguments, output and exit codes of every command.
 //!
-//! Results go to stdout, everything else to stderr. With `-o json`, the last line on stdout is a JSON object. The exit code is 0
-//! only if the command succeeded and its checks passed.
+//! Results go to stdout, everything else to stderr. With `-o json`, the last line on stdout is a JSON object. The exit
+//! code is 0 only if the command succeeded and its checks passed.
 
 mod actor;
 mod apply;
@@ -64,19 +64,20 @@ struct CliArguments {
 enum CliCommand {
     /// Check a definitions file.
     ///
-    /// Prints all errors, or the views with their features and the largest size that the state of one entity can reach. That size
-    /// follows from the windows alone: at most so many tiles of each level, raw events, the key, and the position in each partition.
-    /// A view whose entities could exceed the limit is refused.
+    /// Prints all errors, or the views with their features and the largest size that the state of one entity can reach.
+    /// That size follows from the windows alone: at most so many tiles of each level, raw events, the key, and the
+    /// position in each partition. A view whose entities could exceed the limit is refused.
     Validate(definitions::ValidateArguments),
     /// Show what a change of definitions does and how much memory it takes.
     ///
-    /// Each changed feature either has its whole history at once, starts empty when the change is applied, or is refused.
+    /// Each changed feature either has its whole history at once, starts empty when the change is applied, or is
+    /// refused.
     Plan(definitions::PlanArguments),
     /// Evaluate definitions on files of events, without a node.
     ///
-    /// Prints one JSON object for each row of the spine, in the same order: its keys and `as_of`, then three objects with an entry
-    /// for each feature: `features` (value or null), `status`, and `flags` (a list of rounded, inexact_input, partial_coverage;
-    /// usually empty).
+    /// Prints one JSON object for each row of the spine, in the same order: its keys and `as_of`, then three objects
+    /// with an entry for each feature: `features` (value or null), `status`, and `flags` (a list of rounded,
+    /// inexact_input, partial_coverage; usually empty).
     Eval(eval::EvalArguments),
     /// Print the JSON schema of definitions files, for editors.
     Schema,
@@ -84,13 +85,13 @@ enum CliCommand {
     Ops(ops::OpsArguments),
     /// Run a node.
     ///
-    /// The node reads the topics of its definitions and answers reads until it gets SIGTERM or Ctrl-C. Without --brokers, a file in
-    /// --data replaces the topics; `featuregrid push` appends to it.
+    /// The node reads the topics of its definitions and answers reads until it gets SIGTERM or Ctrl-C. Without
+    /// --brokers, a file in --data replaces the topics; `featuregrid push` appends to it.
     Serve(serve::ServeArguments),
     /// Check what a node needs before it is started.
     ///
-    /// Takes the flags of `featuregrid serve` and checks definitions, topics, certificates, the object store, the clock and the
-    /// addresses of other nodes. Exit code 0 if nothing is bad.
+    /// Takes the flags of `featuregrid serve` and checks definitions, topics, certificates, the object store, the clock
+    /// and the addresses of other nodes. Exit code 0 if nothing is bad.
     Doctor(doctor::DoctorArguments),
     /// Show settings, their defaults and their origin.
     #[command(subcommand)]
@@ -101,8 +102,8 @@ enum CliCommand {
     Demo(demo::DemoArguments),
     /// Append simulated payments, sensor readings or clicks to a topic.
     ///
-    /// Without --rate and --duration, records are appended as fast as the brokers accept them, and their event times are spread over
-    /// the last two days. With one of them, records are appended at that rate with the current time.
+    /// Without --rate and --duration, records are appended as fast as the brokers accept them, and their event times
+    /// are spread over the last two days. With one of them, records are appended at that rate with the current time.
     Produce(produce::ProduceArguments),
     /// Append one event and show the features of its entity before and after it.
     Push(push::PushArguments),
@@ -126,12 +127,14 @@ enum CliCommand {
     Move(members::MoveArguments),
     /// Move everything off a node that is to be removed.
     ///
-    /// The node also gives up its place in the cluster. SIGTERM hands over the ranges too, but keeps the place free for a restart.
+    /// The node also gives up its place in the cluster. SIGTERM hands over the ranges too, but keeps the place free for
+    /// a restart.
     Drain(members::DrainArguments),
     /// Apply new definitions to a running cluster.
     ///
-    /// All nodes pause their log readers until each has reported its offsets; reads continue. New features count the events from the
-    /// printed offsets on. To go back, apply the previous file: that is another change, and what it adds begins empty.
+    /// All nodes pause their log readers until each has reported its offsets; reads continue. New features count the
+    /// events from the printed offsets on. To go back, apply the previous file: that is another change, and what it
+    /// adds begins empty.
     Apply(apply::ApplyArguments),
     /// Print the definitions of a running cluster.
     Definitions(apply::DefinitionsArguments),
@@ -149,8 +152,8 @@ enum CliCommand {
     Actor(actor::ActorCommand),
     /// Run a load test: append records and read features at fixed rates.
     ///
-    /// Each request is sent at its scheduled time, and its latency counts from then. Exit code 0 only if no read failed and no value
-    /// differed.
+    /// Each request is sent at its scheduled time, and its latency counts from then. Exit code 0 only if no read failed
+    /// and no value differed.
     Load(load::LoadArguments),
     /// Check the object store, TLS and the cluster.
     #[command(subcommand)]
@@ -165,7 +168,8 @@ enum CliCommand {
     Sim(sim::SimulatorCommand),
     /// Print a completion script for a shell.
     ///
-    /// bash: `source <(featuregrid completions bash)`. For zsh and fish, write it to the folder from which the shell loads completions.
+    /// bash: `source <(featuregrid completions bash)`. For zsh and fish, write it to the folder from which the shell
+    /// loads completions.
     Completions(completions::CompletionsArguments),
     /// Print the reference of all commands.
     #[command(hide = true)]

@@ -2,7 +2,7 @@
 //!
 //! The stages are `yaml` (a tree with locations), `draft` (syntax checks, using `shape`) and `compile` (names, types,
 //! columns, ladders). Each continues after an error where possible, so that one run reports all errors. `change`
-//! compares two plans, and `suggest` proposes corrections of misspelled names.
+//! compares two plans.
 
 mod change;
 mod compile;

@@ -1,5 +1,5 @@
-//! Errors in definitions and expressions: their text ([`errors`]), their line and column ([`location`]), and suggestions
-//! for misspelt names ([`suggest`]).
+//! Errors in definitions and expressions: their text ([`errors`]), their line and column ([`location`]), and
+//! suggestions for misspelt names ([`suggest`]).
 
 pub mod errors;
 pub(crate) mod location;

@@ -191,7 +191,7 @@ pub enum ExpressionFunction {
     /// Whether the regular expression, a literal, matches somewhere.
     Matches,
     /// The difference of two timestamps, in seconds as decimal(6).
-    Between,
+    Between, // The name is part of stored column ids.
     /// A date or time component of a timestamp in a time zone.
     Calendar(DatePart, String),
     /// The number of bounds (the remaining arguments, ascending literals) that are at most the first argument.

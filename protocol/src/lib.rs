@@ -6,7 +6,7 @@
 //! | source | a topic with its fields, event timestamp and allowed lateness | [`plan::SourcePlan`] |
 //! | record / event | as read from the log / decoded and timestamped | [`row`] |
 //! | feature view | entity, source, filter and aggregations | [`plan::ViewPlan`] |
-//! | derived / on-demand feature | expression over features / also over request values | [`plan::Derived`], [`request`] |
+//! | derived / on-demand feature | expression over features / also over request values | [`plan::DerivedFeature`], [`request`] |
 //! | measure | (filter, value, numeric domain): one column of accumulators | [`plan::Measure`] |
 //! | window, hop | the time interval that is aggregated / the granularity of its tail edge | [`plan::Window`] |
 //! | ladder | the tiles of an entity, from fine (recent) to coarse (old) | [`plan::LadderPlan`] |

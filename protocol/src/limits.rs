@@ -216,8 +216,8 @@ pub const PATTERN_BYTES_MAX: usize = 1 << 20;
 pub const FEATURES_PER_VIEW_MAX: usize = 1024;
 /// Request values that one view declares: a request of a model has tens of columns.
 pub const REQUEST_VALUES_PER_VIEW_MAX: usize = 256;
-/// Request values of one read, columns times entities: with [`READ_ENTITIES_MAX`] entities 64 columns, and then 10 MB in
-/// memory for each view that declares all of them.
+/// Request values of one read, columns times entities: with [`READ_ENTITIES_MAX`] entities 64 columns, and then 10 MB
+/// in memory for each view that declares all of them.
 pub const REQUEST_VALUES_MAX: usize = 1 << 18;
 /// Length of a text request value. Each is copied and scanned during a read; literals in expressions are shorter.
 pub const REQUEST_TEXT_BYTES_MAX: usize = 4096;

@@ -358,8 +358,8 @@ pub enum JoinKey {
 /// One tile ladder: the levels its windows need, finest first, and the columns it keeps.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LadderPlan {
-    /// Finest first; level 0 has a hop that divides [`limits::EVALUATION_TIME_STEP`]; each hop divides the next; no span is shorter
-    /// than the one before.
+    /// Finest first; level 0 has a hop that divides [`limits::EVALUATION_TIME_STEP`]; each hop divides the next; no
+    /// span is shorter than the one before.
     pub levels: Vec<LadderLevel>,
     /// Whether lifetime features use it. If so, tiles that leave level 0 are also merged into a permanent aggregate in
     /// the header.
@@ -427,8 +427,8 @@ impl LadderLevel {
     }
 
     /// Tiles that start before the returned time have left the level when T is `t_max`, since no supported read needs
-    /// them at this resolution. The slack is widened to a whole [`limits::EVALUATION_TIME_STEP`], so that an evaluation time
-    /// that is rounded down is still covered.
+    /// them at this resolution. The slack is widened to a whole [`limits::EVALUATION_TIME_STEP`], so that an evaluation
+    /// time that is rounded down is still covered.
     #[must_use]
     pub fn boundary(self, t_max: Timestamp, slack: Span) -> Timestamp {
         ((t_max - slack).floor(limits::EVALUATION_TIME_STEP) - self.span).floor(self.hop)
@@ -523,8 +523,8 @@ pub enum Window {
         /// If set, only rows with `floor_hop(t - span) <= ts < t` count.
         within: Option<LadderLevel>,
     },
-    /// `ts < t`, with weights that halve every half-life: see [`ExponentialDecay`]. Rows older than [`limits::DECAY_PERIODS_MAX`]
-    /// half-lives are ignored.
+    /// `ts < t`, with weights that halve every half-life: see [`ExponentialDecay`]. Rows older than
+    /// [`limits::DECAY_PERIODS_MAX`] half-lives are ignored.
     Decay(ExponentialDecay),
 }
 
@@ -589,9 +589,10 @@ impl Window {
 
 /// Exponential decay of row weights.
 ///
-/// Time is cut into half-lives that begin at multiples of one. In each of them weights rise from 2^24 to almost 2^25, in
-/// 2^20 steps: with `f = floor((ts mod half_life) x 2^20 / half_life)` the weight `w(ts)` is `floor(2^24 x 2^(f / 2^20))`.
-/// At `t` a row of `ts` counts `w(ts) / w(t)`, halved for each half-life that begins after `ts` and not after `t`.
+/// Time is cut into half-lives that begin at multiples of one. In each of them weights rise from 2^24 to almost 2^25,
+/// in 2^20 steps: with `f = floor((ts mod half_life) x 2^20 / half_life)` the weight `w(ts)` is `floor(2^24 x 2^(f /
+/// 2^20))`. At `t` a row of `ts` counts `w(ts) / w(t)`, halved for each half-life that begins after `ts` and not after
+/// `t`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ExponentialDecay {
     pub half_life: Span,

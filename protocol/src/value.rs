@@ -92,8 +92,8 @@ pub enum EdgePrecision {
 /// One feature of a reply.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct FeatureReading {
-    /// Null for [`ValueStatus::NullValue`], [`ValueStatus::NotFound`] and [`ValueStatus::OutOfRange`]. [`ValueStatus::OutsideMaxAge`]
-    /// leaves the value unchanged, so it may be null too.
+    /// Null for [`ValueStatus::NullValue`], [`ValueStatus::NotFound`] and [`ValueStatus::OutOfRange`].
+    /// [`ValueStatus::OutsideMaxAge`] leaves the value unchanged, so it may be null too.
     pub value: Value,
     pub status: ValueStatus,
     /// An input in the window was not a finite number of the domain.

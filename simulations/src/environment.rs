@@ -1,4 +1,5 @@
-//! The environment of simulated nodes: virtual time ([`event_queue`]), the network ([`net`]) and the object store ([`store`]).
+//! The environment of simulated nodes: virtual time ([`event_queue`]), the network ([`net`]) and the object store
+//! ([`store`]).
 
 pub mod event_queue;
 pub mod net;

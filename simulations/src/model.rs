@@ -1,10 +1,11 @@
-//! A model checker for ownership and transfer of one range between two nodes. It visits every state within a [`ModelBounds`].
+//! A model checker for ownership and transfer of one range between two nodes. It visits every state within a
+//! [`ModelBounds`].
 //!
-//! Each process runs the product's [`OwnershipEngine`](featuregrid_actors::ownership::engine::OwnershipEngine), and the store enforces the port's
-//! write conditions. Time advances in steps, 10 % faster on one node (5 % drift each way). Within a step, everything in
-//! flight may arrive in any order, and a bounded number of faults may occur: a request, reply or message is lost or
-//! late; a write is applied after it timed out; a process pauses, possibly forever, loses access to the store, or is
-//! reported as dead. Another process may then start on its node.
+//! Each process runs the product's [`OwnershipEngine`](featuregrid_actors::ownership::engine::OwnershipEngine), and the
+//! store enforces the port's write conditions. Time advances in steps, 10 % faster on one node (5 % drift each way).
+//! Within a step, everything in flight may arrive in any order, and a bounded number of faults may occur: a request,
+//! reply or message is lost or late; a write is applied after it timed out; a process pauses, possibly forever, loses
+//! access to the store, or is reported as dead. Another process may then start on its node.
 //!
 //! Checked in every state: only the process named by the manifest may have effects; epochs rise by one; durable offsets
 //! never decrease; a manifest names only existing parts; and without further faults the range can be served again.

@@ -1,9 +1,9 @@
 //! The simulator's event loop and environment, driven by one event queue and one seed. The checks are in
 //! [`crate::invariants`].
 //!
-//! - Environment: [`heap`], [`clock`], [`log`], [`store`], [`net`], [`faults`].
+//! - Environment: [`crate::environment`], [`clock`], [`log`], [`faults`].
 //! - Participants: [`node`], [`message`], [`plan_cache`], [`producer`], [`clients`].
-//! - Observation: [`observer`], [`reference`], [`inspection`], [`durable`].
+//! - Observation: [`observer`], [`mod@reference`], [`inspection`], [`durable`].
 
 pub mod clock;
 pub mod durable;

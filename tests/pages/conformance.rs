@@ -1,8 +1,8 @@
 //! Regression tests for bugs of other feature platforms.
 //!
-//! The comment of each test names the source, the bug and the rule that prevents it here. The scripts use the language and
-//! the definitions of the documentation's examples and run like them: through the decoder and the shard of a node, as a
-//! training set, in other orders of partitions, and through `eval` if a file can represent them.
+//! The comment of each test names the source, the bug and the rule that prevents it here. The scripts use the language
+//! and the definitions of the documentation's examples and run like them: through the decoder and the shard of a node,
+//! as a training set, in other orders of partitions, and through `eval` if a file can represent them.
 //!
 //! Not covered: sessions with late events, the edges of `hop: exact`, and one key shared by several shards.
 //! `featuregrid bench fold --keys 1,5,10000` measures the time per key.
@@ -82,8 +82,8 @@ fn world(text: &str) -> ScriptRunner {
 /// zipline-ai/chronon#1356: an event at exactly `t` was in the window online and not offline, until windows became
 /// `[t - w, t)` in both.
 ///
-/// Reads and training sets count `floor_h(t - w) <= ts < t`, one microsecond before, at and after each event and each time
-/// at which it expires.
+/// Reads and training sets count `floor_h(t - w) <= ts < t`, one microsecond before, at and after each event and each
+/// time at which it expires.
 #[test]
 fn an_event_at_an_edge_is_on_the_same_side_online_and_in_training() {
     // Only lifetime contains the oldest event when the others arrive.
@@ -115,8 +115,8 @@ fn an_event_at_an_edge_is_on_the_same_side_online_and_in_training() {
     assert_eq!(check_script(&text), reads);
 }
 
-/// airbnb/chronon#1110: the source's timestamp selected the window, a transformed event time the tile, so an event could be in
-/// the tile of another window.
+/// airbnb/chronon#1110: the source's timestamp selected the window, a transformed event time the tile, so an event
+/// could be in the tile of another window.
 ///
 /// Only the declared event timestamp counts. The append time changes no value and no byte of state.
 #[test]
@@ -136,8 +136,8 @@ fn event_time_is_the_only_clock() {
     assert_eq!(world(text).digest(), world(&as_they_happened).digest());
 }
 
-/// zipline-ai/chronon#2022, #2023, #2037, #2038: windows of a key without new events did not expire, until timers were added,
-/// which fired late and for several hops at once.
+/// zipline-ai/chronon#2022, #2023, #2037, #2038: windows of a key without new events did not expire, until timers were
+/// added, which fired late and for several hops at once.
 ///
 /// A value depends on the evaluation time: expiry needs neither events nor timers, and reads do not change state.
 #[test]
@@ -162,7 +162,8 @@ fn an_idle_key_shrinks_without_an_event_or_a_timer() {
     assert_eq!(world(text).snapshot(), world(&without_reads).snapshot());
 }
 
-/// zipline-ai/chronon#1680: events were accepted for a day, and one that was hours late counted in a window of one hour.
+/// zipline-ai/chronon#1680: events were accepted for a day, and one that was hours late counted in a window of one
+/// hour.
 ///
 /// An admitted late event, seconds to days behind, changes only the windows that contain its event time.
 #[test]
@@ -185,7 +186,8 @@ fn late_event_counts_only_in_windows_that_contain_it() {
 
 /// zipline-ai/chronon#1680: on a day without events of a key, the result of the day before stayed.
 ///
-/// Days without events are empty for each type of day window, also after events of other keys and after new events of the key.
+/// Days without events are empty for each type of day window, also after events of other keys and after new events of
+/// the key.
 #[test]
 fn days_without_events_are_empty() {
     check_script(
@@ -203,8 +205,8 @@ fn days_without_events_are_empty() {
     );
 }
 
-/// zipline-ai/chronon#2037, #2024: after a crash, events were replayed into tiles that contained them, and windows counted
-/// them twice "until eviction corrects".
+/// zipline-ai/chronon#2037, #2024: after a crash, events were replayed into tiles that contained them, and windows
+/// counted them twice "until eviction corrects".
 ///
 /// For each time of the snapshot and each time of the crash, the restored state has the same bytes.
 #[test]
@@ -259,8 +261,8 @@ fn a_crash_at_any_point_counts_nothing_twice() {
 
 /// zipline-ai/chronon#1627: one event from the future started a new day for all keys.
 ///
-/// An event more than `max_skew` ahead is a dead letter. It does not change the maximum event time, so later events are not
-/// late and no new day begins. An event that is less ahead counts from its event time on.
+/// An event more than `max_skew` ahead is a dead letter. It does not change the maximum event time, so later events are
+/// not late and no new day begins. An event that is less ahead counts from its event time on.
 #[test]
 fn future_event_does_not_advance_maximum_event_time() {
     check_script(
@@ -283,8 +285,8 @@ fn future_event_does_not_advance_maximum_event_time() {
 /// Tecton's `AggregationLeadingEdge`: "now" was the latest event of the stream in one release and the wall clock in the
 /// next, with different values if the stream lags (2 or 4 in its documentation).
 ///
-/// A reply contains the evaluation time and the entity's newest event. Clients can read at either time, and reads without
-/// `as_of` include events ahead of the clock.
+/// A reply contains the evaluation time and the entity's newest event. Clients can read at either time, and reads
+/// without `as_of` include events ahead of the clock.
 #[test]
 fn reply_has_evaluation_time_and_newest_event_time() {
     check_script(
@@ -301,8 +303,8 @@ fn reply_has_evaluation_time_and_newest_event_time() {
     );
 }
 
-/// feast-dev/feast#6615: a training row contained a correction that was written after the row's time, so models were trained on
-/// values that had not been available.
+/// feast-dev/feast#6615: a training row contained a correction that was written after the row's time, so models were
+/// trained on values that had not been available.
 ///
 /// `as-known` returns the values that were served, `as-happened` includes all corrections.
 #[test]
@@ -323,10 +325,11 @@ fn a_correction_does_not_leak_into_what_was_known() {
     assert_eq!(reproduced, 3);
 }
 
-/// 4paradigm/OpenMLDB#2484, #2485, #2313: a pre-aggregation added to a table with rows was refused, ignored these rows, or was
-/// wrong between buckets and rows.
+/// 4paradigm/OpenMLDB#2484, #2485, #2313: a pre-aggregation added to a table with rows was refused, ignored these rows,
+/// or was wrong between buckets and rows.
 ///
-/// A new feature over stored values equals one that was defined from the start. Others have the flag `partial_coverage`.
+/// A new feature over stored values equals one that was defined from the start. Others have the flag
+/// `partial_coverage`.
 #[test]
 fn feature_added_to_existing_keys_matches_a_replay() {
     let text = "

@@ -150,8 +150,8 @@ impl ExampleScript {
         self.lines.iter().map(|(_, line)| count(line)).sum()
     }
 
-    /// Whether `eval` can run it: one partition, no headers, no clock, no changes, and all reads exact and after the last
-    /// event.
+    /// Whether `eval` can run it: one partition, no headers, no clock, no changes, and all reads exact and after the
+    /// last event.
     pub(super) fn is_supported_by_eval(&self) -> bool {
         let last = self.lines.iter().rposition(|(_, line)| line.partition().is_some());
         let first = self.lines.iter().position(|(_, line)| line.as_read().is_some());

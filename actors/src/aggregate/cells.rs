@@ -199,8 +199,8 @@ pub fn narrow_bytes(has_value: bool, keeps: AccumulatorSet) -> usize {
 /// Size of a stored row: time, partition, offset, number.
 const ROW_WORDS: usize = 4;
 
-/// Words of a sum of weights, of weighted numbers or of weighted squares: a weight has 25 bits, a square 127, and there are
-/// at most 2^64 rows.
+/// Words of a sum of weights, of weighted numbers or of weighted squares: a weight has 25 bits, a square 127, and there
+/// are at most 2^64 rows.
 const WEIGHT_WORDS: usize = 4;
 
 /// Least significant word first.

@@ -1,6 +1,7 @@
 //! Compilation common to all types: inputs, null, conditionals and the propagation of absent values.
 //!
-//! A nested closure call costs more than most operations, so an [`CompiledOperand`] reads fields and constants without one.
+//! A nested closure call costs more than most operations, so an [`CompiledOperand`] reads fields and constants without
+//! one.
 
 use std::sync::Arc;
 

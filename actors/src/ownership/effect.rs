@@ -30,15 +30,15 @@ pub enum OwnershipEffect {
     Restore,
     /// Send, apply and serve from now on, but not past a hold.
     Run,
-    /// The lease is lost for good. Continuing requires a new engine; until that emits [`OwnershipEffect::Restore`], applied and
-    /// served state is provisional.
+    /// The lease is lost for good. Continuing requires a new engine; until that emits [`OwnershipEffect::Restore`],
+    /// applied and served state is provisional.
     End(LeaseLoss),
 
-    /// Stop sending and applying immediately, then respond with `OwnershipEngine::on_held` and the next offsets after everything
-    /// sent or applied. Nothing may pass `OwnershipEngine::limit` until the decision.
+    /// Stop sending and applying immediately, then respond with `OwnershipEngine::on_held` and the next offsets after
+    /// everything sent or applied. Nothing may pass `OwnershipEngine::limit` until the decision.
     Hold { index: ControlIndex },
-    /// The entry is in force from `at` on: compile it, add it to the [`ActivationHistory`](crate::ownership::control::ActivationHistory), and switch
-    /// at these offsets. Ends its hold.
+    /// The entry is in force from `at` on: compile it, add it to the
+    /// [`ActivationHistory`](crate::ownership::control::ActivationHistory), and switch at these offsets. Ends its hold.
     Activate { entry: ControlEntry, at: OffsetVector },
     /// The entry was aborted. Ends its hold.
     Abort { index: ControlIndex },
@@ -58,7 +58,8 @@ pub enum OwnershipEffect {
     ResumeEffects { range: RangeId },
     /// State up to `v` is durable.
     Committed { range: RangeId, epoch: Epoch, v: OffsetVector },
-    /// The node record was stored in the lease: these ranges are durable up to their positions in `OwnershipEngine::manifest`.
+    /// The node record was stored in the lease: these ranges are durable up to their positions in
+    /// `OwnershipEngine::manifest`.
     Recorded { ranges: Vec<RangeId> },
     /// This node no longer owns the range. Its replica continues as a standby until [`OwnershipEffect::Forget`].
     Demote {

@@ -2,10 +2,11 @@
 //! control log, and claims, commits and transfers ranges. It only sequences the state machines that implement these
 //! steps.
 //!
-//! The caller invokes an input method with its monotonic time, executes the returned [`OwnershipEffect`]s in order, and calls
-//! [`OwnershipEngine::tick`] at least every 50 ms. Each effect is returned once, and late replies are dropped by their id.
+//! The caller invokes an input method with its monotonic time, executes the returned [`OwnershipEffect`]s in order, and
+//! calls [`OwnershipEngine::tick`] at least every 50 ms. Each effect is returned once, and late replies are dropped by
+//! their id.
 //!
-//! Parts: `start` (boot sequence), `dispatch` (input dispatch), `idle_ranges`, `part_references`, `effect` and `message`.
+//! Parts: `start` (boot sequence), `dispatch` (input dispatch), `idle_ranges` and `part_references`.
 
 mod part_references;
 mod idle_ranges;
@@ -33,7 +34,8 @@ use crate::ownership::{
 use crate::ports::batch_get::BatchGet;
 use crate::ports::{MonotonicTime, NonceGenerator, RequestIdAllocator, StoreReply};
 
-/// A range's state machine has this id plus the range index; all other machines are numbered from [`OTHER_MACHINE_IDS`] on.
+/// A range's state machine has this id plus the range index; all other machines are numbered from [`OTHER_MACHINE_IDS`]
+/// on.
 const RANGE_MACHINE_IDS: u32 = 1 << 16;
 /// See [`RANGE_MACHINE_IDS`].
 const OTHER_MACHINE_IDS: u32 = 1 << 17;

@@ -32,7 +32,8 @@ enum RestorePhase {
 }
 
 impl RangeRestore {
-    /// Starts a restore, which ends with [`OwnershipEffect::Restored`]. An owner passes its `manifest` to skip reading it.
+    /// Starts a restore, which ends with [`OwnershipEffect::Restored`]. An owner passes its `manifest` to skip reading
+    /// it.
     #[must_use]
     pub fn new(range: RangeId, requests: RequestIdAllocator, manifest: Option<Manifest>) -> Self {
         Self { range, requests, phase: manifest.map_or(RestorePhase::Due(MonotonicTime::MIN), parts_of) }

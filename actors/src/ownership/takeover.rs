@@ -3,8 +3,8 @@
 //! A node that gossip reports as down is not fenced while it renews its lease; otherwise the two sides of a network
 //! partition would fence each other. A node fences only its own earlier incarnations immediately.
 //!
-//! Invariant: once [`LeaseTakeover::is_complete`], the victim has stopped all effects and can never renew its lease. The
-//! fenced version is the last that it wrote, and was first observed at least [`LEASE_SUCCESSOR`] ago.
+//! Invariant: once [`LeaseTakeover::is_complete`], the victim has stopped all effects and can never renew its lease.
+//! The fenced version is the last that it wrote, and was first observed at least [`LEASE_SUCCESSOR`] ago.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,6 @@
 //! The transfer of a range between live nodes (PROTOCOLS C7): there is always a serving replica and never two owners.
-//! `source` and `target` track the phases of the two sides; [`RangeOwnership`](super::RangeOwnership) performs the writes.
+//! `source` and `target` track the phases of the two sides; [`RangeOwnership`](super::RangeOwnership) performs the
+//! writes.
 //!
 //! ```text
 //! source: prepare ->            stop effects, final snapshot, release by CAS -> released ->        hint 10 s -> forget

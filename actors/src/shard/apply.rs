@@ -25,9 +25,9 @@ pub struct AppliedFrame {
 }
 
 impl Shard {
-    /// Applies the rows of `frame` that lie in `ranges`, and advances those ranges to the frame's end. `feed::FeedReceiver`
-    /// must have admitted the frame for exactly these ranges. If the frame precedes a range's activation, its older
-    /// plan must be registered.
+    /// Applies the rows of `frame` that lie in `ranges`, and advances those ranges to the frame's end.
+    /// `feed::FeedReceiver` must have admitted the frame for exactly these ranges. If the frame precedes a range's
+    /// activation, its older plan must be registered.
     pub fn apply(&mut self, frame: &Frame, ranges: &RangeSet) -> AppliedFrame {
         self.mark_moving(ranges);
         // Advancing T first is safe: any row that it tiles is also tiled in the canonical page at the new offsets.

@@ -136,7 +136,8 @@ impl Shard {
         Some(progress)
     }
 
-    /// Takes up to `most` numbers of evicted records that the scan needs. Pass their pages to [`Shard::add_scan_pages`].
+    /// Takes up to `most` numbers of evicted records that the scan needs. Pass their pages to
+    /// [`Shard::add_scan_pages`].
     pub(super) fn next_scan_records(&mut self, range: RangeId, most: usize) -> Vec<u64> {
         let scan = self.find_range(range).and_then(|at| self.ranges[at].scan.as_mut());
         scan.map(|scan| scan.records.split_off(scan.records.len().saturating_sub(most))).unwrap_or_default()

@@ -3,9 +3,9 @@
 //! The replay after a crash is bounded in time and records: a range is due once per interval, or earlier after a given
 //! number of records.
 //!
-//! Snapshots are spread over the interval, and at most [`SNAPSHOT_SCANS_MAX`] run at once, which bounds the memory for copied
-//! pages and pending parts. A failed snapshot is retried soon. While the store is unavailable, running snapshots wait
-//! and block new ones. Idle ranges need no snapshot: the node record advances all of them at once.
+//! Snapshots are spread over the interval, and at most [`SNAPSHOT_SCANS_MAX`] run at once, which bounds the memory for
+//! copied pages and pending parts. A failed snapshot is retried soon. While the store is unavailable, running snapshots
+//! wait and block new ones. Idle ranges need no snapshot: the node record advances all of them at once.
 
 use std::collections::BTreeMap;
 

@@ -114,7 +114,8 @@ impl TrainingHistory {
     /// Adds the next record of a partition, with its visibility time if known.
     ///
     /// # Errors
-    /// Any [`TrainingHistoryError`] except [`TrainingHistoryError::UnknownPartition`]. The history is unusable afterwards.
+    /// Any [`TrainingHistoryError`] except [`TrainingHistoryError::UnknownPartition`]. The history is unusable
+    /// afterwards.
     pub fn record(
         &mut self,
         partition: PartitionId,

@@ -22,7 +22,8 @@ impl TrainingHistory {
     /// Evaluates all queries, entity by entity.
     ///
     /// # Errors
-    /// [`TrainingHistoryError::UnknownPartition`] or [`TrainingHistoryError::TooLarge`], before any result is delivered.
+    /// [`TrainingHistoryError::UnknownPartition`] or [`TrainingHistoryError::TooLarge`], before any result is
+    /// delivered.
     pub fn evaluate(&mut self, mut handler: impl QueryHandler) -> Result<(), TrainingHistoryError> {
         self.finish()?;
         let this = &*self;

@@ -4,7 +4,6 @@
 //! - `workload`, `producer`: generate and append records.
 //! - `session`: generates the reads of a client.
 //! - `verify`, `replies`: compare a node's state and recorded replies.
-//! - `chaos`, `kills`: fault schedules.
 
 pub mod producer;
 pub mod replies;

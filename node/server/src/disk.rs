@@ -1,4 +1,4 @@
-//! Storage: the node's data directory, locked by one process, and the object store.
+//! The node's data folder, locked by one process.
 //!
 //! ```text
 //! DIR/LOCK               held while a process uses the folder
@@ -8,9 +8,7 @@
 //! (unnamed files)        evicted entities, for the lifetime of the process
 //! DIR/objects/           the default object store: control log, start offsets, leases, manifests
 //! ```
-//! `object` defines the store interface; `local`, `s3` and `memory` implement it; `meter` and `kept` wrap it;
-//! `settings` and `open` configure it; `selftest` checks it. `begins`, `topics` and `log_ends` store log metadata.
-//! `dead_letters` stores rejected records and `eviction` evicted entities.
+//! [`eviction`] stores the evicted entities.
 
 pub mod eviction;
 #[cfg(test)]

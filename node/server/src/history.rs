@@ -1,10 +1,11 @@
 //! The event history: accepted events as Parquet files in the object store, because windows and training sets need
 //! events for longer than a topic retains them.
 //!
-//! [`HistoryWriter`] reads the log a second time, behind ingest, and writes the files; [`HistoryReader`] or any Parquet tool
-//! reads them. Files are written atomically, and each event is in exactly one.
+//! [`HistoryWriter`] reads the log a second time, behind ingest, and writes the files; [`HistoryReader`] or any Parquet
+//! tool reads them. Files are written atomically, and each event is in exactly one.
 //!
-//! Parts: [`HistoryFileBuilder`] builds one file, `EventEncoder` encodes its columns, [`HistoryChain`] keeps the files of a partition contiguous.
+//! Parts: [`HistoryFileBuilder`] builds one file, `EventEncoder` encodes its columns, [`HistoryChain`] keeps the files
+//! of a partition contiguous.
 
 mod chain;
 mod file_builder;

@@ -1,7 +1,8 @@
 //! The event log interface, implemented by `kafka` and `embedded`, and the code that consumes it.
 //!
-//! `reader` supervises a `worker` thread, which runs one feed per partition (`partition`, `partition_decoder`, `replay`). `barrier`
-//! stops the workers for a definitions change, `watch` monitors topics, and `progress` and `rebuild` track offsets.
+//! `reader` supervises a `worker` thread, which runs one feed per partition (`partition`, `partition_decoder`,
+//! `replay`). `barrier` stops the workers for a definitions change, `watch` monitors topics, and `dead_letters` stores
+//! rejected records. `start_offsets`, `topics` and `log_ends` keep facts about the log in the object store.
 //!
 //! Offsets are sparse (transaction markers, compaction), so the log reports the end of a partition explicitly. Offsets
 //! are never reset: an offset that the log no longer holds is an error and halts the partition.

@@ -1,6 +1,8 @@
 //! Builds, starts and stops a [`Node`]: log, log readers, shards and read router.
 //!
-//! `actors` starts the supervised shards and readers, `observer` instruments the shards, `mutation` injects a stall.
+//! `start` has the steps of a start, `actors` starts the supervised shards and readers, `observer` instruments the
+//! shards, `mutation` injects a stall. `status` and `digest` describe a running node; `offset_commit` publishes its
+//! offsets.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

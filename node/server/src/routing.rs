@@ -5,8 +5,8 @@
 //! partitions are exempt, so that they do not block reads. A read with `max_staleness` ignores the floor and accepts
 //! any state that is recent enough.
 //!
-//! [`remote_reads`] forwards reads of ranges without a local replica, `remote_request` has the messages for that, and `replica_table`
-//! tracks the state of local replicas.
+//! [`remote_reads`] forwards reads of ranges without a local replica, `remote_request` has the messages for that, and
+//! `replica_table` tracks the state of local replicas.
 
 mod remote_reads;
 mod replica_table;

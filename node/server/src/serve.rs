@@ -1,7 +1,7 @@
 //! The client APIs of a node: gRPC (`featuregrid.v1`, health and reflection) and Feast's HTTP API.
 //!
 //! Parts: the feature service (name resolution, reads, pushes, response encoding), the admin service (entity
-//! inspection, definitions changes, members and ranges) and the Feast server.
+//! inspection, definitions changes, members and ranges), the Feast server, and `monitoring` with metrics and probes.
 
 mod actor;
 mod admin;

@@ -9,7 +9,7 @@
 //! No lock is taken per record: log readers add their existing counters once per poll, and all other figures that can
 //! be looked up are sampled at scrape time.
 //!
-//! Parts: [`names`] declares the metrics, [`metrics`] holds their values, [`http`] serves them and the probes, [`logs`]
+//! Parts: [`names`] declares the metrics, [`metrics`] holds their values, [`logs`]
 //! sets up logging, [`traces`] exports spans.
 
 pub mod feature_status;

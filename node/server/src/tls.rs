@@ -3,8 +3,7 @@
 //! Both sides present a certificate from an authority that the other trusts. The files may change at any time and apply
 //! to new connections. Node addresses change, so all node certificates carry one cluster-wide name.
 //!
-//! `files` loads certificates, `dial` and `incoming` establish connections, `diagnosis` explains failures, and
-//! `authority` issues test certificates.
+//! `files` loads certificates, `dial` and `incoming` establish connections, and `diagnosis` explains failures.
 
 mod diagnosis;
 mod dial;

@@ -36,7 +36,8 @@ pub(super) struct DefinitionsArguments {
     address: String,
     /// Output format.
     ///
-    /// `table` prints the text of the latest version, `json` an object for each version with the offsets from which it applies.
+    /// `table` prints the text of the latest version, `json` an object for each version with the offsets from which it
+    /// applies.
     #[arg(short, long, value_enum, default_value = "table")]
     output: OutputFormat,
 }

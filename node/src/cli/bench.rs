@@ -97,12 +97,13 @@ pub(super) enum BenchCommand {
     Read(read::ReadBenchArguments),
     /// Measure the cost of snapshots and the time of a recovery.
     ///
-    /// Measures ingest and reads with and without snapshots, requests and bytes of the object store, and how soon a node with an empty
-    /// --data folder serves again.
+    /// Measures ingest and reads with and without snapshots, requests and bytes of the object store, and how soon a
+    /// node with an empty --data folder serves again.
     Durable(durable::DurableBenchArguments),
     /// Measure clusters of one, two and three nodes.
     ///
-    /// Measures CPU time per event and read, latency, the moves when a node joins, and how soon a lost node is detected and replaced.
+    /// Measures CPU time per event and read, latency, the moves when a node joins, and how soon a lost node is detected
+    /// and replaced.
     #[command(name = "grid")]
     Cluster(cluster::ClusterBenchArguments),
 }

@@ -4,7 +4,6 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::CommandFactory as _;
-use clap_complete::Shell;
 
 use super::output::say;
 
@@ -15,7 +14,7 @@ use super::output::say;
 pub(super) struct CompletionsArguments {
     /// Shell.
     #[arg(value_enum)]
-    shell: Shell,
+    shell: clap_complete::Shell,
 }
 
 pub(super) fn run(arguments: &CompletionsArguments) -> anyhow::Result<ExitCode> {

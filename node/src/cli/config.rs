@@ -14,8 +14,8 @@ use super::serve;
 pub(super) enum ConfigCommand {
     /// Print the reference configuration, or the effective settings.
     ///
-    /// The reference is a configuration file with every setting, its meaning, range and default. With --effective, takes the flags of
-    /// `featuregrid serve`; exit code 0 only if they are valid.
+    /// The reference is a configuration file with every setting, its meaning, range and default. With --effective,
+    /// takes the flags of `featuregrid serve`; exit code 0 only if they are valid.
     Show(Box<ConfigShowArguments>),
     /// Print the JSON schema of configuration files, for editors.
     Schema,

@@ -75,8 +75,8 @@ pub(super) struct DemoArguments {
     verify: bool,
     /// Kill the node at least this many times during --verify.
     ///
-    /// As by kill -9, in turn: during an upload, between a part and its manifest, before the manifest is confirmed, during recovery, and at
-    /// random. Clients read all the time. Needs Kafka and a build with `--features plants`.
+    /// As by kill -9, in turn: during an upload, between a part and its manifest, before the manifest is confirmed,
+    /// during recovery, and at random. Clients read all the time. Needs Kafka and a build with `--features plants`.
     #[arg(long, value_name = "N", requires_all = ["verify", "brokers", "data"], value_parser = clap::value_parser!(u32).range(1..=10_000))]
     kills: Option<u32>,
     /// Run a cluster of this many processes, with events and reads until --for ends.

@@ -54,8 +54,8 @@ pub(super) struct LoadArguments {
     monotonic: bool,
     /// Compare replies with the reference implementation.
     ///
-    /// Samples during the run at their own offsets, then the features of all entities. The topic must still hold all records that the
-    /// cluster has read.
+    /// Samples during the run at their own offsets, then the features of all entities. The topic must still hold all
+    /// records that the cluster has read.
     #[arg(long)]
     verify: bool,
     /// Seed of records and reads.

@@ -27,13 +27,14 @@ pub(super) enum SelftestCommand {
     Cluster(cluster::ClusterSelftestArguments),
     /// Check that an object store supports conditional writes.
     ///
-    /// In each round, concurrent writers create the same object (If-None-Match), then replace the same version of it (If-Match); exactly
-    /// one may succeed. A node runs a short form of this check when it starts. The test objects are removed.
+    /// In each round, concurrent writers create the same object (If-None-Match), then replace the same version of it
+    /// (If-Match); exactly one may succeed. A node runs a short form of this check when it starts. The test objects are
+    /// removed.
     Store(StoreSelftestArguments),
     /// Check TLS with two nodes on this machine.
     ///
-    /// Checks that clients with a wrong certificate are refused with the reason, and that certificates can be replaced while clients read.
-    /// Also measures the CPU time of a read with and without TLS.
+    /// Checks that clients with a wrong certificate are refused with the reason, and that certificates can be replaced
+    /// while clients read. Also measures the CPU time of a read with and without TLS.
     Tls(tls::TlsSelftestArguments),
 }
 

@@ -17,8 +17,8 @@ pub(super) enum SnapshotCommand {
     Ls(ls::SnapshotListArguments),
     /// Check the checksums of all snapshots.
     ///
-    /// Reads the object store, also while nodes run, and writes nothing. Prints a line with range, part and bytes for each damage; exit code
-    /// 0 only if there is none.
+    /// Reads the object store, also while nodes run, and writes nothing. Prints a line with range, part and bytes for
+    /// each damage; exit code 0 only if there is none.
     Verify(verify::SnapshotVerifyArguments),
     /// Wait until the latest snapshots contain everything that is in the log now.
     Wait(wait::SnapshotWaitArguments),

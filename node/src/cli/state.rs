@@ -22,8 +22,8 @@ use super::{INTERRUPTED, client, duration, shutdown_signal};
 pub(super) enum StateCommand {
     /// Print a SHA-256 digest of the state of all entities.
     ///
-    /// Equal state has the same digest, whatever the number of ranges, the order in which partitions were read, and restarts. With
-    /// --address, a running node is asked; with --definitions, the command reads the log itself.
+    /// Equal state has the same digest, whatever the number of ranges, the order in which partitions were read, and
+    /// restarts. With --address, a running node is asked; with --definitions, the command reads the log itself.
     Digest(StateDigestArguments),
 }
 

@@ -25,18 +25,20 @@ pub(super) struct TrainingSetArguments {
     definitions: PathBuf,
     /// Event files (Parquet or JSON lines), or the object store of a cluster with its event history.
     ///
-    /// With several sources write SOURCE=FILE. An object store is s3://BUCKET/PREFIX or file:///FOLDER and has the events of all sources.
+    /// With several sources write SOURCE=FILE. An object store is s3://BUCKET/PREFIX or file:///FOLDER and has the
+    /// events of all sources.
     #[arg(long, required = true, num_args = 1..)]
     events: Vec<String>,
     /// Spine: a file with the entities and times to compute features for (Parquet or JSON lines).
     ///
-    /// Columns are the join keys, `as_of`, optionally `token` or `known_at`, request values, and any others, which are copied.
+    /// Columns are the join keys, `as_of`, optionally `token` or `known_at`, request values, and any others, which are
+    /// copied.
     #[arg(long)]
     spine: PathBuf,
     /// File to write: the rows of the spine with their features.
     ///
-    /// Parquet if its name ends in `.parquet`, else JSON lines. Note that `-o json` writes a file called `json`; for a result in JSON on
-    /// stdout use `--report json`.
+    /// Parquet if its name ends in `.parquet`, else JSON lines. Note that `-o json` writes a file called `json`; for a
+    /// result in JSON on stdout use `--report json`.
     #[arg(short, long)]
     output: PathBuf,
     /// Events that count.

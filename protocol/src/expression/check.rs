@@ -1,5 +1,5 @@
-//! The type checker: resolves names through [`NameResolver`], checks types and inserts conversions. It continues after an
-//! error, so that one run reports all errors. `calls` checks function calls; `unify` finds common types.
+//! The type checker: resolves names through [`NameResolver`], checks types and inserts conversions. It continues after
+//! an error, so that one run reports all errors. `calls` checks function calls; `unify` finds common types.
 
 mod calls;
 mod unify;

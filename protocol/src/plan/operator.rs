@@ -1,7 +1,7 @@
 //! Aggregation operators, with their argument and result types.
 //!
-//! `accumulators` has the accumulators that they need, `parameter` and `baseline` their parameters, and `describe` their
-//! documentation.
+//! `accumulators` has the accumulators that they need, `parameter` and `baseline` their parameters, and `describe`
+//! their documentation.
 
 mod baseline;
 mod accumulators;

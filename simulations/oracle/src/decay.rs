@@ -1,8 +1,8 @@
 //! Exponentially decayed sums, means and variances: a row loses half of its weight per half-life.
 //!
-//! Time is cut into half-lives that begin at multiples of one. Within its own a row of `ts` has the weight
-//! `w(ts) = floor(2^24 x 2^(f / 2^20))` with `f = floor((ts mod half_life) x 2^20 / half_life)`, so that it doubles from
-//! the beginning to the end. At `t` a row counts `w(ts) / w(t)`, halved for each half-life that begins after `ts` and not
+//! Time is cut into half-lives that begin at multiples of one. Within its own a row of `ts` has the weight `w(ts) =
+//! floor(2^24 x 2^(f / 2^20))` with `f = floor((ts mod half_life) x 2^20 / half_life)`, so that it doubles from the
+//! beginning to the end. At `t` a row counts `w(ts) / w(t)`, halved for each half-life that begins after `ts` and not
 //! after `t`: exactly half after exactly one. The sums below are exact, in units of the least weight that is counted.
 
 use std::iter::successors;

@@ -20,7 +20,7 @@ impl SimInvariant for NoEffectWithoutLease {
                 "{node} had an effect on {range} in {epoch}, but the range is {:?}'s in {}",
                 manifest.owner, manifest.epoch
             )),
-            None => Err(format!("{node} had an effect on {range} in {epoch}, which nobody ever claimed")),
+            None => Err(format!("{node} had an effect on {range} in {epoch}, which no node ever claimed")),
         }
     }
 }

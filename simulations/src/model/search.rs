@@ -51,7 +51,7 @@ pub(super) fn search(size: ModelBounds, states_max: usize) -> ModelReport {
     }
     report.is_complete = true;
     report.violation = first_stuck_state(&fault_free, served).map(|state| ModelViolation {
-        found: "from here on nobody can have effects any more".to_owned(),
+        found: "from here on no node can have effects any more".to_owned(),
         trace: trace(&predecessors, state).iter().map(ToString::to_string).collect(),
     });
     report

@@ -98,7 +98,7 @@ fn b3(seed: u64) -> RunPlan {
     draft.finish()
 }
 
-/// Node 1's reports are lost for a while, which prolongs the hold. Node 3 joins meanwhile and knows no peers yet.
+/// Node 1's reports are lost for a while, which prolongs the hold. Node 3 joins meanwhile and has no peers yet.
 fn b4(seed: u64) -> RunPlan {
     let mut draft = RunPlanBuilder::script("b4_joiner_under_hold", seed, [0, 1, 2, 0], [0, 1]);
     let joiner = draft.spare();

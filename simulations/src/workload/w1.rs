@@ -3,7 +3,8 @@
 //! Records of about 300 bytes in the shape of a general event envelope (metadata, payload, context), keyed by user over
 //! four partitions. Event times advance evenly over the span and are then moved back by up to `disorder`; the record's
 //! CreateTime is the time before that. Some are moved back far enough to be late for certain: by two minutes, and only
-//! once their partition has seen an event more than the allowed minute after that. Some are malformed, each kind in turn.
+//! once their partition has seen an event more than the allowed minute after that. Some are malformed, each kind in
+//! turn.
 
 mod payload;
 

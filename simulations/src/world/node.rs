@@ -1,7 +1,7 @@
 //! A simulated node: a thin shell that passes inputs to the product's state machines and performs their effects.
 //!
-//! Parts: `effects` (ownership effects), `replicas` (replicas), `feed`, `partition_reader` and `decoder` (replication feed),
-//! `reads`, and [`peers`] (a substitute for gossip).
+//! Parts: `effects` (ownership effects), `replicas` (replicas), `feed`, `partition_reader` and `decoder` (replication
+//! feed), `reads`, and [`peers`] (a substitute for gossip).
 
 mod replicas;
 mod effects;

@@ -73,7 +73,7 @@ fn seed_determines_the_run() {
 }
 
 #[cfg(feature = "plants")]
-mod plants {
+mod mutations {
     //! Each mutation of the record path must cause a difference.
     use featuregrid_protocol::mutations::{Mutation, choose};
 

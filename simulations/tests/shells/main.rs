@@ -42,7 +42,7 @@ fn reads_match_reference_while_actors_are_killed() {
         ("restored", 8),
         ("without_permit", 1),
         ("asked_the_dead", 1),
-        ("passivated", 1),
+        ("evicted", 1),
     ];
     for (name, least) in wanted {
         assert!(marks.get(name).is_some_and(|times| *times >= least), "{name}: {marks:?}");

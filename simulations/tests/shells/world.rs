@@ -166,7 +166,7 @@ impl ActorWorld {
         }
         for shard in 0..SHARDS {
             let status = self.shard_handle(shard).status().await.expect("the shard is running");
-            *self.report.marks.entry("passivated").or_default() += status.evicted as u64;
+            *self.report.marks.entry("evicted").or_default() += status.evicted as u64;
             for (range, positions) in &status.ranges {
                 let expected =
                     self.reference.range(self.plan.index, &offsets(positions), *range).expect("it is known").0;

@@ -3,7 +3,7 @@ sessions as gaps and islands, the last events as ranks.
 
     compare.py [--featuregrid PROGRAM] [--events N] [--asked N] [--seed S]
 
-Random events go through `featuregrid eval`; the same events and instants go into DuckDB, which knows nothing of tiles. A line
+Random events go through `featuregrid eval`; the same events and instants go into DuckDB, which uses no tiles. A line
 for each definition says how many values were compared and how many differ; the exit code is 1 if one does. What is and is
 not comparable: README.md beside this file.
 """

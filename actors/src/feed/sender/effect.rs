@@ -29,8 +29,8 @@ pub enum SenderEffect {
         to: Incarnation,
         answer: SubscriptionRefused,
     },
-    /// Start a second [`RecordDecoder`](crate::decode::RecordDecoder) at `from`, switching plans at the known activations.
-    /// Its last chunk must end exactly at `until`. Decode chunks only when they are pulled.
+    /// Start a second [`RecordDecoder`](crate::decode::RecordDecoder) at `from`, switching plans at the known
+    /// activations. Its last chunk must end exactly at `until`. Decode chunks only when they are pulled.
     OpenReplay {
         id: ReplayId,
         /// The subscriber's position.
@@ -38,7 +38,8 @@ pub enum SenderEffect {
         /// Where a chunk of the ring begins.
         until: Offset,
     },
-    /// Decode one more chunk of a replay and hand it to [`FeedSender::on_replay_chunk`](super::FeedSender::on_replay_chunk).
+    /// Decode one more chunk of a replay and hand it to
+    /// [`FeedSender::on_replay_chunk`](super::FeedSender::on_replay_chunk).
     PullReplay {
         id: ReplayId,
     },

@@ -338,7 +338,8 @@ pub(crate) fn decode_or_report<T: codec::StoredRecord>(
     codec::decode(&object.bytes).map_err(|error| out.push(damaged(key, error))).ok()
 }
 
-/// Encodes a record, or emits [`OwnershipEffect::Damaged`] if it exceeds [`featuregrid_protocol::limits::OBJECT_BYTES_MAX`].
+/// Encodes a record, or emits [`OwnershipEffect::Damaged`] if it exceeds
+/// [`featuregrid_protocol::limits::OBJECT_BYTES_MAX`].
 pub(crate) fn encode_or_report<T: codec::StoredRecord>(
     key: &ObjectKey,
     record: &T,

@@ -108,7 +108,8 @@ proptest! {
     }
 }
 
-/// The write is undecided while parts are listed, lands after the manifest was read, and is decided before garbage is chosen.
+/// The write is undecided while parts are listed, lands after the manifest was read, and is decided before garbage is
+/// chosen.
 #[test]
 fn a_write_that_lands_after_the_manifest_was_read_keeps_its_part() {
     let range = RangeId::split_evenly(4)[0];

@@ -1,8 +1,8 @@
 //! Weighted rendezvous hashing with capped shares: assigns an owner and replicas to each range. It is deterministic, so
 //! nodes with the same view compute the same placement.
 //!
-//! Thaler and Ravishankar, "Using Name-Based Mappings to Increase Hit Rates" (1998); weights after Schindelhauer and Schomaker
-//! (2005): the largest `-w / ln(u)` wins, `u` a hash of (node, thing) in (0, 1).
+//! Thaler and Ravishankar, "Using Name-Based Mappings to Increase Hit Rates" (1998); weights after Schindelhauer and
+//! Schomaker (2005): the largest `-w / ln(u)` wins, `u` a hash of (node, thing) in (0, 1).
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

@@ -149,7 +149,7 @@ pub fn read(brokers: &str, topic: &str, stage: IngestBenchStage) -> anyhow::Resu
                     IngestBenchStage::Limit | IngestBenchStage::Poll => {}
                     IngestBenchStage::Decode => drop(state.decoder.record(&record)),
                     IngestBenchStage::Feed | IngestBenchStage::Node => {
-                        drop(state.feed.decoder().and_then(|decoder| decoder.record(&record)))
+                        state.feed.decoder().and_then(|decoder| decoder.record(&record));
                     }
                 }
             }

@@ -10,7 +10,7 @@ use anyhow::{Context, bail};
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
-use featuregrid_oracle::{ReferenceAsOf as OracleAsOf, ReferenceModel, ReferenceRecord};
+use featuregrid_oracle::{ReferenceAsOf, ReferenceModel, ReferenceRecord};
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::key;
 use featuregrid_protocol::position::{OffsetVector, PartitionCounters};
@@ -165,7 +165,7 @@ pub async fn compare(node: &Node, reference: &mut ReferenceModel, v: &OffsetVect
                             "the node advanced to {token:?} while {v:?} was compared; stop producing records, then try again"
                         );
                     }
-                    let want = cut.read(&view.name, key, OracleAsOf::At(as_of))?;
+                    let want = cut.read(&view.name, key, ReferenceAsOf::At(as_of))?;
                     let mut check = EntityCheck { view: &view.name, key, as_of, comparison: &mut comparison };
                     check.value(
                         "instant",

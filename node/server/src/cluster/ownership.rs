@@ -5,8 +5,8 @@
 //! progress, commits and restores snapshots, and finally releases the lease. Store requests run on the runtime, so a
 //! slow one delays no other.
 //!
-//! `event_loop` is the event loop and `cluster_view` its view of the cluster. `pending_apply` tracks a pending definitions change and
-//! `transfers` the transfers in progress.
+//! `event_loop` is the event loop and `cluster_view` its view of the cluster. `pending_apply` tracks a pending
+//! definitions change and `transfers` the transfers in progress.
 
 mod pending_apply;
 mod cluster_view;

@@ -4,8 +4,8 @@
 //! gossip (UDP)                   liveness
 //! gRPC (TCP, same port number)   heartbeats, ownership messages, feed frames, forwarded reads
 //! ```
-//! `membership` holds the membership state, `message` the message types, `links` the outgoing streams, `read_client` the client
-//! for forwarded reads, and `server` the receiving side.
+//! `membership` holds the membership state, `message` the message types, `links` the outgoing streams, `read_client`
+//! the client for forwarded reads, and `server` the receiving side.
 
 mod read_client;
 mod membership;

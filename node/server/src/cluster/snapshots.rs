@@ -1,12 +1,12 @@
-//! Snapshots owned ranges while the shards keep processing rows. [`SnapshotScheduler`] selects the next range, its shard scans it
-//! in slices, and the ownership task writes part and manifest.
+//! Snapshots owned ranges while the shards keep processing rows. [`SnapshotScheduler`] selects the next range, its
+//! shard scans it in slices, and the ownership task writes part and manifest.
 //!
 //! ```text
 //! changed range -> scan (in slices) -> encode (background) -> upload -> manifest by CAS -> offsets for lag tools
 //! idle ranges   -> offsets recorded in one batch, with the next lease renewal
 //! ```
-//! `pending_uploads` bounds pending uploads, `idle_ranges` advances idle ranges, `handover` supports transfers, `lag` publishes
-//! offsets, and `restore` and `recovery` load snapshots.
+//! `pending_uploads` bounds pending uploads, `idle_ranges` advances idle ranges, `handover` supports transfers,
+//! `restore` loads snapshots, and `inventory` lists and verifies them.
 
 mod pending_uploads;
 mod handover;

@@ -1,4 +1,5 @@
-//! Converts JSON request values, from a Feast request or a spine row, without regard to their declared types.
+//! Converts JSON request values, from a Feast request or a spine row, without regard to their declared types, and
+//! feature values to JSON.
 
 use std::borrow::Cow;
 

@@ -118,7 +118,7 @@ impl HistoryWriter {
             last_warning: None,
             last_cleanup: None,
         };
-        let thread = std::thread::Builder::new().name("historian".to_owned()).spawn(move || writer.run())?;
+        let thread = std::thread::Builder::new().name("history".to_owned()).spawn(move || writer.run())?;
         Ok(Self { context, stop, counters, thread: Some(thread), sampler })
     }
 

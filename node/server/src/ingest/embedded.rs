@@ -1,8 +1,9 @@
 //! An event log in a redb file, for the demo, tests and installations without Kafka.
 //!
 //! Layout (version 1): table `meta` holds `version`, `partitions` (of each source) and `topic` (16 random bytes); table
-//! `p<N>` of the first source, `s<M>p<N>` of others, maps an offset to a record: log timestamp (i64 little-endian, microseconds), flags (bit 0 payload present, bit 1 admitted,
-//! bit 2 key present), length of the key (u32), key, payload. Offsets of a partition are dense here; nothing relies on it.
+//! `p<N>` of the first source, `s<M>p<N>` of others, maps an offset to a record: log timestamp (i64 little-endian,
+//! microseconds), flags (bit 0 payload present, bit 1 admitted, bit 2 key present), length of the key (u32), key,
+//! payload. Offsets of a partition are dense here; nothing relies on it.
 
 use std::collections::BTreeMap;
 use std::path::Path;

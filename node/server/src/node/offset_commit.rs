@@ -1,4 +1,4 @@
-//! Computes the offsets up to which all ranges are snapshotted, and commits them to the log for lag monitoring only.
+//! Commits the offsets up to which all ranges are snapshotted to the log, for lag monitoring only.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

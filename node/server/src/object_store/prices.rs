@@ -6,8 +6,8 @@ use super::meter::{MARK_EVERY, StoreUsage, UsageCounts};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PriceList {
-    /// S3 Standard in us-east-1, as Amazon lists it (2026). DELETE is free, and so are bytes between S3 and machines of its
-    /// region; storage is not counted here.
+    /// S3 Standard in us-east-1, as Amazon lists it (2026). DELETE is free, and so are bytes between S3 and machines of
+    /// its region; storage is not counted here.
     UsEast1,
 }
 

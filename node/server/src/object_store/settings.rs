@@ -128,7 +128,7 @@ mod tests {
             "grid",
             "s3://",
             "s3://ab",
-            "s3://Grid/x",
+            "s3://Upper/x",
             "s3://grid/a//b",
             "s3://grid/../x",
             "s3://grid/a b",

@@ -207,8 +207,8 @@ impl ReadRouter {
         }
     }
 
-    /// The busiest keys of every range, as its owner has seen them; ranges without any are left out, as are those of nodes that do
-    /// not answer.
+    /// The busiest keys of every range, as its owner has seen them; ranges without any are left out, as are those of
+    /// nodes that do not answer.
     pub async fn busy(&self) -> BTreeMap<RangeId, Vec<HotKey>> {
         let mut busy = self.busy_local().await;
         let Some(remote_reads) = &self.remote_reads else { return busy };

@@ -1,5 +1,5 @@
-//! The values of all metrics, in one struct that the components share. [`super::sample`] sets those that are sampled at
-//! scrape time.
+//! The values of all metrics, in one struct that the components share. [`crate::serve::monitoring`] sets those that are
+//! sampled at scrape time.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -105,7 +105,7 @@ pub struct NodeMetrics {
     pub(crate) sampled: SampledMetrics,
 }
 
-/// Set by [`crate::serve::monitoring::sample`].
+/// Set by [`crate::serve::monitoring`].
 #[derive(Debug)]
 pub(crate) struct SampledMetrics {
     pub(crate) rows: Family<MetricLabels, IntCounter, fn() -> IntCounter>,

@@ -1,7 +1,7 @@
 //! Names, types, labels and help texts of all metrics. `METRICS.md` contains them as a table, which a test compares.
 //!
-//! Label values are names from the definitions (sources, views), topics, partitions, or the words listed in the help text;
-//! never an entity's key.
+//! Label values are names from the definitions (sources, views), topics, partitions, or the words listed in the help
+//! text; never an entity's key.
 
 /// Type of a metric, as in OpenMetrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

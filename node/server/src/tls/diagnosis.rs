@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::io;
 
-use tokio_rustls::rustls::{CertificateError as Wrong, Error as Refused};
+use tokio_rustls::rustls::{CertificateError, Error as RustlsError};
 use tonic::transport::Channel;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
@@ -42,8 +42,8 @@ pub fn explain_tls_error(error: &(dyn Error + 'static)) -> Option<String> {
             return Some((*meaning).to_owned());
         }
         let inner = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
-        let inner = inner.and_then(|inner| inner.downcast_ref::<Refused>());
-        if let Some(refused) = error.downcast_ref::<Refused>().or(inner) {
+        let inner = inner.and_then(|inner| inner.downcast_ref::<RustlsError>());
+        if let Some(refused) = error.downcast_ref::<RustlsError>().or(inner) {
             return Some(explanation(refused));
         }
         next = error.source();
@@ -51,20 +51,22 @@ pub fn explain_tls_error(error: &(dyn Error + 'static)) -> Option<String> {
     None
 }
 
-fn explanation(refused: &Refused) -> String {
+fn explanation(refused: &RustlsError) -> String {
     let explanation = match refused {
-        Refused::NoCertificatesPresented => "it presents no certificate",
-        Refused::InvalidMessage(_) => "it does not use TLS",
-        Refused::InvalidCertificate(Wrong::UnknownIssuer | Wrong::BadSignature) => {
+        RustlsError::NoCertificatesPresented => "it presents no certificate",
+        RustlsError::InvalidMessage(_) => "it does not use TLS",
+        RustlsError::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
             "its certificate is not signed by an authority in tls.ca"
         }
-        Refused::InvalidCertificate(Wrong::Expired | Wrong::ExpiredContext { .. }) => "its certificate has expired",
-        Refused::InvalidCertificate(Wrong::NotValidYet | Wrong::NotValidYetContext { .. }) => {
-            "its certificate is not valid yet; check the clocks"
+        RustlsError::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. }) => {
+            "its certificate has expired"
         }
-        Refused::InvalidCertificate(Wrong::NotValidForName | Wrong::NotValidForNameContext { .. }) => {
-            "its certificate does not contain the DNS name of the nodes (tls.name)"
-        }
+        RustlsError::InvalidCertificate(
+            CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. },
+        ) => "its certificate is not valid yet; check the clocks",
+        RustlsError::InvalidCertificate(
+            CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
+        ) => "its certificate does not contain the DNS name of the nodes (tls.name)",
         other => return other.to_string(),
     };
     explanation.to_owned()

@@ -28,8 +28,8 @@ pub(in crate::cli) struct MemoryBenchArguments {
     ids: Option<u64>,
     /// Distribute events over entities by a Zipf law with this exponent.
     ///
-    /// The k-th most active entity has 1 / k^ZIPF of the events of the first. Six windows from 1m to 30d are measured twice: with count
-    /// and sum, and with five statistics.
+    /// The k-th most active entity has 1 / k^ZIPF of the events of the first. Six windows from 1m to 30d are measured
+    /// twice: with count and sum, and with five statistics.
     #[arg(long, value_parser = exponent)]
     zipf: Option<f64>,
     /// Number of events.

@@ -1,5 +1,6 @@
 //! `featuregrid demo --nodes N`: a local cluster of processes on one topic and one bucket, under load from
-//! [`featuregrid_lab::load`]. With `--chaos`, nodes join, leave, are killed and freeze as [`featuregrid_lab::chaos::schedule`] schedules.
+//! [`featuregrid_lab::load`]. With `--chaos`, nodes join, leave, are killed and freeze as
+//! [`featuregrid_lab::chaos::schedule`] schedules.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;

@@ -10,8 +10,8 @@ use crate::diagnostics::location::LocatedText;
 use crate::expression::{self, Expression, NameResolver, TypeClass, ValueType, request_name};
 use crate::plan::{DerivedFeature, ResultType};
 
-/// Returns `None` after reporting an unknown name or a cycle. `result_types` has the type of each feature result, or `None`
-/// if the feature has a reported error.
+/// Returns `None` after reporting an unknown name or a cycle. `result_types` has the type of each feature result, or
+/// `None` if the feature has a reported error.
 pub(super) fn resolve(
     view: &ViewDraft,
     result_types: Vec<Option<ResultType>>,

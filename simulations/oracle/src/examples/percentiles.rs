@@ -77,8 +77,8 @@ fn the_ends_of_the_range() {
     let least = i128::from(i64::MIN);
     let most = i128::from(i64::MAX);
     assert_eq!(read_all(&mut log), [least, -1, 0, 1, most]);
-    // With 6 bits: 1 to 127 alone, 64 pairs, and 256 in one of four; the bucket of the largest begins at 127 x 2^56, and
-    // the middle of that of the smallest is out of range.
+    // With 6 bits: 1 to 127 alone, 64 pairs, and 256 in one of four; the bucket of the largest begins at 127 x 2^56,
+    // and the middle of that of the smallest is out of range.
     amounts(&mut log, 5, 2..257);
     let middle = (127 << 56) + (1 << 55) - 1;
     assert_eq!(read_all(&mut log), [least, 62, 127, 192, middle]);

@@ -4,8 +4,8 @@ use featuregrid_protocol::expression::read;
 
 use super::*;
 
-/// The value of a text over `a` (2.50), `n` (7), `m` (0.125), `t` ("Ab c"), `at` (a Saturday, 23:30 in UTC), `none` (a null
-/// number) and `bad`.
+/// The value of a text over `a` (2.50), `n` (7), `m` (0.125), `t` ("Ab c"), `at` (a Saturday, 23:30 in UTC), `none` (a
+/// null number) and `bad`.
 fn value(text: &str) -> ReferenceValue {
     const INPUTS: [(&str, ValueType); 8] = [
         ("a", ValueType::Decimal(2)),

@@ -73,8 +73,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "gossip.profile",
         kind: SettingKind::OneOf(&["fast", "mid"]),
         default: Some("fast"),
-        meaning: "Time until a node that does not respond is considered down: about one second (fast), or two to \
-            three (mid) for machines or networks that often stall.",
+        meaning: "Time until a node that does not respond is considered down: 0.5 to 1 s (fast), or 2 to \
+            3 s (mid) for machines or networks that often stall.",
         range: "fast or mid",
         flag: Some(SettingFlag {
             name: "--gossip-profile",

@@ -39,7 +39,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::PowerOfTwo(RANGES_MAX),
         default: Some("256"),
         meaning: "Number of key ranges of a new cluster. Ranges are the unit of placement, ownership and snapshots. \
-            The number is fixed at the first start: a later value must be equal.",
+            The number is fixed at the first start: a later value is ignored.",
         range: "a power of two, 1 to 16384",
         flag: Some(SettingFlag {
             name: "--ranges",

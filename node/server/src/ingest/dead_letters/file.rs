@@ -1,7 +1,8 @@
 //! Dead letters in a redb file, and which of them were replayed.
 //!
 //! Layout (version 1): table `letters` maps (partition, offset) to a bincode record in the envelope of the codec; table
-//! `replayed` holds (partition, offset). A record that is read again writes the same row again, so replays change nothing.
+//! `replayed` holds (partition, offset). A record that is read again writes the same row again, so replays change
+//! nothing.
 
 use std::path::Path;
 

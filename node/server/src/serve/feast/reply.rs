@@ -1,7 +1,7 @@
 //! Encodes replies as Feast's JSON: a flat list of names and, for each, a column of values, statuses and event times.
 //!
-//! Clients infer types from the JSON, so a count is `42` and whatever may have a fraction shows one: `42.0`. Decimals keep
-//! all their digits.
+//! Clients infer types from the JSON, so a count is `42` and whatever may have a fraction shows one: `42.0`. Decimals
+//! keep all their digits.
 
 use std::fmt::Write as _;
 

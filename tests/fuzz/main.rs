@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use featuregrid_actors::shard::{RangeSnapshot, Shard};
-use featuregrid_protocol::codec::{Stored, decode};
-use featuregrid_protocol::control::{ControlEntry, Decision, PartitionBegin};
+use featuregrid_protocol::codec::{StoredRecord, decode};
+use featuregrid_protocol::control::{ControlDecision, ControlEntry, PartitionStart};
 use featuregrid_protocol::history::HistoryBookmark;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::lease::Lease;
@@ -90,14 +90,14 @@ fn records(body: &[u8]) {
     record::<Manifest>(body);
     record::<Lease>(body);
     record::<ControlEntry>(body);
-    record::<Decision>(body);
-    record::<PartitionBegin>(body);
+    record::<ControlDecision>(body);
+    record::<PartitionStart>(body);
     record::<KnownTopic>(body);
-    record::<Bookmark>(body);
+    record::<HistoryBookmark>(body);
     record::<LogEnds>(body);
 }
 
-fn record<T: Stored>(body: &[u8]) {
+fn record<T: StoredRecord>(body: &[u8]) {
     let numbers = [(body.len() as u32).to_le_bytes(), crc32c::crc32c(body).to_le_bytes()].concat();
     let kind = [T::KIND.to_le_bytes(), T::VERSION.to_le_bytes()].concat();
     drop(decode::<T>(&[&b"FGR1"[..], &kind, &numbers, body].concat()));

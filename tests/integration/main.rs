@@ -13,6 +13,7 @@ mod kafka;
 mod kills;
 mod on_demand;
 mod ops;
+mod released;
 #[cfg(feature = "tls")]
 mod secure;
 mod store;

@@ -1,7 +1,7 @@
-# All settings of `featuregrid serve` with their defaults. The program reads its defaults from this file.
+# All settings of `featuregrid serve` with their defaults. `featuregrid config show` prints this file.
 #
 # Put only the settings that you change into a file of your own, and name it with --config or FEATUREGRID_CONFIG.
-# Precedence: flags, environment variables, your file, this file. The variable of `section.key` is FEATUREGRID_SECTION__KEY,
+# Precedence: flags, environment variables, your file, defaults. The variable of `section.key` is FEATUREGRID_SECTION__KEY,
 # for example FEATUREGRID_NODE__MEMORY_BUDGET for node.memory_budget. `featuregrid config show --effective` prints the values
 # in force and where each was set. `~` means: not set.
 
@@ -16,20 +16,21 @@ node:
   data: ~
 
   # Number of key ranges of a new cluster. Ranges are the unit of placement, ownership and snapshots. The number is fixed at the
-  # first start: a later value must be equal.
-  # Range: a power of two, 1 to 16384. Unit: ranges. Default: 256. Flag: --ranges.
+  # first start: a later value is ignored.
+  # Range: a power of two, 1 to 16384. Default: 256. Flag: --ranges.
   ranges: 256
 
-  # Limit for entity state in memory. When it is reached, the node stops consuming events until there is room; it still answers reads.
-  # At 75 % of the limit, the least recently used entities are evicted to disk (node.disk_budget). A record or a read loads them again.
-  # Range: `half` (of the memory of the machine or container), or a size from 1 up, for example 8GiB. Unit: bytes, KiB, MiB or GiB.
-  # Default: half. Flag: --memory-budget.
+  # Limit for entity state in memory. When it is reached, the node stops consuming events until there is room; it still answers
+  # reads. At 75 % of the limit, the least recently used entities are evicted to disk (node.disk_budget). A record or a read loads
+  # them again.
+  # Range: `half` (of the memory of the machine or container), or a size from 1 up, for example 8GiB. Unit: bytes, KiB, MiB or
+  # GiB. Default: half. Flag: --memory-budget.
   memory_budget: half
 
   # Disk limit for caches in node.data: half for evicted entities, half for copies of snapshots, which save downloads from the
   # bucket after a restart. Both can be rebuilt. If the disk is full, the node stops writing them and keeps entities in memory.
-  # Range: `half` (of what is free there at the start), `off`, or a size from 1 up, for example 50GiB. Unit: bytes, KiB, MiB
-  # or GiB. Default: half. Flag: --disk-budget.
+  # Range: `half` (of what is free there at the start), `off`, or a size from 1 up, for example 50GiB. Unit: bytes, KiB, MiB or
+  # GiB. Default: half. Flag: --disk-budget.
   disk_budget: half
 
   # Read one partition to its end before starting the next. This is slower and does not change any value; it is meant for tests
@@ -51,8 +52,8 @@ node:
   weight: 1
 
 gossip:
-  # Address for traffic between nodes, UDP and TCP; `off` for a single node. The nodes of a cluster need the same store.url, topics
-  # and gossip.keys.
+  # Address for traffic between nodes, UDP and TCP; `off` for a single node. The nodes of a cluster need the same store.url,
+  # topics and gossip.keys.
   # Range: HOST:PORT, or off. Default: off. Flag: --gossip.
   listen: off
 
@@ -61,8 +62,8 @@ gossip:
   # Range: a host name or an address. Default: not set. Flag: --advertise.
   advertise: ~
 
-  # Nodes to contact first; they tell the addresses of the others. A DNS name that resolves to several nodes is enough, for example
-  # that of a headless service.
+  # Nodes to contact first; they tell the addresses of the others. A DNS name that resolves to several nodes is enough, for
+  # example that of a headless service.
   # Range: HOST:PORT, several separated by commas. Default: not set. Flag: --seeds.
   seeds: ~
 
@@ -76,8 +77,8 @@ gossip:
   # Range: true or false. Default: false. Flag: --insecure.
   insecure: false
 
-  # Time until a node that does not respond is considered down: about one second (fast), or two to three (mid) for machines or
-  # networks that often stall.
+  # Time until a node that does not respond is considered down: 0.5 to 1 s (fast), or 2 to 3 s (mid) for machines or networks that
+  # often stall.
   # Range: fast or mid. Default: fast. Flag: --gossip-profile.
   profile: fast
 
@@ -87,8 +88,8 @@ gossip:
   copies: 2
 
 store:
-  # Object store for the control log, leases, manifests, snapshots and event history; shared by all nodes of a cluster. If it is not
-  # set, a folder in node.data is used. At each start the node tests conditional writes, and refuses a store without them.
+  # Object store for the control log, leases, manifests, snapshots and event history; shared by all nodes of a cluster. If it is
+  # not set, a folder in node.data is used. At each start the node tests conditional writes, and refuses a store without them.
   # Range: s3://BUCKET/PREFIX, or file:///FOLDER. Default: not set. Flag: --store.
   url: ~
 
@@ -96,9 +97,9 @@ store:
   # Range: http://HOST:PORT or https://HOST:PORT. Default: not set. Flag: --store-endpoint.
   endpoint: ~
 
-  # Region of the bucket. If it is not set: AWS_REGION; else us-east-1 if there is an endpoint, or that of the AWS profile or instance.
-  # There is no setting for credentials. They come from the environment, the profile (AWS_PROFILE), the pod's role (web identity)
-  # or the instance role, in this order.
+  # Region of the bucket. If it is not set: AWS_REGION; else us-east-1 if there is an endpoint, or that of the AWS profile or
+  # instance. There is no setting for credentials. They come from the environment, the profile (AWS_PROFILE), the pod's role (web
+  # identity) or the instance role, in this order.
   # Range: name of a region. Default: not set. Flag: --store-region.
   region: ~
 
@@ -114,8 +115,8 @@ store:
   # Range: id, alias or ARN of a key. Default: not set. Flag: --store-kms-key.
   kms_key: ~
 
-  # Interval between snapshots of a range. After a crash, later records are replayed from the log. A shorter interval means less to
-  # replay and more requests to the store.
+  # Interval between snapshots of a range. After a crash, later records are replayed from the log. A shorter interval means less
+  # to replay and more requests to the store.
   # Range: 1s to 1h. Default: 60s. Flag: --snapshot-interval.
   snapshot_interval: 60s
 
@@ -149,9 +150,9 @@ serve:
 
 tls:
   # Certificates of the CAs that sign the certificates of nodes and clients. Setting this enables mutual TLS for all connections
-  # between nodes and from gRPC clients; commands read this section from FEATUREGRID_CONFIG or the environment. You can replace the
-  # files at any time: new connections use them after a second. Feast's API and /metrics stay without TLS, and serve.feast is off
-  # unless you set it.
+  # between nodes and from gRPC clients; commands read this section from FEATUREGRID_CONFIG or the environment. You can replace
+  # the files at any time: new connections use them after a second. Feast's API and /metrics stay without TLS, and serve.feast is
+  # off unless you set it.
   # Range: path of a PEM file. Default: not set. Flag: --tls-ca.
   ca: ~
 
@@ -181,7 +182,7 @@ kafka:
   # Range: name of a topic; needs kafka.brokers. Default: not set. Flag: --dead-letters.
   dead_letters: ~
 
-  # Consumer group to which the node commits the offsets of its snapshots, so that monitoring tools show the lag. No consumer joins
-  # the group, and the node does not read these offsets. With ACLs, the node needs READ on the group.
+  # Consumer group to which the node commits the offsets of its snapshots, so that monitoring tools show the lag. No consumer
+  # joins the group, and the node does not read these offsets. With ACLs, the node needs READ on the group.
   # Range: auto (featuregrid-PROJECT), name of a group, or off. Default: auto. Flag: --kafka-group.
   group: auto

@@ -2,12 +2,12 @@
 
 #![expect(clippy::expect_used, reason = "a test that cannot go on says why and ends")]
 
+mod cluster;
 mod command_line;
 mod demo;
 mod digest;
 mod durable;
 mod eval;
-mod cluster;
 mod harness;
 mod kafka;
 mod kills;

@@ -8,7 +8,7 @@ use std::process::Command;
 use serde_json::Value;
 
 use crate::digest::free_address;
-use crate::harness::{Program, Run, S3, Scratch};
+use crate::harness::{BackgroundProcess, FinishedCommand, S3Server, TestFolder};
 
 const STORE: &str = "s3://grid/golden";
 /// Records at the end of the recorded log that are in no snapshot.
@@ -24,15 +24,15 @@ fn json_lines(path: &str) -> Vec<Value> {
     text.lines().map(|line| serde_json::from_str(line).expect("each line is JSON")).collect()
 }
 
-fn unpack(archive: &str) -> Scratch {
-    let folder = Scratch::new();
+fn unpack(archive: &str) -> TestFolder {
+    let folder = TestFolder::new();
     let status = Command::new("tar").args(["-xJf", &golden(archive), "-C", &folder.at("")]).status();
     assert!(status.expect("tar starts").success(), "cannot unpack {archive}: run .ci/setup");
     folder
 }
 
 /// Copies files by PUT: a file that is placed in the server's folder has no ETag, which conditional writes need.
-fn upload(s3: &S3, path: &Path, key: &str) {
+fn upload(s3: &S3Server, path: &Path, key: &str) {
     if path.is_dir() {
         for entry in path.read_dir().expect("the folder is readable") {
             let name = entry.expect("the folder is readable").file_name();
@@ -60,9 +60,9 @@ fn assert_same_replies(replies: &str, environment: &[(&str, &str)], flags: &[&st
         let address = free_address();
         let serve = ["serve", "--definitions", &definitions, "--listen", &address, "--ranges", "4"];
         let settings = ["--feast", "off", "--metrics", "off"];
-        let node = Program::within(environment, &[&serve[..], &settings, flags].concat());
+        let node = BackgroundProcess::with_env(environment, &[&serve[..], &settings, flags].concat());
         let call = |command: &str| {
-            let run = Run::of(&command.split(' ').chain(["--address", &address]).collect::<Vec<_>>());
+            let run = FinishedCommand::of(&command.split(' ').chain(["--address", &address]).collect::<Vec<_>>());
             assert_eq!(run.code, Some(0), "{command}: {}", run.stderr);
             run
         };
@@ -90,15 +90,16 @@ fn released_data_folder_opens_with_the_same_values_and_digest() {
 
 #[test]
 fn released_bucket_opens_with_the_same_values_digest_and_history() {
-    let s3 = S3::start();
+    let s3 = S3Server::start();
     upload(&s3, Path::new(&golden("bucket")), STORE.trim_start_matches("s3://"));
     let mut environment = s3.environment();
     environment.push(("AWS_EC2_METADATA_DISABLED", "true"));
 
-    let scratch = Scratch::new();
+    let scratch = TestFolder::new();
     let output = scratch.at("training.jsonl");
     let training = ["training-set", &golden("definitions.yaml"), "--events", STORE, "--spine", &golden("spine.jsonl")];
-    let run = Run::within(&environment, &[&training[..], &["--known", "as-happened", "-o", &output]].concat());
+    let run =
+        FinishedCommand::with_env(&environment, &[&training[..], &["--known", "as-happened", "-o", &output]].concat());
     assert_eq!(run.code, Some(0), "{}", run.stderr);
     assert_eq!(json_lines(&output), json_lines(&golden("training.jsonl")));
 
@@ -107,8 +108,8 @@ fn released_bucket_opens_with_the_same_values_digest_and_history() {
 }
 
 /// Parses a command line without running the command. Unlike a search in the help, this finds hidden aliases.
-fn parse(line: &str) -> Run {
-    Run::of(&line.split_whitespace().chain(["--help"]).collect::<Vec<_>>())
+fn parse(line: &str) -> FinishedCommand {
+    FinishedCommand::of(&line.split_whitespace().chain(["--help"]).collect::<Vec<_>>())
 }
 
 /// Whether a line of `commands.txt` holds for today's binary.

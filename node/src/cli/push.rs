@@ -12,6 +12,9 @@ use serde_json::json;
 use super::client;
 use super::output::{DisplayedFeature, OutputFormat, first_entity, say, table, values_json};
 
+/// A script may push directly after `featuregrid serve &`, before the node listens.
+const STARTUP_WAIT: Duration = Duration::from_secs(5);
+
 /// `featuregrid push`
 #[derive(Debug, clap::Args)]
 pub(super) struct PushArguments {
@@ -46,7 +49,7 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
         std::io::stdin().read_to_end(&mut payload).context("standard input")?;
     }
     let values = client::request_values(&arguments.request)?;
-    let mut client = client::connect(&arguments.address, Duration::ZERO).await?;
+    let mut client = client::connect(&arguments.address, STARTUP_WAIT).await?;
     let request = PushRequest {
         source: arguments.source,
         payload,

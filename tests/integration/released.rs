@@ -31,7 +31,7 @@ fn unpack(archive: &str) -> TestFolder {
     folder
 }
 
-/// Copies files by PUT: a file that is placed in the server's folder has no ETag, which conditional writes need.
+/// Uploads files by PUT: a file that is placed in the server's folder has no ETag, which conditional writes need.
 fn upload(s3: &S3Server, path: &Path, key: &str) {
     if path.is_dir() {
         for entry in path.read_dir().expect("the folder is readable") {

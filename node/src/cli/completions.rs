@@ -12,7 +12,7 @@ use super::output::say;
 /// bash: source <(featuregrid completions bash); zsh and fish alike, or into the folder your shell reads.
 #[derive(Debug, clap::Args)]
 pub(super) struct CompletionsArguments {
-    /// Shell.
+    /// The shell to complete for.
     #[arg(value_enum)]
     shell: clap_complete::Shell,
 }

@@ -30,7 +30,8 @@ fn argument(setting: &SettingSpec, flag: SettingFlag) -> Arg {
     let default = setting.default.filter(|_| setting.kind != SettingKind::Switch);
     let default = default.map(|value| format!(" [default: {value}]")).unwrap_or_default();
     let help = format!("{}{default}", flag.help);
-    let long_help = format!("{help}\n\n{} [setting: {}] [env: {}]", setting.meaning, setting.name, setting.variable());
+    let SettingSpec { name, meaning, range, .. } = setting;
+    let long_help = format!("{meaning}\n\n[values: {range}]{default} [setting: {name}] [env: {}]", setting.variable());
     let argument = Arg::new(id(flag)).long(id(flag)).help(help).long_help(long_help);
     match setting.kind {
         SettingKind::Switch => argument.num_args(0).default_missing_value("true").action(ArgAction::Set),

@@ -1,6 +1,6 @@
 //! Definitions and seeded random numbers for the unit tests of this crate.
 
-use rand::rngs::StdRng;
+use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt as _, SeedableRng as _};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -9,12 +9,12 @@ pub(crate) const DEFINITIONS: &str = include_str!("../../../tests/accept/fraud.y
 #[derive(Debug)]
 pub(crate) struct TestRng {
     seed: u64,
-    generator: StdRng,
+    generator: Xoshiro256PlusPlus,
 }
 
 impl TestRng {
     pub(crate) fn new(seed: u64) -> Self {
-        Self { seed, generator: StdRng::seed_from_u64(seed) }
+        Self { seed, generator: Xoshiro256PlusPlus::seed_from_u64(seed) }
     }
 
     /// An independent stream, so that draws of one consumer do not change those of another.

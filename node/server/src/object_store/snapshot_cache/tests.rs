@@ -29,7 +29,11 @@ fn file(disk: &SimDisk) -> PartFile {
 fn part(number: u64) -> CachedPart {
     let mut random = TestRng::new(number);
     let bytes = random.below(40_000) as usize;
-    let body: Vec<u8> = std::iter::repeat_with(|| random.next().to_le_bytes()).flatten().take(bytes).collect();
+    let mut body = Vec::with_capacity(bytes + 8);
+    while body.len() < bytes {
+        body.extend_from_slice(&random.next().to_le_bytes());
+    }
+    body.truncate(bytes);
     (ObjectKey::Part(RangeId::WHOLE, format!("{number:016x}")), body.into())
 }
 

@@ -46,9 +46,10 @@ block text 1 > "$work/want.txt"
 diff <(plain "$work/want.txt") <(plain "$work/got.txt") || fail "the README's commands print something else"
 
 step "3. both ways to install"
-cargo install --quiet --locked --path "$work/clone/node" --profile demo --root "$work/by-path" --target-dir "$work/clone/target"
+target=${CARGO_TARGET_DIR:-$work/clone/target} # the dependencies are built once
+cargo install --quiet --locked --path "$work/clone/node" --profile demo --root "$work/by-path" --target-dir "$target"
 "$work/by-path/bin/featuregrid" --version
-cargo install --quiet --locked --git "file://$work/clone" --profile demo --root "$work/by-git" featuregrid-node
+cargo install --quiet --locked --git "file://$work/clone" --profile demo --root "$work/by-git" --target-dir "$target" featuregrid-node
 "$work/by-git/bin/featuregrid" --version
 
 step "4. the manual is held by tests"

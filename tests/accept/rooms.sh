@@ -7,7 +7,7 @@ set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/checks"
 
 # The hash of 02b0c23 with the commit "simulations: keep Rust names out of the trace hash".
-TRACE_HASH=unknown
+TRACE_HASH=67b1f60d77a424e0
 
 step "1. names, phrases and import circles"
 cargo test --locked --package featuregrid-source-rules | tee "$work/rules.txt"

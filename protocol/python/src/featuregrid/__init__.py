@@ -1,0 +1,64 @@
+"""Features of a featuregrid cluster in services and notebooks.
+
+`Client` and `AsyncClient` read features and push events. `training_set`, `evaluate`, `validate` and `plan` run the
+`featuregrid` program. `featuregrid.testing` has clients for tests.
+"""
+
+import pkgutil
+
+from ._batch import Token
+from ._values import Status
+from .aio import AsyncClient
+from .client import Client
+from .definitions import plan, validate
+from .errors import (
+    DataWarning,
+    DeadlineExceeded,
+    DefinitionsError,
+    Error,
+    InvalidRequest,
+    LimitExceeded,
+    MissingValue,
+    Mistake,
+    NotFound,
+    PermissionDenied,
+    ProgramFailed,
+    ProgramNotFound,
+    Unauthenticated,
+    Unavailable,
+    UnsupportedNode,
+)
+from .results import PushResult, Row, Rows
+from .training import evaluate, training_set
+
+# Stubs that users generate from the proto files are `featuregrid.v1`, which this package would otherwise hide.
+__path__ = pkgutil.extend_path(__path__, __name__)
+
+__all__ = [
+    "AsyncClient",
+    "Client",
+    "DataWarning",
+    "DeadlineExceeded",
+    "DefinitionsError",
+    "Error",
+    "InvalidRequest",
+    "LimitExceeded",
+    "MissingValue",
+    "Mistake",
+    "NotFound",
+    "PermissionDenied",
+    "ProgramFailed",
+    "ProgramNotFound",
+    "PushResult",
+    "Row",
+    "Rows",
+    "Status",
+    "Token",
+    "Unauthenticated",
+    "Unavailable",
+    "UnsupportedNode",
+    "evaluate",
+    "plan",
+    "training_set",
+    "validate",
+]

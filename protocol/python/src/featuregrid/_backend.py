@@ -1,0 +1,125 @@
+"""Reads and pushes against a cluster, with a cached copy of its definitions."""
+
+from typing import Protocol
+
+from ._batch import Batch
+from ._calls import ClusterCall, run_parallel
+from ._catalog import Catalog
+from ._decoding import decode
+from ._nodes import NodePool
+from ._requests import PushRequest, ReadRequest
+from ._waiting import CallContext, Steps
+from ._wire import GET_DEFINITIONS, GET_FEATURES, PUSH, Message
+from .errors import Error, InvalidRequest, NotFound, PermissionDenied, Unauthenticated, Unavailable, UnsupportedNode
+from .results import PushResult, Row
+
+# Errors that a node returns before it appends an event. LimitExceeded can also concern the reply.
+_REFUSALS = (InvalidRequest, NotFound, Unauthenticated, PermissionDenied, UnsupportedNode)
+_ACTIVATION_POLL_SECONDS = 0.01
+
+
+class Backend(Protocol):
+    def fetch_catalog(self, context: CallContext) -> Steps[Catalog]: ...
+    def read(self, request: ReadRequest, context: CallContext) -> Steps[Batch]: ...
+    def push(self, request: PushRequest, context: CallContext) -> Steps[PushResult]: ...
+    def close(self) -> None: ...
+
+
+class ClusterBackend:
+    def __init__(self, nodes: NodePool, exact: bool) -> None:
+        self._nodes = nodes
+        self._exact = exact
+        self._catalog: Catalog | None = None
+
+    def __repr__(self) -> str:
+        return repr(",".join(self._nodes.seeds))
+
+    def close(self) -> None:
+        self._nodes.close()
+
+    def fetch_catalog(self, context: CallContext) -> Steps[Catalog]:
+        reply = yield from ClusterCall(self._nodes, context, GET_DEFINITIONS, GET_DEFINITIONS.request()).run()
+        if not reply.versions:
+            raise Unavailable("the node has no active definitions yet; retry when it has started")
+        *earlier, current = reply.versions
+        catalog = self._catalog
+        if catalog is None or (catalog.control_index, catalog.text) != (current.control_index, current.text):
+            catalog = Catalog(current.text, current.control_index, [version.text for version in earlier])
+            self._catalog = catalog
+        return catalog
+
+    def read(self, request: ReadRequest, context: CallContext) -> Steps[Batch]:
+        catalog = self._catalog or (yield from self.fetch_catalog(context))
+        while True:
+            try:
+                batch = request.empty_batch(catalog, self._exact)
+                parts = list(request.messages(batch))
+                calls = [ClusterCall(self._nodes, context, GET_FEATURES, part) for part in parts]
+                replies = yield from run_parallel(calls)
+                # Keys are sent by position, so a reply under other definitions could describe other entities.
+                if all(reply.control_index == catalog.control_index for reply in replies):
+                    return decode(batch, zip(replies, (len(part.entities) for part in parts), strict=True))
+            except (InvalidRequest, NotFound, UnsupportedNode) as error:
+                catalog = yield from self._changed_catalog(catalog, error, context)
+            else:
+                yield _ACTIVATION_POLL_SECONDS
+                catalog = yield from self.fetch_catalog(context)
+
+    def push(self, request: PushRequest, context: CallContext) -> Steps[PushResult]:
+        catalog = self._catalog or (yield from self.fetch_catalog(context))
+        try:
+            message = request.message(catalog)
+        except (InvalidRequest, NotFound) as error:
+            catalog = yield from self._changed_catalog(catalog, error, context)
+            message = request.message(catalog)
+        reply = yield from self._append(request, message, catalog, context)
+        try:
+            if message.views and reply.after.control_index != catalog.control_index:
+                catalog = yield from self.fetch_catalog(context)
+            before = self._pushed_row(request, catalog, reply.before)
+            after = self._pushed_row(request, catalog, reply.after)
+        except Error as error:
+            failure = type(error)(f"{error}. The event was appended; do not push it again")
+            failure.outcome = "appended"
+            raise failure from None
+        return PushResult(before, after, dict(reply.token.offsets), reply.partition, reply.offset)
+
+    def _pushed_row(self, request: PushRequest, catalog: Catalog, reply: Message) -> Row:
+        batch = request.empty_batch(catalog, self._exact)
+        # The node leaves out views that do not accept the event.
+        batch.retain_views({view.view for view in reply.views})
+        return Row(decode(batch, [(reply, 1)]), 0)
+
+    def _changed_catalog(self, used: Catalog, error: Error, context: CallContext) -> Steps[Catalog]:
+        """Raises the error, unless outdated definitions may have caused it."""
+        try:
+            current = yield from self.fetch_catalog(context)
+        except Error:
+            current = used
+        if current is used:
+            raise error
+        return current
+
+    def _append(self, request: PushRequest, message: Message, catalog: Catalog, context: CallContext) -> Steps[Message]:
+        try:
+            return (yield from ClusterCall(self._nodes, context, PUSH, message, repeatable=False).run())
+        except _REFUSALS:
+            raise
+        except Error as error:
+            latest = error
+        # From here on, even a refusal leaves the outcome of the first attempt unknown.
+        for _ in self._nodes.addresses():
+            if not isinstance(latest, Unavailable) or not request.has_event_id(catalog):
+                break
+            try:
+                # A change of the definitions may have removed `event_id`.
+                catalog = yield from self.fetch_catalog(context)
+                if request.has_event_id(catalog):
+                    return (yield from ClusterCall(self._nodes, context, PUSH, message, repeatable=False).run())
+            except Error as error:
+                latest = error
+        failure = type(latest)(
+            f"{latest}. It is unknown whether the event was appended; push it again only if it has an `event_id`"
+        )
+        failure.outcome = "unknown"
+        raise failure

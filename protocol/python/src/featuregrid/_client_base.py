@@ -1,0 +1,84 @@
+"""The settings and options that both clients share."""
+
+import os
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, TypedDict
+
+from ._backend import Backend, ClusterBackend
+from ._batch import Token
+from ._catalog import Features
+from ._credentials import Credentials, FilePath
+from ._nodes import NodePool
+from ._requests import ReadRequest
+from ._tables import InputTable
+from ._times import Duration, Time, to_seconds
+from ._values import Decimals, is_exact
+from ._waiting import CallContext, Steps
+from .results import Row, Rows
+
+
+class ReadOptions(TypedDict, total=False):
+    request: Mapping[str, Any] | None
+    as_of: Time | None
+    at_least: Token | None
+    max_staleness: Duration | None
+    timeout: Duration | None
+
+
+class ClientBase:
+    def __init__(
+        self,
+        address: str | Sequence[str] | None = None,
+        *,
+        ca: FilePath | None = None,
+        certificate: FilePath | None = None,
+        key: FilePath | None = None,
+        tls_name: str | None = None,
+        token: str | None = None,
+        timeout: Duration = 1.0,
+        decimals: Decimals = "float",
+        discover: bool = True,
+    ) -> None:
+        """Creates a client. The first call connects.
+
+        Args:
+            address: HOST:PORT of nodes, as a list or with commas. Default: FEATUREGRID_ADDRESS, or 127.0.0.1:7450.
+            ca: PEM file of the certificate authority; turns TLS on. Default: FEATUREGRID_TLS__CA.
+            certificate: PEM file of the client. Default: FEATUREGRID_TLS__CERTIFICATE.
+            key: PEM file of its private key. Default: FEATUREGRID_TLS__KEY.
+            tls_name: DNS name in the certificates of nodes. Default: FEATUREGRID_TLS__NAME, or `featuregrid`.
+            token: Bearer token for a proxy; nodes do not check it. `file:PATH` is read for each call. It is sent
+                only over TLS or to loopback. Default: FEATUREGRID_TOKEN.
+            timeout: Seconds for a call, including connecting and failover.
+            decimals: "float" returns the nearest double, "exact" a `Decimal`.
+            discover: Whether to also use the other cluster members. Turn it off behind a proxy or tunnel.
+        """
+        if address is None:
+            address = os.environ.get("FEATUREGRID_ADDRESS", "127.0.0.1:7450")
+        addresses = [part.strip() for part in address.split(",")] if isinstance(address, str) else address
+        credentials = Credentials(
+            ca or os.environ.get("FEATUREGRID_TLS__CA"),
+            certificate or os.environ.get("FEATUREGRID_TLS__CERTIFICATE"),
+            key or os.environ.get("FEATUREGRID_TLS__KEY"),
+            tls_name or os.environ.get("FEATUREGRID_TLS__NAME", "featuregrid"),
+            token or os.environ.get("FEATUREGRID_TOKEN"),
+        )
+        self._timeout = to_seconds(timeout, "timeout")
+        self._backend: Backend = ClusterBackend(NodePool(addresses, credentials, discover), is_exact(decimals))
+
+    def __repr__(self) -> str:
+        return f"{type(self).__name__}({self._backend!r})"
+
+    def _seconds(self, timeout: Duration | None) -> float:
+        return self._timeout if timeout is None else to_seconds(timeout, "timeout")
+
+    def _read(self, features: Features, entities: Any, **options: Any) -> Callable[[CallContext], Steps[Row | Rows]]:
+        is_single = isinstance(entities, Mapping)
+        table = InputTable([entities] if is_single else entities, "entities")
+        request = ReadRequest(features, table, **options)
+
+        def operation(context: CallContext) -> Steps[Row | Rows]:
+            batch = yield from self._backend.read(request, context)
+            return Row(batch, 0) if is_single else Rows(batch, entities.index if table.library == "pandas" else None)
+
+        return operation

@@ -1,0 +1,134 @@
+"""Checks the arguments of reads and pushes against the definitions, and builds their messages."""
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, TypeAlias
+
+from ._batch import Batch, Token
+from ._catalog import Catalog, Features, Selection, View
+from ._diagnostics import suggest
+from ._encoding import convert_column, event_json, key_text, plain, request_texts
+from ._tables import InputTable, library_of
+from ._times import Duration, Time, to_micros, to_seconds
+from ._wire import GET_FEATURES, PUSH, Message
+from .errors import InvalidRequest
+
+Event: TypeAlias = Mapping[str, Any] | str | bytes
+
+_ENTITIES_MAX = 4096
+_REQUEST_VALUES_MAX = 262_144
+
+
+@dataclass(frozen=True)
+class ReadRequest:
+    features: Features
+    entities: InputTable
+    request: Mapping[str, Any] | None = None
+    as_of: Time | None = None
+    at_least: Token | None = None
+    max_staleness: Duration | None = None
+
+    def empty_batch(self, catalog: Catalog, exact: bool) -> Batch:
+        selection = catalog.select(self.features)
+        if not selection.columns:
+            raise InvalidRequest("`features` is empty; name a service, views or `VIEW:FEATURE`")
+        table = self.entities
+        inputs = _request_values(self.request, selection, len(table))
+        remaining = [name for name in selection.request if name not in inputs]
+        for name in table.optional_columns(remaining, known=[*selection.keys, *inputs]):
+            inputs[name] = request_texts(name, table.values(name))
+        for key in selection.keys:
+            inputs[key] = convert_column(key, table.values(key), key_text)
+        return Batch(selection, len(table), inputs, catalog.control_index, exact)
+
+    def messages(self, batch: Batch) -> Iterator[Message]:
+        """A call has entities of one type, and a limited number of them."""
+        options = self._options()
+        step = min(_ENTITIES_MAX, _REQUEST_VALUES_MAX // len(batch.inputs))
+        for entity in dict.fromkeys(view.entity for view in batch.selection.views):
+            views = [view for view in batch.selection.views if view.entity == entity]
+            for start in range(0, batch.size, step):
+                inputs = {name: values[start : start + step] for name, values in batch.inputs.items()}
+                keys = zip(*(inputs[key] for key in views[0].keys), strict=True)
+                entities = [{"parts": parts} for parts in keys]
+                yield GET_FEATURES.request(entities=entities, **_view_fields(views, inputs), **options)
+
+    def _options(self) -> dict[str, Any]:
+        options: dict[str, Any] = {}
+        if self.as_of is not None:
+            options["as_of_micros"] = to_micros(plain(self.as_of), "as_of")
+        if self.max_staleness is not None:
+            options["max_staleness_micros"] = round(to_seconds(self.max_staleness, "max_staleness") * 1e6)
+        if self.at_least is not None:
+            if not isinstance(self.at_least, Mapping):
+                raise InvalidRequest("`at_least` is not a token; pass the `token` of a push or a read")
+            # The partitions are text if the token was stored as JSON.
+            options["at_least"] = {"offsets": {int(partition): at for partition, at in self.at_least.items()}}
+        return options
+
+
+@dataclass(frozen=True)
+class PushRequest:
+    source: str
+    event: Event
+    features: Features = ()
+    request: Mapping[str, Any] | None = None
+    key: str | bytes | None = None
+
+    def empty_batch(self, catalog: Catalog, exact: bool) -> Batch:
+        selection = catalog.select(self.features)
+        return Batch(selection, 1, _request_values(self.request, selection, 1), catalog.control_index, exact)
+
+    def message(self, catalog: Catalog) -> Message:
+        batch = self.empty_batch(catalog, exact=False)
+        return PUSH.request(
+            source=catalog.source(self.source).name,
+            payload=self.payload(),
+            key=self.key.encode() if isinstance(self.key, str) else self.key,
+            **_view_fields(batch.selection.views, batch.inputs),
+        )
+
+    def payload(self) -> bytes:
+        if isinstance(self.event, bytes):
+            return self.event
+        return (self.event if isinstance(self.event, str) else event_json(self.event)).encode()
+
+    def has_event_id(self, catalog: Catalog) -> bool:
+        path = catalog.source(self.source).event_id_path
+        event_id = self.value_at(path) if path else None
+        return type(event_id) in (str, int) and event_id != ""
+
+    def value_at(self, path: str) -> Any:
+        try:
+            value = json.loads(self.payload())
+            for name in path.split("."):
+                value = value[name]
+        except (ValueError, LookupError, TypeError):
+            return None
+        return value
+
+
+def _request_values(request: Mapping[str, Any] | None, selection: Selection, rows: int) -> dict[str, list[Any]]:
+    columns = {}
+    for name, value in (request or {}).items():
+        if name not in selection.request:
+            raise InvalidRequest(f"no requested view has a request value `{name}`; {suggest(name, selection.request)}")
+        value = plain(value)
+        if isinstance(value, list | tuple) or (library_of(value) and hasattr(value, "__len__")):
+            raise InvalidRequest(f"`request` has several values of `{name}`; make them a column of the entities")
+        columns[name] = request_texts(name, [value]) * rows
+    return columns
+
+
+def _view_fields(views: Sequence[View], inputs: Mapping[str, list[Any]]) -> dict[str, Any]:
+    columns = [
+        {
+            "name": name,
+            "texts": {"values": [text or "" for text in texts]},
+            "nulls": [row for row, text in enumerate(texts) if text is None],
+        }
+        for name, texts in inputs.items()
+        if any(name in view.request for view in views)
+    ]
+    return {"views": [view.name for view in views], "request": columns}

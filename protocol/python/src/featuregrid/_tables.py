@@ -1,0 +1,78 @@
+"""Reads columns of the caller's frames and dicts. Columns that are not requested are never converted."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Protocol, TypeAlias
+
+from ._diagnostics import nearest, optional_import, suggest
+from .errors import InvalidRequest
+
+
+class Frame(Protocol):
+    """A frame of pandas, Polars, DuckDB or Arrow."""
+
+    @property
+    def columns(self) -> Any: ...
+
+
+Table: TypeAlias = Frame | Sequence[Mapping[str, Any]]
+
+
+def library_of(data: object) -> str | None:
+    """The library that defines the class of `data` or one of its bases."""
+    packages = {kind.__module__.partition(".")[0].lstrip("_") for kind in type(data).__mro__}
+    return next((name for name in ("pandas", "polars", "duckdb", "pyarrow") if name in packages), None)
+
+
+class InputTable:
+    def __init__(self, data: Any, label: str) -> None:
+        self.label = label
+        self.library = library_of(data)
+        self.data: Any = data
+        if isinstance(data, list | tuple) and all(isinstance(row, Mapping) for row in data):
+            self.library = "dicts"
+            names = list(dict.fromkeys(name for row in data for name in row))
+        elif self.library in ("pandas", "polars") and len(getattr(data, "shape", ())) == 2:
+            names = list(self.data.columns)
+        elif self.library not in ("pandas", "polars") and hasattr(data, "__arrow_c_stream__"):
+            # A query may return its rows in another order each time, so it runs here and not again.
+            self.data = optional_import("pyarrow").table(data)
+            names = self.data.column_names
+        else:
+            raise InvalidRequest(
+                f"{label}: cannot read this {type(data).__name__}; "
+                "use a list of dicts, or a frame of pandas, Polars (collected), DuckDB or Arrow"
+            )
+        self.names = [name for name in names if isinstance(name, str)]
+
+    def __len__(self) -> int:
+        return len(self.data)
+
+    def column(self, name: str) -> Any:
+        """The column in the type of its library."""
+        if name not in self.names:
+            if len(self) == 0:
+                return []
+            raise InvalidRequest(f"{self.label}: column `{name}` is missing; {self._advice(name)}")
+        if self.names.count(name) > 1:
+            raise InvalidRequest(f"{self.label}: several columns are called `{name}`; drop all but one")
+        return [row.get(name) for row in self.data] if self.library == "dicts" else self.data[name]
+
+    def values(self, name: str) -> list[Any]:
+        column = self.column(name)
+        return list(column.to_pylist() if hasattr(column, "to_pylist") else column)
+
+    def optional_columns(self, wanted: Sequence[str], known: Sequence[str]) -> list[str]:
+        """The wanted columns that exist. A misspelled one is refused, because it would silently be null."""
+        unused = [name for name in self.names if name not in wanted and name not in known]
+        for name in wanted:
+            if name not in self.names and (match := nearest(name, unused, similarity=0.8)):
+                raise InvalidRequest(
+                    f"{self.label}: column `{match}` is unknown; did you mean `{name}`? If not, add `{name}` with nulls"
+                )
+        return [name for name in wanted if name in self.names]
+
+    def _advice(self, name: str) -> str:
+        if self.library == "pandas" and name in self.data.index.names:
+            return "it is in the index, so call `reset_index()`"
+        match = nearest(name, self.names)
+        return f"add it, or rename the nearest one, `{match}`" if match else suggest(name, self.names)

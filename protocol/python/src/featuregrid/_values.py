@@ -1,0 +1,51 @@
+"""Converts feature values to Python. Reads and training sets share these rules, so a model sees the same bits."""
+
+import json
+from decimal import Decimal
+from enum import Enum
+from typing import Any, Literal, TypeAlias
+
+from ._schema import ResultType
+from .errors import InvalidRequest
+
+Decimals: TypeAlias = Literal["float", "exact"]
+
+
+class Status(str, Enum):
+    """Why a feature has its value, or none. A status equals its name as text. See protocol/READS.md."""
+
+    PRESENT = "PRESENT"
+    NULL_VALUE = "NULL_VALUE"
+    NOT_FOUND = "NOT_FOUND"
+    OUT_OF_RANGE = "OUT_OF_RANGE"
+    DEFAULTED = "DEFAULTED"
+    OUTSIDE_MAX_AGE = "OUTSIDE_MAX_AGE"
+    OVERFLOW = "OVERFLOW"
+
+    def __str__(self) -> str:
+        return self.name
+
+    __repr__ = __str__
+
+
+def is_exact(decimals: Decimals) -> bool:
+    if decimals not in ("float", "exact"):
+        raise InvalidRequest(f'`decimals` is {decimals!r}; use "float" or "exact"')
+    return decimals == "exact"
+
+
+def number(digits: str, result: ResultType, exact: bool) -> int | float | Decimal:
+    """Parsing digits returns the nearest double. The casts of Arrow and pandas round two times, and can miss it."""
+    if result.item == "int":
+        return int(digits)
+    return Decimal(digits) if exact and result.item != "float" else float(digits)
+
+
+def from_json(text: str, result: ResultType, exact: bool) -> Any:
+    if result.shape == "counts":
+        return json.loads(text)
+
+    def parse(digits: str) -> object:
+        return number(digits, result, exact)
+
+    return json.loads(text, parse_float=parse, parse_int=int if result.item == "unknown" else parse)

@@ -1,0 +1,59 @@
+"""Message classes, methods and status codes of the gRPC API.
+
+The classes come from a descriptor set, because generated code works with few versions of protobuf. They have a pool
+of their own, because stubs that users generated register the same file names in the default pool.
+"""
+
+from dataclasses import dataclass
+from importlib import resources
+from typing import Any, TypeAlias
+
+from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
+from grpc import StatusCode
+
+from . import errors
+
+Message: TypeAlias = Any
+
+
+@dataclass(frozen=True)
+class Method:
+    path: str
+    request: Any
+    response: Any
+
+
+def _load_pool() -> Any:
+    pool = descriptor_pool.DescriptorPool()
+    descriptors = resources.files("featuregrid").joinpath("descriptors.binpb").read_bytes()
+    for file in descriptor_pb2.FileDescriptorSet.FromString(descriptors).file:
+        pool.AddSerializedFile(file.SerializeToString())
+    return pool
+
+
+def _method(service: str, name: str) -> Method:
+    method = _POOL.FindServiceByName(f"featuregrid.v1.{service}").methods_by_name[name]
+    request = message_factory.GetMessageClass(method.input_type)
+    response = message_factory.GetMessageClass(method.output_type)
+    return Method(f"/featuregrid.v1.{service}/{name}", request, response)
+
+
+_POOL = _load_pool()
+GET_FEATURES = _method("FeatureGrid", "GetFeatures")
+PUSH = _method("FeatureGrid", "Push")
+GET_DEFINITIONS = _method("Admin", "GetDefinitions")
+GET_MEMBERS = _method("Admin", "GetMembers")
+
+ERRORS: dict[StatusCode, type[errors.Error]] = {
+    StatusCode.INVALID_ARGUMENT: errors.InvalidRequest,
+    StatusCode.NOT_FOUND: errors.NotFound,
+    StatusCode.DEADLINE_EXCEEDED: errors.DeadlineExceeded,
+    StatusCode.UNAVAILABLE: errors.Unavailable,
+    StatusCode.ABORTED: errors.Unavailable,
+    StatusCode.CANCELLED: errors.Unavailable,
+    StatusCode.UNAUTHENTICATED: errors.Unauthenticated,
+    StatusCode.PERMISSION_DENIED: errors.PermissionDenied,
+    StatusCode.OUT_OF_RANGE: errors.LimitExceeded,
+    StatusCode.RESOURCE_EXHAUSTED: errors.LimitExceeded,
+    StatusCode.UNIMPLEMENTED: errors.UnsupportedNode,
+}

@@ -1,0 +1,58 @@
+"""The client for asyncio."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from typing import TYPE_CHECKING, Any, overload
+
+from ._catalog import Features
+from ._client_base import ClientBase, ReadOptions
+from ._requests import Event, PushRequest
+from ._tables import Table
+from ._times import Duration
+from ._waiting import run_async
+from .results import PushResult, Row, Rows
+
+if TYPE_CHECKING:
+    from typing_extensions import Self, Unpack
+
+
+class AsyncClient(ClientBase):
+    """`Client` for asyncio. It is not bound to one event loop, and cancelling a task cancels its calls."""
+
+    @overload
+    async def get(self, features: Features, entities: Mapping[str, Any], **options: Unpack[ReadOptions]) -> Row: ...
+    @overload
+    async def get(self, features: Features, entities: Table, **options: Unpack[ReadOptions]) -> Rows: ...
+    async def get(self, features: Features, entities: object, **options: Unpack[ReadOptions]) -> Row | Rows:
+        """See `Client.get`."""
+        timeout = self._seconds(options.pop("timeout", None))
+        return await run_async(self._read(features, entities, **options), timeout)
+
+    async def push(
+        self,
+        source: str,
+        event: Event,
+        *,
+        features: Features = (),
+        request: Mapping[str, Any] | None = None,
+        key: str | bytes | None = None,
+        timeout: Duration | None = None,
+    ) -> PushResult:
+        """See `Client.push`. A cancelled push may have appended its event."""
+        operation = partial(self._backend.push, PushRequest(source, event, features, request, key))
+        return await run_async(operation, self._seconds(timeout))
+
+    async def definitions(self) -> str:
+        """Returns the active definitions of the cluster, as YAML."""
+        return (await run_async(self._backend.fetch_catalog, self._timeout)).text
+
+    async def close(self) -> None:
+        self._backend.close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self.close()

@@ -1,0 +1,66 @@
+"""Checks definitions and their changes, with the `featuregrid` program."""
+
+import json
+import os
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, TypeAlias
+
+from ._program import run_program
+from .client import Client
+from .errors import DefinitionsError, Mistake
+
+Definitions: TypeAlias = str | os.PathLike[str] | Mapping[str, Any] | Client
+"""A path, YAML text, a dict of the same structure, or a client, which stands for its cluster's active definitions."""
+
+
+@dataclass(frozen=True)
+class DefinitionsText:
+    origin: str
+    text: str
+
+
+def validate(definitions: Definitions) -> dict[str, Any]:
+    """Returns the report of `featuregrid validate`: views, services and state sizes. Raises `DefinitionsError`."""
+    return run_check("validate", load(definitions))
+
+
+def plan(old: Definitions, new: Definitions) -> dict[str, Any]:
+    """Returns the report of `featuregrid plan`: `changes` and `memory`. A refused change raises `DefinitionsError`."""
+    current = load(old)
+    run_check("validate", current)
+    return run_check("plan", current, load(new))
+
+
+def load(definitions: Definitions) -> DefinitionsText:
+    if isinstance(definitions, Client):
+        return DefinitionsText(repr(definitions), definitions.definitions())
+    if isinstance(definitions, Mapping):
+        try:
+            return DefinitionsText("<dict>", json.dumps(dict(definitions), indent=2, ensure_ascii=False))
+        except TypeError as error:
+            raise DefinitionsError(f"definitions: {error}; write values as in YAML, for example '5m'") from error
+    if isinstance(definitions, str) and ("\n" in definitions or definitions.lstrip().startswith("{")):
+        return DefinitionsText("<text>", definitions)
+    try:
+        return DefinitionsText(os.fspath(definitions), Path(definitions).read_text(encoding="utf-8"))
+    except (OSError, TypeError, UnicodeError) as error:
+        raise DefinitionsError(f"cannot read definitions: {error}; use a path, YAML, a dict or a `Client`") from error
+
+
+def run_check(command: str, *versions: DefinitionsText) -> dict[str, Any]:
+    """Runs a command on definitions. Mistakes are attributed to the last version."""
+    with TemporaryDirectory(prefix="featuregrid-") as folder:
+        paths = [Path(folder, f"{number}.yaml") for number in range(len(versions))]
+        for path, version in zip(paths, versions, strict=True):
+            path.write_text(version.text, encoding="utf-8")
+        report = run_program(command, *map(str, paths), "--output=json")
+    mistakes = [Mistake(found["line"], found["column"], found["message"]) for found in report.get("mistakes", ())]
+    if not mistakes:
+        return report
+    lines = [f"{versions[-1].origin}:{mistake.line}:{mistake.column}: {mistake.message}" for mistake in mistakes]
+    if report["more"]:
+        lines.append(f"and {report['more']} more")
+    raise DefinitionsError("\n".join(lines), mistakes)

@@ -1,0 +1,77 @@
+"""The exceptions and the warning of the package."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Literal
+
+
+class Error(Exception):
+    """Base class of all errors of the package."""
+
+    outcome: Literal["unknown", "appended"] | None = None
+    """What happened to the event of a failed push. None means that it was not appended."""
+
+
+class InvalidRequest(Error, ValueError):
+    """A key, column, request value, event or setting is wrong."""
+
+
+class NotFound(Error):
+    """A view, feature, service or source does not exist. An unknown entity is a status, not an error."""
+
+
+class DeadlineExceeded(Error):
+    """No node answered in time, or the state did not reach `at_least` or `max_staleness`."""
+
+
+class Unavailable(Error):
+    """No node could serve the call. A read can be retried."""
+
+
+class Unauthenticated(Error):
+    """The credential is missing or invalid."""
+
+
+class PermissionDenied(Error):
+    """The credential does not allow the call."""
+
+
+class LimitExceeded(Error):
+    """A request, reply or value is too large."""
+
+
+class UnsupportedNode(Error):
+    """The server lacks a method, or sent a reply that this release cannot read."""
+
+
+class MissingValue(Error):
+    """`require()` found a status other than PRESENT and DEFAULTED."""
+
+
+class ProgramNotFound(Error):
+    """The `featuregrid` program is missing or belongs to another release."""
+
+
+class ProgramFailed(Error):
+    """The `featuregrid` program refused its input or was killed."""
+
+
+@dataclass(frozen=True)
+class Mistake:
+    """One mistake in definitions. Lines and columns count from 1."""
+
+    line: int
+    column: int
+    message: str
+
+
+class DefinitionsError(Error):
+    """Definitions are unreadable or invalid, or a running cluster cannot change to them."""
+
+    def __init__(self, message: str, mistakes: Sequence[Mistake] = ()) -> None:
+        super().__init__(message)
+        self.mistakes = list(mistakes)
+
+
+class DataWarning(UserWarning):
+    """Input was accepted, but the values may not be the intended ones."""

@@ -1,0 +1,147 @@
+"""The results of reads and pushes."""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any
+
+from ._batch import Batch, Token
+from ._diagnostics import optional_import, suggest
+from ._display import as_html, as_text
+from ._times import from_micros
+from ._values import Status
+from .errors import InvalidRequest, MissingValue
+
+_FLAGS = {1: "rounded", 2: "inexact_input", 4: "partial_coverage"}
+
+
+class _BatchSlice:
+    def __init__(self, batch: Batch, rows: range) -> None:
+        self._batch = batch
+        self._rows = rows
+
+    @property
+    def token(self) -> Token:
+        """A read with this token as `at_least` sees state that is not older."""
+        return self._batch.token(self._rows)
+
+    def spine(self) -> list[dict[str, Any]]:
+        """What `training_set` needs to reproduce these values: one dict per row, which can be logged as JSON.
+
+        It has the join keys, request values, `as_of`, `control_index` and `tokens`. The reply to a push does not
+        contain the join keys, so add them to the spine of its rows.
+        """
+        return [self._batch.spine_row(row) for row in self._rows]
+
+    def require(self) -> None:
+        """Raises `MissingValue` unless every status is PRESENT or DEFAULTED."""
+        for row in self._rows:
+            for name, column in self._batch.columns.items():
+                if column.statuses[row] not in (Status.PRESENT, Status.DEFAULTED):
+                    raise MissingValue(f"row {row}, feature `{name}`: the status is {column.statuses[row]}")
+
+    def __repr__(self) -> str:
+        return as_text(self._batch, self._rows)
+
+    def _repr_html_(self) -> str:
+        return as_html(self._batch, self._rows)
+
+
+class Row(_BatchSlice, Mapping[str, Any]):
+    """The features of one row, by name. Null is None, and a histogram is a dict from text to count."""
+
+    def __init__(self, batch: Batch, row: int) -> None:
+        super().__init__(batch, range(row, row + 1))
+        self._row = row
+
+    def __getitem__(self, name: str) -> Any:
+        if name not in self._batch.columns:
+            raise KeyError(f"the row has no feature `{name}`; {suggest(str(name), self)}")
+        return self._batch.columns[name].values[self._row]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._batch.columns)
+
+    def __len__(self) -> int:
+        return len(self._batch.columns)
+
+    @property
+    def status(self) -> dict[str, Status]:
+        return {name: column.statuses[self._row] for name, column in self._batch.columns.items()}
+
+    @property
+    def flags(self) -> dict[str, list[str]]:
+        """For each feature, which of `rounded`, `inexact_input` and `partial_coverage` apply."""
+        return {
+            name: [flag for bit, flag in _FLAGS.items() if column.flags[self._row] & bit]
+            for name, column in self._batch.columns.items()
+        }
+
+    @property
+    def as_of(self) -> datetime:
+        """The evaluation time; the latest one if the views of the row have different ones."""
+        return from_micros(self._batch.as_of(self._row))
+
+
+class Rows(_BatchSlice):
+    """The features of several rows, in the order of the request.
+
+    Column types follow the operator and the declared `type` of its field, also if no row has a value. Numbers from
+    expressions and untyped fields are doubles in frames. Two cases follow the data: such numbers with
+    `decimals="exact"`, and operators like `last` over an expression.
+    """
+
+    def __init__(self, batch: Batch, pandas_index: Any = None) -> None:
+        super().__init__(batch, range(batch.size))
+        self._pandas_index = pandas_index
+
+    def __getitem__(self, row: int) -> Row:
+        if not hasattr(row, "__index__"):
+            raise TypeError(f"{row!r} is not a row number; for columns and slices, use `to_pandas()` or `to_dicts()`")
+        return Row(self._batch, self._rows[row])
+
+    def __iter__(self) -> Iterator[Row]:
+        return (Row(self._batch, row) for row in self._rows)
+
+    def __len__(self) -> int:
+        return self._batch.size
+
+    @property
+    def status(self) -> dict[str, list[Status]]:
+        return {name: list(column.statuses) for name, column in self._batch.columns.items()}
+
+    def to_dicts(self) -> list[dict[str, Any]]:
+        columns = self._batch.columns
+        rows = zip(*(column.values for column in columns.values()), strict=True)
+        return [dict(zip(columns, row, strict=True)) for row in rows]
+
+    def to_pandas(self) -> Any:
+        """A frame of Int64, float64, boolean, string and object columns, with the index of the request's frame."""
+        columns = {name: column.to_pandas() for name, column in self._batch.columns.items()}
+        frame = optional_import("pandas").DataFrame(columns)
+        return frame if self._pandas_index is None else frame.set_axis(self._pandas_index)
+
+    def to_arrow(self) -> Any:
+        columns = {name: column.to_arrow() for name, column in self._batch.columns.items()}
+        return optional_import("pyarrow").table(columns)
+
+    def to_polars(self) -> Any:
+        return optional_import("polars").from_arrow(self.to_arrow())
+
+    def to_numpy(self, dtype: Any = "float64") -> Any:
+        """A matrix of rows by features, with NaN for null. Texts, lists and histograms are refused."""
+        numpy = optional_import("numpy")
+        if numpy.dtype(dtype).kind != "f":
+            raise InvalidRequest(f"the dtype {dtype} cannot represent null; use float32 or float64")
+        return numpy.column_stack([column.to_floats() for column in self._batch.columns.values()]).astype(dtype)
+
+
+@dataclass(frozen=True)
+class PushResult:
+    """An event's position, and the features without and with it, of the requested views that accept the event."""
+
+    before: Row
+    after: Row
+    token: Token
+    partition: int
+    offset: int

@@ -1,0 +1,127 @@
+"""Clients for tests of applications. They need no network and no program."""
+
+import json
+import time
+from collections.abc import Mapping
+from decimal import Decimal
+from typing import Any
+
+from ._batch import Batch
+from ._catalog import Catalog, View
+from ._client_base import ClientBase
+from ._diagnostics import suggest
+from ._requests import PushRequest, ReadRequest
+from ._schema import ResultType
+from ._tables import InputTable
+from ._times import to_micros
+from ._values import Decimals, Status, is_exact, number
+from ._waiting import CallContext, Steps
+from .aio import AsyncClient
+from .client import Client
+from .definitions import Definitions, load
+from .errors import Error, NotFound
+from .results import PushResult, Row
+
+__all__ = ["AsyncFake", "Fake"]
+
+
+class _FakeBackend:
+    def __init__(self, catalog: Catalog, exact: bool) -> None:
+        self.catalog = catalog
+        self.exact = exact
+        self.entities: dict[tuple[str, ...], dict[str, tuple[Any, Status]]] = {}
+        self.errors: list[Error] = []
+        self.pushed: list[tuple[str, Any]] = []
+
+    def __repr__(self) -> str:
+        return f"views={list(self.catalog.views)}"
+
+    def close(self) -> None:
+        pass
+
+    def fetch_catalog(self, context: CallContext) -> Steps[Catalog]:
+        # Like a real call, this lets other tasks run.
+        yield 0
+        if self.errors:
+            raise self.errors.pop(0)
+        return self.catalog
+
+    def read(self, request: ReadRequest, context: CallContext) -> Steps[Batch]:
+        batch = request.empty_batch((yield from self.fetch_catalog(context)), self.exact)
+        as_of = time.time_ns() // 1000 if request.as_of is None else to_micros(request.as_of, "as_of")
+        for name, (view, result) in batch.selection.columns.items():
+            column = batch.columns[name]
+            for row in range(batch.size):
+                stored = self.entities.get(_entity_id(view, batch, row), {})
+                value, status = stored.get(result, (None, Status.NULL_VALUE if stored else Status.NOT_FOUND))
+                column.values.append(_typed(value, column.type, self.exact))
+                column.statuses.append(status)
+                column.flags.append(0)
+            batch.times[view.name] = [as_of] * batch.size
+            batch.tokens[view.name] = [{0: len(self.pushed)}] * batch.size
+        return batch
+
+    def push(self, request: PushRequest, context: CallContext) -> Steps[PushResult]:
+        catalog = yield from self.fetch_catalog(context)
+        paths = catalog.source(request.source).field_paths
+        batch = request.empty_batch(catalog, self.exact)
+        if batch.columns:
+            keys = {key: request.value_at(paths.get(key, key)) for key in batch.selection.keys}
+            read = ReadRequest(request.features, InputTable([keys], "event"), request.request)
+            batch = yield from self.read(read, context)
+        offset = len(self.pushed)
+        self.pushed.append((request.source, json.loads(request.payload())))
+        return PushResult(Row(batch, 0), Row(batch, 0), {0: offset + 1}, 0, offset)
+
+
+class _FakeControls(ClientBase):
+    def __init__(self, definitions: Definitions, *, decimals: Decimals = "float") -> None:
+        self._fake = _FakeBackend(Catalog(load(definitions).text), is_exact(decimals))
+        self._backend = self._fake
+        self._timeout = 1.0
+
+    def set(
+        self, features: str, entity: Mapping[str, Any], values: Mapping[str, Any], *, status: Status | None = None
+    ) -> None:
+        """Sets values of a view or service for an entity. The default status is PRESENT, or NULL_VALUE for None."""
+        batch = ReadRequest(features, InputTable([entity], "entity")).empty_batch(self._fake.catalog, self._fake.exact)
+        for name, value in values.items():
+            if name not in batch.columns:
+                raise NotFound(f"`{features}` has no feature `{name}`; {suggest(name, batch.columns)}")
+            view, result = batch.selection.columns[name]
+            default = Status.NULL_VALUE if value is None else Status.PRESENT
+            stored = self._fake.entities.setdefault(_entity_id(view, batch, 0), {})
+            stored[result] = (value, Status(status or default))
+
+    def fail(self, *errors: Error) -> None:
+        """Makes the next calls raise these errors, one each."""
+        self._fake.errors += errors
+
+    @property
+    def pushed(self) -> list[tuple[str, Any]]:
+        """The source and the parsed JSON of each pushed event."""
+        return list(self._fake.pushed)
+
+
+class Fake(_FakeControls, Client):
+    """A `Client` that returns the values of `set`, and checks names and keys against the definitions.
+
+    Other entities are NOT_FOUND, and other features of a known entity are NULL_VALUE. Nothing is computed: a push is
+    recorded in `pushed` and changes no value.
+    """
+
+
+class AsyncFake(_FakeControls, AsyncClient):
+    """`Fake` in place of an `AsyncClient`."""
+
+
+def _entity_id(view: View, batch: Batch, row: int) -> tuple[str, ...]:
+    return (view.name, *(batch.inputs[key][row] for key in view.keys))
+
+
+def _typed(value: Any, result: ResultType, exact: bool) -> Any:
+    if isinstance(value, list):
+        return [_typed(item, result, exact) for item in value]
+    if isinstance(value, int | float | Decimal) and result.item in ("decimal", "float"):
+        return number(str(value), result, exact)
+    return value

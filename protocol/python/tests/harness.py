@@ -1,0 +1,53 @@
+"""Starts the real program for tests."""
+
+import json
+import os
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from datetime import datetime, timezone
+from pathlib import Path
+from typing import Any
+from uuid import uuid4
+
+PROGRAM = os.environ["FEATUREGRID_PROGRAM"]
+DEFINITIONS = Path(__file__).with_name("definitions.yaml")
+# Seconds. Only a failing test waits this long.
+PATIENCE = 120
+
+
+def command(*arguments: str | Path) -> str:
+    return subprocess.check_output([PROGRAM, *arguments], text=True, timeout=PATIENCE)
+
+
+def wait_until(condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + PATIENCE
+    while not condition():
+        assert time.monotonic() < deadline, "the condition never held"
+        time.sleep(0.05)
+
+
+@contextmanager
+def serve(definitions: Path, folder: Path, *options: str) -> Iterator[str]:
+    """Runs a node, and yields its address."""
+    log = folder / "node.log"
+    arguments = [f"--definitions={definitions}", f"--data={folder}/data", "--ranges=4", *options]
+    arguments += ["--listen=127.0.0.1:0", "--feast=off", "--metrics=off"]
+    with log.open("w") as output, subprocess.Popen([PROGRAM, "serve", *arguments], stderr=output) as node:
+        try:
+            wait_until(lambda: node.poll() is not None or _is_ready(log.read_text()))
+            assert node.poll() is None, log.read_text()
+            yield next(json.loads(line)["address"] for line in log.read_text().splitlines() if '"listening"' in line)
+        finally:
+            node.kill()
+
+
+def _is_ready(log: str) -> bool:
+    return '"listening"' in log and "answers reads" in log
+
+
+def payment(**fields: Any) -> dict[str, Any]:
+    """A payment of a new user at a new merchant."""
+    ids = {name: str(uuid4()) for name in ("id", "user_id", "merchant_id")}
+    return ids | {"amount": 12.5, "ts": datetime.now(timezone.utc)} | fields

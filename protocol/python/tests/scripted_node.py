@@ -1,0 +1,44 @@
+"""A gRPC server whose reads and pushes succeed, fail or hang, as a test decides."""
+
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import grpc
+from harness import DEFINITIONS, PATIENCE
+
+from featuregrid._wire import GET_DEFINITIONS, GET_FEATURES, GET_MEMBERS, PUSH
+
+
+class ScriptedNode(grpc.GenericRpcHandler):
+    def __init__(self) -> None:
+        self.code = grpc.StatusCode.OK
+        self.frozen = False
+        self.members: list[str] = []
+        self.definitions = DEFINITIONS.read_text()
+        self.calls: list[dict[str, Any]] = []
+        self.cancelled = threading.Event()
+        self.server = grpc.server(ThreadPoolExecutor(4), handlers=[self])
+        self.address = f"127.0.0.1:{self.server.add_insecure_port('127.0.0.1:0')}"
+        self.server.start()
+
+    def service(self, handler_call_details: Any) -> Any:
+        path = handler_call_details.method
+        return grpc.unary_unary_rpc_method_handler(lambda _, context: self._reply(path, context).SerializeToString())
+
+    def _reply(self, path: str, context: Any) -> Any:
+        if path == GET_DEFINITIONS.path:
+            return GET_DEFINITIONS.response(versions=[{"text": self.definitions}])
+        if path == GET_MEMBERS.path:
+            return GET_MEMBERS.response(members=[{"address": address, "state": "alive"} for address in self.members])
+        self.calls.append(dict(context.invocation_metadata()))
+        if self.frozen:
+            if not context.add_callback(self.cancelled.set):
+                self.cancelled.set()
+            self.cancelled.wait(PATIENCE)
+        if self.code != grpc.StatusCode.OK:
+            context.abort(self.code, "scripted failure")
+        if path == PUSH.path:
+            return PUSH.response()
+        column = {"view": "merchant_sales", "feature": "sales_1h", "ints": {"values": [7]}}
+        return GET_FEATURES.response(features=[column | {"statuses": [1], "flags": [0]}])

@@ -1,0 +1,159 @@
+"""Failover, hedging, retries and tokens, against scripted nodes."""
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import pytest
+from grpc import StatusCode
+from harness import PATIENCE, payment, wait_until
+from scripted_node import ScriptedNode
+
+import featuregrid as fg
+from featuregrid._credentials import Credentials
+from featuregrid._nodes import NodePool
+
+Nodes = list[ScriptedNode]
+
+
+@pytest.fixture
+def nodes(monkeypatch: pytest.MonkeyPatch) -> Iterator[Nodes]:
+    # A slow machine must not cause hedges that a test does not expect.
+    monkeypatch.setattr("featuregrid._calls.HEDGE_SECONDS", PATIENCE)
+    nodes = [ScriptedNode() for _ in range(3)]
+    yield nodes
+    for node in nodes:
+        node.server.stop(None)
+
+
+def connect(nodes: Nodes, kind: Any = fg.Client, **settings: Any) -> Any:
+    return kind([node.address for node in nodes], timeout=PATIENCE, **settings)
+
+
+def resolve(result: Any) -> Any:
+    return asyncio.run(result) if asyncio.iscoroutine(result) else result
+
+
+def read(client: Any, **options: Any) -> Any:
+    return resolve(client.get("merchant_sales", {"merchant_id": "m"}, **options))["sales_1h"]
+
+
+@pytest.mark.parametrize("kind", [fg.Client, fg.AsyncClient])
+def test_read_fails_over_and_avoids_failed_nodes(nodes: Nodes, kind: Any) -> None:
+    client = connect(nodes, kind)
+    nodes[0].server.stop(None).wait()
+    nodes[1].code = StatusCode.UNAVAILABLE
+    assert [read(client), read(client)] == [7, 7]
+    assert [len(node.calls) for node in nodes] == [0, 1, 2]
+
+
+@pytest.mark.parametrize("kind", [fg.Client, fg.AsyncClient])
+def test_read_is_hedged_and_avoids_a_frozen_node(nodes: Nodes, kind: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    client = connect(nodes, kind)
+    resolve(client.definitions())
+    nodes[0].frozen = True
+    nodes[1].code = StatusCode.UNAVAILABLE
+    with monkeypatch.context() as patch:
+        patch.setattr("featuregrid._calls.HEDGE_SECONDS", 0.05)
+        assert read(client) == 7
+    assert read(client) == 7
+    assert [len(node.calls) for node in nodes[1:]] == [1, 2]
+
+
+def test_one_read_in_ten_is_hedged_after_the_burst(nodes: Nodes) -> None:
+    pool = NodePool([nodes[0].address], Credentials(None, None, None, "", None), discover=False)
+    hedged = 0
+    for _ in range(10_000):
+        pool.earn_credit()
+        hedged += pool.spend_hedge()
+    assert hedged == 1199
+
+
+def test_cancelled_task_cancels_its_call(nodes: Nodes) -> None:
+    async def cancel() -> None:
+        task = asyncio.create_task(connect(nodes, fg.AsyncClient).get("merchant_sales", payment(), timeout=3600))
+        await asyncio.to_thread(wait_until, lambda: nodes[0].calls)
+        task.cancel()
+        assert await asyncio.to_thread(nodes[0].cancelled.wait, PATIENCE)
+
+    nodes[0].frozen = True
+    asyncio.run(cancel())
+
+
+def test_read_fails_over_to_a_discovered_member(nodes: Nodes) -> None:
+    def succeeds() -> bool:
+        with suppress(fg.Unavailable):
+            return bool(read(client))
+        return False
+
+    nodes[0].members = [node.address for node in nodes]
+    nodes[0].code = StatusCode.UNAVAILABLE
+    client = connect(nodes[:1])
+    wait_until(succeeds)
+
+
+@pytest.mark.parametrize(
+    ("code", "error", "calls"),
+    [
+        (StatusCode.UNAUTHENTICATED, fg.Unauthenticated, 1),
+        (StatusCode.PERMISSION_DENIED, fg.PermissionDenied, 1),
+        (StatusCode.OUT_OF_RANGE, fg.LimitExceeded, 1),
+        (StatusCode.DEADLINE_EXCEEDED, fg.DeadlineExceeded, 1),
+        (StatusCode.UNAVAILABLE, fg.Unavailable, 3),
+        (StatusCode.UNIMPLEMENTED, fg.UnsupportedNode, 3),
+    ],
+)
+def test_error_names_node_and_reason(nodes: Nodes, code: StatusCode, error: type[fg.Error], calls: int) -> None:
+    for node in nodes:
+        node.code = code
+    with pytest.raises(error, match=f"{nodes[0].address}: scripted failure"):
+        read(connect(nodes))
+    assert sum(len(node.calls) for node in nodes) == calls
+
+
+def test_reply_with_too_few_rows_is_refused(nodes: Nodes) -> None:
+    with pytest.raises(fg.UnsupportedNode, match="for 2 rows"):
+        connect(nodes).get("merchant_sales", [payment(), payment()])
+
+
+def test_push_with_event_id_is_retried(nodes: Nodes) -> None:
+    nodes[0].code = StatusCode.UNAVAILABLE
+    connect(nodes).push("payments", payment())
+    assert [len(node.calls) for node in nodes] == [1, 1, 0]
+
+
+@pytest.mark.parametrize("reason", ["not declared", "not set", "removed"])
+def test_push_without_event_id_is_not_retried(nodes: Nodes, reason: str) -> None:
+    nodes[0].code = StatusCode.UNAVAILABLE
+    if reason == "removed":
+        nodes[1].definitions = nodes[1].definitions.replace("event_id: id", "")
+    event = payment(id=None) if reason == "not set" else payment()
+    with pytest.raises(fg.Unavailable, match="unknown whether") as failed:
+        connect(nodes).push("logins" if reason == "not declared" else "payments", event)
+    assert failed.value.outcome == "unknown"
+    assert [len(node.calls) for node in nodes] == [1, 0, 0]
+
+
+def test_push_that_times_out_has_an_unknown_outcome(nodes: Nodes) -> None:
+    client = connect(nodes)
+    client.definitions()
+    nodes[0].frozen = True
+    with pytest.raises(fg.Error) as failed:
+        client.push("logins", payment(), timeout=0.1)
+    assert failed.value.outcome == "unknown"
+
+
+def test_token_file_is_read_again(nodes: Nodes, tmp_path: Path) -> None:
+    client = connect(nodes, token=f"file:{tmp_path}/token")
+    for token in "ab":
+        (tmp_path / "token").write_text(f"{token}\n")
+        read(client)
+    assert [call["authorization"] for call in nodes[0].calls] == ["Bearer a", "Bearer b"]
+
+
+def test_token_without_tls_is_refused_beyond_loopback(nodes: Nodes, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("featuregrid._credentials._is_loopback", lambda _: False)
+    with pytest.raises(fg.InvalidRequest, match="unencrypted"):
+        connect(nodes, token="secret")

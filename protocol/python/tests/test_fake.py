@@ -1,0 +1,38 @@
+"""The fake clients, and the tables that results print."""
+
+import asyncio
+
+import pytest
+from harness import DEFINITIONS, payment
+
+import featuregrid as fg
+from featuregrid.testing import AsyncFake, Fake
+
+
+def test_fake_equals_a_node_with_the_same_values(grid: fg.Client) -> None:
+    entities = [payment(amount=3), payment()]
+    fake = Fake(DEFINITIONS)
+    fake.set("fraud_v1", entities[0], {"spend_1h": 3, "ratio": 1.0, "sales_1h": 1})
+    grid.push("payments", entities[0])
+    assert repr(fake.get("fraud_v1", entities)) == repr(grid.get("fraud_v1", entities))
+    with pytest.raises(fg.NotFound, match="did you mean `spend_1h`"):
+        fake.set("fraud_v1", entities[0], {"spend": 3})
+
+
+def test_fake_raises_errors_and_records_pushes() -> None:
+    fake = AsyncFake(DEFINITIONS)
+    fake.set("user_logins", {"user_id": 1}, {"count_1h": 4})
+    fake.fail(fg.Unavailable("down"))
+    event = {"user": {"id": 1}}
+    with pytest.raises(fg.Unavailable):
+        asyncio.run(fake.push("logins", event))
+    assert asyncio.run(fake.push("logins", event, features="user_logins")).after == {"count_1h": 4}
+    assert fake.pushed == [("logins", event)]
+
+
+def test_tables_are_short_escaped_and_mark_statuses() -> None:
+    fake = Fake(DEFINITIONS)
+    fake.set("user_logins", {"user_id": "<b>"}, {"count_1h": 4}, status=fg.Status.OUTSIDE_MAX_AGE)
+    rows = fake.get("user_logins", [{"user_id": "<b>"}] * 100)
+    assert repr(rows[0]) == "user_id  count_1h\n<b>      4 (OUTSIDE_MAX_AGE)\n[rows: 1, features: 1]"
+    assert rows._repr_html_().count("<td>&lt;b&gt;</td>") == 10

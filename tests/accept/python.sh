@@ -24,7 +24,7 @@ environment() {
 
 "$fg" serve --definitions tests/accept/push.yaml --data "$work/data" --listen 127.0.0.1:0 --feast off --metrics off 2> "$work/node.log" &
 pids+=($!)
-for _ in $(seq 600); do grep -q 'answers reads' "$work/node.log" && break; sleep 0.1; done
+for _ in $(seq 600); do grep -q 'rebuilt' "$work/node.log" && break; sleep 0.1; done
 address=$(ask '[line["address"] for line in lines if line["message"] == "listening"][0]' "$work/node.log")
 "$fg" push payments "{\"id\": 1, \"user_id\": \"u1\", \"amount\": 12.5, \"ts\": $(date +%s)000}" --address "$address" > /dev/null
 read_total="import featuregrid as fg; print(fg.Client('$address').get('spend', {'user_id': 'u1'})['total_24h'])"

@@ -44,7 +44,7 @@ def serve(definitions: Path, folder: Path, *options: str) -> Iterator[str]:
 
 
 def _is_ready(log: str) -> bool:
-    return '"listening"' in log and "answers reads" in log
+    return '"listening"' in log and "rebuilt" in log
 
 
 def payment(**fields: Any) -> dict[str, Any]:

@@ -2,6 +2,7 @@
 # Acceptance of the Python package: installation, protobuf versions, values, failover, training sets and Feast.
 #
 # Runs from a fresh clone: `tests/accept/python.sh`. With FEATUREGRID_PROGRAM, that program is used and none is built.
+# It fails from step 4 on: the Feast plugin, IncompleteHistory, the notebook and the peer `python` do not exist yet.
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/checks"
 

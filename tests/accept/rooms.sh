@@ -15,7 +15,8 @@ for rule in replaced_type_names_are_gone replaced_words_name_nothing replaced_ph
   one_word_type_names_are_in_the_glossary no_let_binds_a_tuple_literal folders_have_no_import_circle; do
   grep -q "$rule ... ok" "$work/rules.txt" || fail "the rule $rule did not run"
 done
-! git grep -n 'PoisonError\|RwLock<Arc<\|missing_docs' -- '*.rs' '*.toml' || fail "workarounds that libraries replace"
+! git grep -n 'PoisonError\|RwLock<Arc<' -- '*.rs' || fail "workarounds that libraries replace"
+! git grep -nE '^missing_docs|(warn|deny)\(.*missing_docs' -- '*.rs' '*.toml' || fail "the lint missing_docs is on"
 
 step "2. the dependencies of the server, those of its tests included"
 cargo tree --locked --package featuregrid-server --all-features --prefix none > "$work/tree.txt"

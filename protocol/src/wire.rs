@@ -5,13 +5,13 @@ mod column;
 mod request;
 
 /// The public API.
-#[allow(missing_docs, unreachable_pub, clippy::all, reason = "generated")]
+#[allow(unreachable_pub, clippy::all, reason = "generated")]
 pub mod v1 {
     tonic::include_proto!("featuregrid.v1");
 }
 
 /// The internal API between nodes.
-#[allow(missing_docs, unreachable_pub, clippy::all, reason = "generated")]
+#[allow(unreachable_pub, clippy::all, reason = "generated")]
 pub mod peer {
     tonic::include_proto!("featuregrid.peer.v1");
 }

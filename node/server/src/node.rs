@@ -18,7 +18,6 @@ use ractor::ActorRef;
 use thiserror::Error;
 use tokio::sync::oneshot;
 
-use self::observer::ShardObserver;
 use crate::cluster::ownership::{OwnershipHandle, OwnershipTask, OwnershipTaskError};
 use crate::cluster::peers::ClusterMembers;
 use crate::cluster::replicas::ReplicaManager;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use featuregrid_protocol::mutations::{Mutation, enabled};
 
-use super::ShardObserver;
+use super::observer::ShardObserver;
 use crate::routing::ReadRouter;
 
 /// Long enough to exhaust the permits and fill the consumer's prefetch queue at full speed.

@@ -6,8 +6,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::digest::free_address;
-use crate::harness::{BackgroundProcess, FinishedCommand, TestFolder, brokers};
+use crate::harness::{BackgroundProcess, FinishedCommand, TestFolder, brokers, free_address};
 
 const DEFINITIONS: &str = include_str!("../accept/fraud.yaml");
 /// How long a stopping node waits for the transfer of its ranges.

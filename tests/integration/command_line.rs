@@ -15,7 +15,7 @@ fn explicit_port_must_be_free_but_default_port_need_not() {
     let definitions = concat!(env!("CARGO_MANIFEST_DIR"), "/accept/prefix.yaml");
     let data = scratch.at("data");
     let log = scratch.at("log.jsonl");
-    let address = crate::digest::free_address();
+    let address = crate::harness::free_address();
     let serve = ["serve", "--definitions", definitions, "--data", &data, "--listen", &address];
     let program = BackgroundProcess::logged(&[("FEATUREGRID_LOG", "warn")], &serve, &log);
     let digest = FinishedCommand::of(&["state", "digest", "--address", &address, "--wait", "60s"]);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::harness::{BackgroundProcess, FinishedCommand, TestFolder, brokers};
+use crate::harness::{BackgroundProcess, FinishedCommand, TestFolder, brokers, free_address};
 
 const DEFINITIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/accept/fraud.yaml");
 
@@ -14,12 +14,6 @@ fn fill(topic: &str) {
 fn digest(arguments: &[&str]) -> (String, String) {
     let report = FinishedCommand::of(&[&["state", "digest", "--report", "json"], arguments].concat()).report();
     (report["sha256"].as_str().unwrap_or_default().to_owned(), report["v"].to_string())
-}
-
-/// A currently unused loopback address.
-pub(crate) fn free_address() -> String {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("loopback has a free port");
-    listener.local_addr().expect("a bound socket has an address").to_string()
 }
 
 #[test]

@@ -7,8 +7,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::digest::free_address;
-use crate::harness::{BackgroundProcess, FinishedCommand, S3Server, TestFolder, TestTopic, brokers};
+use crate::harness::{BackgroundProcess, FinishedCommand, S3Server, TestFolder, TestTopic, brokers, free_address};
 
 const DEFINITIONS: &str = include_str!("../accept/fraud.yaml");
 const RECORDS: u64 = 20_000;

@@ -2,6 +2,7 @@
 //! `topic`) and S3 servers (`s3`).
 
 mod kafka;
+mod ports;
 mod program;
 mod s3;
 mod scratch;
@@ -10,6 +11,7 @@ mod topic;
 pub(crate) use kafka::brokers;
 #[cfg(feature = "tls")]
 pub(crate) use kafka::secure_brokers;
+pub(crate) use ports::free_address;
 pub(crate) use program::{BackgroundProcess, FinishedCommand};
 pub(crate) use s3::{S3Server, UnconditionalS3Server};
 pub(crate) use scratch::TestFolder;

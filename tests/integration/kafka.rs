@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::digest::free_address;
-use crate::harness::{BackgroundProcess, FinishedCommand, TestFolder, TestTopic, TestTopicRecord, brokers};
+use crate::harness::{
+    BackgroundProcess, FinishedCommand, TestFolder, TestTopic, TestTopicRecord, brokers, free_address,
+};
 use crate::telemetry;
 
 const BASE_MS: i64 = 1_767_225_600_000; // 2026-01-01T00:00:00Z
@@ -70,9 +71,7 @@ impl KafkaNodeFixture {
     fn with(definitions: &str, more: &[&str]) -> Self {
         let scratch = TestFolder::new();
         let definitions = scratch.write("definitions.yaml", definitions);
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("loopback has a free port");
-        let address = listener.local_addr().expect("a bound socket has an address").to_string();
-        drop(listener);
+        let address = free_address();
         let mut served = Self { scratch, definitions, address, program: None };
         served.start_again(more);
         served

@@ -45,8 +45,8 @@ fn a_score_is_the_same_wherever_its_values_come_from() {
     let scratch = TestFolder::new();
     let definitions = scratch.write("definitions.yaml", DEFINITIONS);
     let data = scratch.at("data");
-    let address = crate::digest::free_address();
-    let port = crate::digest::free_address();
+    let address = crate::harness::free_address();
+    let port = crate::harness::free_address();
     let serve = ["serve", "--definitions", &definitions, "--data", &data, "--listen", &address, "--feast", &port];
     let program = BackgroundProcess::start(&[&serve[..], &["--metrics", "off"]].concat());
     FinishedCommand::of(&["state", "digest", "--address", &address, "--wait", "60s", "-o", "json"]).report();

@@ -7,8 +7,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::digest::free_address;
-use crate::harness::{BackgroundProcess, FinishedCommand, S3Server, TestFolder};
+use crate::harness::{BackgroundProcess, FinishedCommand, S3Server, TestFolder, free_address};
 
 const STORE: &str = "s3://grid/golden";
 /// Records at the end of the recorded log that are in no snapshot.

@@ -2,8 +2,7 @@
 
 use serde_json::Value;
 
-use crate::digest::free_address;
-use crate::harness::{BackgroundProcess, FinishedCommand, S3Server, TestFolder, UnconditionalS3Server};
+use crate::harness::{BackgroundProcess, FinishedCommand, S3Server, TestFolder, UnconditionalS3Server, free_address};
 
 const DEFINITIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/accept/fraud.yaml");
 

@@ -7,8 +7,7 @@ use std::net::TcpStream;
 
 use serde_json::Value;
 
-use crate::digest::free_address;
-use crate::harness::{BackgroundProcess, FinishedCommand, TestFolder};
+use crate::harness::{BackgroundProcess, FinishedCommand, TestFolder, free_address};
 
 const DEFINITIONS: &str = "project: shop
 entities:

@@ -10,7 +10,7 @@
 //! be looked up are sampled at scrape time.
 //!
 //! Parts: [`names`] declares the metrics, [`metrics`] holds their values, [`logs`]
-//! sets up logging, [`traces`] exports spans.
+//! sets up logging, [`traces`] exports spans, [`obstacles`] lists what the node waits for.
 
 pub mod feature_status;
 pub mod freshness;
@@ -19,6 +19,7 @@ mod ingested;
 pub mod logs;
 pub mod metrics;
 pub mod names;
+pub mod obstacles;
 pub mod traceparent;
 pub mod traces;
 

@@ -1,0 +1,119 @@
+//! The obstacles of this process: what it waits for, since when, and what helps. `status`, `/readyz` and the metric
+//! `featuregrid_obstacle` show them.
+//!
+//! The list belongs to the process, like its log, because a node also waits before it has started.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use featuregrid_protocol::time::Timestamp;
+use parking_lot::Mutex;
+
+use crate::clock;
+
+static ACTIVE: Mutex<BTreeMap<u64, ActiveObstacle>> = Mutex::new(BTreeMap::new());
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ObstacleCause {
+    /// Records, offsets or metadata cannot be read from the log.
+    Log,
+    Append,
+    DeadLetters,
+    OffsetCommit,
+    /// There is no valid token for Kafka.
+    SignIn,
+    Store,
+    Schema,
+    Memory,
+    TraceCollector,
+}
+
+impl ObstacleCause {
+    /// The values of the label `cause`, in the order of the variants.
+    pub const NAMES: [&str; 9] =
+        ["log", "append", "dead_letters", "offset_commit", "sign_in", "store", "schema", "memory", "trace_collector"];
+
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        Self::NAMES[self as usize]
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ActiveObstacle {
+    pub cause: ObstacleCause,
+    pub since: Timestamp,
+    /// The awaited thing and the latest error. It completes "waiting for ...".
+    pub waiting_for: String,
+    /// What an operator can do.
+    pub help: String,
+}
+
+/// All obstacles, oldest first.
+#[must_use]
+pub fn active() -> Vec<ActiveObstacle> {
+    let mut all: Vec<_> = ACTIVE.lock().values().cloned().collect();
+    all.sort_by_key(|obstacle| obstacle.since);
+    all
+}
+
+/// One entry of the list, owned by the code that retries. Dropping it removes the entry.
+#[derive(Debug)]
+pub struct ObstacleReporter {
+    id: u64,
+    cause: ObstacleCause,
+}
+
+impl ObstacleReporter {
+    #[must_use]
+    pub fn new(cause: ObstacleCause) -> Self {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+        Self { id: NEXT_ID.fetch_add(1, Ordering::Relaxed), cause }
+    }
+
+    /// Lists the obstacle or replaces its texts. Only the first report of an outage is logged, and sets its start.
+    pub fn report(&self, waiting_for: impl Into<String>, help: impl Into<String>) {
+        let waiting_for = waiting_for.into();
+        let help = help.into();
+        let earlier = ACTIVE.lock().get(&self.id).map(|obstacle| obstacle.since);
+        if earlier.is_none() {
+            tracing::warn!(cause = self.cause.name(), help, "waiting for {waiting_for}");
+        }
+        let since = earlier.unwrap_or_else(clock::wall);
+        ACTIVE.lock().insert(self.id, ActiveObstacle { cause: self.cause, since, waiting_for, help });
+    }
+
+    /// Ends the outage, if there is one. Takes a lock: call it per attempt, not per record.
+    pub fn clear(&self) {
+        let ended = ACTIVE.lock().remove(&self.id);
+        if let Some(obstacle) = ended {
+            tracing::info!(cause = self.cause.name(), "no longer waiting for {}", obstacle.waiting_for);
+        }
+    }
+}
+
+impl Drop for ObstacleReporter {
+    fn drop(&mut self) {
+        ACTIVE.lock().remove(&self.id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_outage_keeps_its_start_and_ends_with_clear_or_drop() {
+        let listed = || active().into_iter().find(|obstacle| obstacle.help == "a test");
+        let reporter = ObstacleReporter::new(ObstacleCause::TraceCollector);
+        reporter.report("first", "a test");
+        let first = listed().unwrap();
+        reporter.report("second", "a test");
+        assert_eq!(listed(), Some(ActiveObstacle { waiting_for: "second".to_owned(), ..first }));
+        reporter.clear();
+        assert_eq!(listed(), None);
+        reporter.report("third", "a test");
+        drop(reporter);
+        assert_eq!(listed(), None);
+    }
+}

@@ -13,6 +13,7 @@ mod yaml;
 pub use self::change::{ChangeEffect, ChangeKind, PlanChange, changes};
 use crate::diagnostics::errors::{DefinitionErrors, ErrorCollector};
 use crate::diagnostics::location::{SourceText, TextLocation};
+use crate::format_level::FormatLevel;
 use crate::ids::ControlIndex;
 use crate::limits;
 use crate::plan::Plan;
@@ -28,7 +29,21 @@ pub const SCHEMA: &str = include_str!("definition/schema.json");
 /// # Errors
 /// All errors in the file.
 pub fn compile(text: &str, file: &str, previous: Option<&Plan>, index: ControlIndex) -> Result<Plan, DefinitionErrors> {
-    let mut errors = ErrorCollector::default();
+    compile_at_level(text, file, previous, index, FormatLevel::NEWEST)
+}
+
+/// Like [`compile()`], for a cluster at `level`: whatever needs a higher one is an error.
+///
+/// # Errors
+/// All errors in the file.
+pub fn compile_at_level(
+    text: &str,
+    file: &str,
+    previous: Option<&Plan>,
+    index: ControlIndex,
+    level: FormatLevel,
+) -> Result<Plan, DefinitionErrors> {
+    let mut errors = ErrorCollector::at_level(level);
     let source = SourceText::new(text);
     if text.len() > limits::DEFINITIONS_BYTES_MAX {
         let message = format!("the file has {} bytes; the limit is {}", text.len(), limits::DEFINITIONS_BYTES_MAX);

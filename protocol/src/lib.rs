@@ -19,6 +19,7 @@
 //! | manifest | the object with the owner and snapshot of a range | [`manifest::Manifest`] |
 //! | node record | the offsets of a node's idle ranges, stored in its lease | [`node_record::NodeRecord`] |
 //! | control log | numbered changes of the definitions | [`control`] |
+//! | format level | which stored formats and definitions a cluster may use | [`format_level`] |
 //! | event history, link | accepted events as files in the object store / the boundary between two files | [`history`] |
 //!
 //! Reading order: [`ids`], [`time`], [`number`], [`key`], [`range`], [`expression`], [`plan`], [`row`], [`position`],
@@ -31,6 +32,7 @@ pub mod control;
 pub mod definition;
 pub mod diagnostics;
 pub mod expression;
+pub mod format_level;
 pub mod frame;
 pub mod history;
 pub mod ids;

@@ -6,6 +6,7 @@ use thiserror::Error;
 
 use super::location::{SourceText, TextLocation};
 use super::suggest;
+use crate::format_level::FormatLevel;
 use crate::limits;
 
 /// Characters of a line shown around an error.
@@ -59,9 +60,22 @@ impl fmt::Display for DefinitionErrors {
 pub(crate) struct ErrorCollector {
     list: Vec<(TextLocation, String)>,
     more: usize,
+    /// The level of the cluster that the file is meant for. Without one, everything is allowed.
+    level: Option<FormatLevel>,
 }
 
 impl ErrorCollector {
+    pub(crate) fn at_level(level: FormatLevel) -> Self {
+        Self { level: Some(level), ..Self::default() }
+    }
+
+    /// Reports `what`, a key, type or function that older releases cannot compile, if the cluster is below `needed`.
+    pub(crate) fn require_level(&mut self, needed: FormatLevel, at: TextLocation, what: impl fmt::Display) {
+        if let Some(Err(too_low)) = self.level.map(|level| level.require(needed, what)) {
+            self.add(at, too_low.to_string());
+        }
+    }
+
     pub(crate) fn add(&mut self, at: TextLocation, message: impl Into<String>) {
         if self.list.len() < limits::DEFINITION_ERRORS_MAX {
             self.list.push((at, message.into()));

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::ownership::control::ActivationHistory;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
@@ -35,6 +36,12 @@ impl PlanRegistry {
     #[must_use]
     pub fn latest(&self) -> Arc<Plan> {
         Arc::clone(&self.history.borrow().latest().plan)
+    }
+
+    /// The format level in force. It can rise while the node runs.
+    #[must_use]
+    pub fn format_level(&self) -> FormatLevel {
+        FormatLevel::NEWEST
     }
 
     /// The source text of an entry; empty if it was never activated.

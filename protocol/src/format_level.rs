@@ -1,0 +1,42 @@
+//! Format levels: which stored formats, peer messages and definitions a cluster may use.
+//!
+//! A release reads and writes its own level and the one before. Nothing above the level in force is written, so nodes
+//! of two neighbouring releases work in one cluster, and each can go back until `featuregrid upgrade` raises the level.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+/// The level of a cluster only rises. The control log records it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct FormatLevel(pub u32);
+
+impl FormatLevel {
+    /// What release 0.1 reads and writes.
+    pub const ONE: Self = Self(1);
+    pub const TWO: Self = Self(2);
+    /// The newest level of this release, at which a new cluster begins.
+    pub const NEWEST: Self = Self::TWO;
+
+    /// Checks that a cluster at this level may use `what`.
+    pub fn require(self, needed: Self, what: impl fmt::Display) -> Result<(), LevelTooLow> {
+        if self >= needed { Ok(()) } else { Err(LevelTooLow { what: what.to_string(), needed, in_force: self }) }
+    }
+}
+
+impl fmt::Display for FormatLevel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error(
+    "{what} needs format level {needed}, and the cluster is at level {in_force}; run `featuregrid upgrade` first, after which the previous release cannot return"
+)]
+pub struct LevelTooLow {
+    what: String,
+    needed: FormatLevel,
+    in_force: FormatLevel,
+}

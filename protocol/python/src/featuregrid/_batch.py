@@ -35,6 +35,7 @@ class Batch:
             for name, (view, result) in selection.columns.items()
         }
         self.times: dict[str, list[int]] = {view.name: [] for view in selection.views}
+        self.newest_events: dict[str, list[int]] = {view.name: [] for view in selection.views}
         self.tokens: dict[str, list[Token]] = {view.name: [] for view in selection.views}
 
     def retain_views(self, names: set[str]) -> None:

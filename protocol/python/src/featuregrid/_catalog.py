@@ -29,7 +29,7 @@ class View:
     source: Source
     entity: str
     keys: list[str]
-    request: list[str]
+    request: dict[str, ResultType]
     results: dict[str, ResultType]
 
 
@@ -56,7 +56,10 @@ class Catalog:
             names = dict.fromkeys(name for version in versions for name in sorted(version["sources"]))
             self.sources = {name: _source(name, at, document["sources"][name]) for at, name in enumerate(names)}
             self.views = {name: self._view(name, document) for name in document["feature_views"]}
-            self._services: dict[str, list[str]] = dict(document.get("feature_services", {}))
+            self.project: str = document["project"]
+            self.services: dict[str, list[str]] = dict(document.get("feature_services", {}))
+            for name in self.services:
+                self.services[name] = [f"{view.name}:{result}" for view, result in self.select(name).columns.values()]
         except (yaml.YAMLError, LookupError, TypeError, ValueError, AttributeError) as error:
             raise DefinitionsError(
                 f"cannot read the definitions ({type(error).__name__}: {error}); check them with `validate`, "
@@ -71,7 +74,7 @@ class Catalog:
     def select(self, features: Features) -> Selection:
         """Resolves services, views and `VIEW:RESULT`. A service takes precedence over a view of the same name."""
         names = [features] if isinstance(features, str) else features
-        entries = (entry for name in names for entry in self._services.get(name, [name]))
+        entries = (entry for name in names for entry in self.services.get(name, [name]))
         return Selection(result for entry in entries for result in self._resolve(entry))
 
     def select_keyed_by(self, columns: Sequence[str]) -> Selection:
@@ -82,7 +85,7 @@ class Catalog:
         name, separator, result = entry.partition(":")
         view = self.views.get(name)
         if view is None:
-            raise NotFound(f"there is no view or service `{name}`; {suggest(name, [*self.views, *self._services])}")
+            raise NotFound(f"there is no view or service `{name}`; {suggest(name, [*self.views, *self.services])}")
         if not separator:
             return [(view, result) for result in view.results]
         if result not in view.results:
@@ -93,7 +96,8 @@ class Catalog:
         view = document["feature_views"][name]
         keys = document["entities"][view["entity"]]["join_keys"]
         results = view_results(view, document["sources"][view["source"]]["fields"])
-        return View(name, self.sources[view["source"]], view["entity"], keys, list(view.get("request", ())), results)
+        request = {name: ResultType(kind.partition("(")[0]) for name, kind in view.get("request", {}).items()}
+        return View(name, self.sources[view["source"]], view["entity"], keys, request, results)
 
 
 def _parse(text: str) -> Any:

@@ -7,7 +7,7 @@ from typing import Any, TypedDict
 from ._backend import Backend, ClusterBackend
 from ._batch import Token
 from ._catalog import Features
-from ._credentials import Credentials, FilePath
+from ._credentials import BearerToken, Credentials, FilePath
 from ._nodes import NodePool
 from ._requests import ReadRequest
 from ._tables import InputTable
@@ -26,6 +26,9 @@ class ReadOptions(TypedDict, total=False):
 
 
 class ClientBase:
+    # The label of this client in the metrics of nodes.
+    _client_name = "python"
+
     def __init__(
         self,
         address: str | Sequence[str] | None = None,
@@ -34,7 +37,7 @@ class ClientBase:
         certificate: FilePath | None = None,
         key: FilePath | None = None,
         tls_name: str | None = None,
-        token: str | None = None,
+        token: BearerToken = None,
         timeout: Duration = 1.0,
         decimals: Decimals = "float",
         discover: bool = True,
@@ -47,8 +50,8 @@ class ClientBase:
             certificate: PEM file of the client. Default: FEATUREGRID_TLS__CERTIFICATE.
             key: PEM file of its private key. Default: FEATUREGRID_TLS__KEY.
             tls_name: DNS name in the certificates of nodes. Default: FEATUREGRID_TLS__NAME, or `featuregrid`.
-            token: Bearer token for a proxy; nodes do not check it. `file:PATH` is read for each call. It is sent
-                only over TLS or to loopback. Default: FEATUREGRID_TOKEN.
+            token: Bearer token for a proxy; nodes do not check it. `file:PATH` is read, and a function is called,
+                for each call. It is sent only over TLS or to loopback. Default: FEATUREGRID_TOKEN.
             timeout: Seconds for a call, including connecting and failover.
             decimals: "float" returns the nearest double, "exact" a `Decimal`.
             discover: Whether to also use the other cluster members. Turn it off behind a proxy or tunnel.

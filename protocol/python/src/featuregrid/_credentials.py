@@ -2,6 +2,7 @@
 
 import ipaddress
 import os
+from collections.abc import Callable
 from pathlib import Path
 from typing import TypeAlias
 
@@ -10,6 +11,7 @@ import grpc
 from .errors import InvalidRequest
 
 FilePath: TypeAlias = str | os.PathLike[str]
+BearerToken: TypeAlias = str | Callable[[], str | None] | None
 
 _CHANNEL_OPTIONS = [
     ("grpc.enable_retries", 0),
@@ -24,7 +26,7 @@ _CHANNEL_OPTIONS = [
 
 class Credentials:
     def __init__(
-        self, ca: FilePath | None, certificate: FilePath | None, key: FilePath | None, tls_name: str, token: str | None
+        self, ca: FilePath | None, certificate: FilePath | None, key: FilePath | None, tls_name: str, token: BearerToken
     ) -> None:
         if bool(certificate) != bool(key) or (certificate and not ca):
             raise InvalidRequest("a client certificate needs all of `ca`, `certificate` and `key`; set the others")
@@ -46,7 +48,7 @@ class Credentials:
         return grpc.secure_channel(address, self._tls, [*options, ("grpc.ssl_target_name_override", self._tls_name)])
 
     def metadata(self) -> tuple[tuple[str, str], ...]:
-        token = self._token
+        token = self._token() if callable(self._token) else self._token
         if not token:
             return ()
         if token.startswith("file:"):

@@ -23,6 +23,7 @@ def decode(batch: Batch, replies: Iterable[tuple[Message, int]]) -> Batch:
         tokens = [dict(token.offsets) for token in reply.tokens]
         for view in reply.views:
             batch.times[view.view] += _per_row(view.effective_instants_micros, rows)
+            batch.newest_events[view.view] += view.newest_events_micros
             batch.tokens[view.view] += [tokens[index] for index in _per_row(view.tokens, rows)]
     for name, column in batch.columns.items():
         if len(column.values) != batch.size:

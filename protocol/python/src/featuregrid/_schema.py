@@ -13,7 +13,7 @@ from typing import Any, Literal
 class ResultType:
     """Only the program infers types of expressions and untyped fields, so these are `number` or `unknown`."""
 
-    item: Literal["int", "decimal", "float", "bool", "text", "number", "unknown"]
+    item: Literal["int", "decimal", "float", "bool", "text", "timestamp", "number", "unknown"]
     shape: Literal["scalar", "list", "counts"] = "scalar"
     scale: int = 0
 

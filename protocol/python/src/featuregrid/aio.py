@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, overload
 
-from ._catalog import Features
+from ._catalog import Catalog, Features
 from ._client_base import ClientBase, ReadOptions
 from ._requests import Event, PushRequest
 from ._tables import Table
@@ -47,6 +47,9 @@ class AsyncClient(ClientBase):
     async def definitions(self) -> str:
         """Returns the active definitions of the cluster, as YAML."""
         return (await run_async(self._backend.fetch_catalog, self._timeout)).text
+
+    async def _catalog(self) -> Catalog:
+        return await run_async(self._backend.fetch_catalog, self._timeout)
 
     async def close(self) -> None:
         self._backend.close()

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, overload
 
-from ._catalog import Features
+from ._catalog import Catalog, Features
 from ._client_base import ClientBase, ReadOptions
 from ._requests import Event, PushRequest
 from ._tables import Table
@@ -66,6 +66,9 @@ class Client(ClientBase):
     def definitions(self) -> str:
         """Returns the active definitions of the cluster, as YAML."""
         return run_blocking(self._backend.fetch_catalog, self._timeout).text
+
+    def _catalog(self) -> Catalog:
+        return run_blocking(self._backend.fetch_catalog, self._timeout)
 
     def close(self) -> None:
         self._backend.close()

@@ -8,6 +8,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, TypeAlias
 
+from ._catalog import Catalog
 from ._program import run_program
 from .client import Client
 from .errors import DefinitionsError, Mistake
@@ -32,6 +33,10 @@ def plan(old: Definitions, new: Definitions) -> dict[str, Any]:
     current = load(old)
     run_check("validate", current)
     return run_check("plan", current, load(new))
+
+
+def catalog_of(definitions: Definitions) -> Catalog:
+    return definitions._catalog() if isinstance(definitions, Client) else Catalog(load(definitions).text)
 
 
 def load(definitions: Definitions) -> DefinitionsText:

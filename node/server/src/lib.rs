@@ -26,6 +26,7 @@ pub mod disk;
 pub mod entropy;
 pub mod files;
 pub mod history;
+pub mod http_client;
 pub mod ingest;
 pub mod listening;
 pub mod node;

@@ -1,0 +1,124 @@
+//! An HTTP client for the services that a node calls. Every call is bounded in time and size. Redirects are not
+//! followed, so credentials reach only the configured host.
+
+use std::error::Error;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
+use hyper::{Request, Response};
+use hyper_rustls::{ConfigBuilderExt as _, HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioExecutor;
+use tokio_rustls::rustls::crypto::ring::default_provider;
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+
+#[derive(Debug, thiserror::Error)]
+pub enum HttpError {
+    #[error("{}: {why}; it must be a PEM file with the certificates of authorities", path.display())]
+    Authorities { path: PathBuf, why: String },
+    #[error("{0}")]
+    Connection(String),
+    #[error("no answer within {0:?}")]
+    Timeout(Duration),
+    #[error("the answer is larger than {0} bytes")]
+    TooLarge(usize),
+}
+
+#[derive(Clone, Debug)]
+pub struct HttpClient(Client<HttpsConnector<HttpConnector>, Full<Bytes>>);
+
+impl HttpClient {
+    /// Trusts the authorities in `ca_file`, or else those of the system.
+    pub fn new(ca_file: Option<&Path>) -> Result<Self, HttpError> {
+        let tls = ClientConfig::builder_with_provider(Arc::new(default_provider()));
+        let tls = tls.with_safe_default_protocol_versions().map_err(|error| connection_error(&error))?;
+        let tls = match ca_file {
+            Some(path) => tls.with_root_certificates(
+                authorities(path)
+                    .map_err(|error| HttpError::Authorities { path: path.to_owned(), why: error.to_string() })?,
+            ),
+            // A system without authorities can still use `http`.
+            None => {
+                tls.clone().with_native_roots().unwrap_or_else(|_| tls.with_root_certificates(RootCertStore::empty()))
+            }
+        };
+        let connector = HttpsConnectorBuilder::new().with_tls_config(tls.with_no_client_auth());
+        Ok(Self(Client::builder(TokioExecutor::new()).build(connector.https_or_http().enable_http1().build())))
+    }
+
+    /// Sends the request one time. Any status is a success; `timeout` includes connecting and the whole body.
+    pub async fn send(
+        &self,
+        request: Request<Bytes>,
+        timeout: Duration,
+        max_bytes: usize,
+    ) -> Result<Response<Bytes>, HttpError> {
+        let exchange = async {
+            let response = self.0.request(request.map(Full::new)).await.map_err(|error| connection_error(&error))?;
+            let (head, body) = response.into_parts();
+            match Limited::new(body, max_bytes).collect().await {
+                Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),
+                Err(error) if error.is::<LengthLimitError>() => Err(HttpError::TooLarge(max_bytes)),
+                Err(error) => Err(connection_error(&*error)),
+            }
+        };
+        tokio::time::timeout(timeout, exchange).await.unwrap_or(Err(HttpError::Timeout(timeout)))
+    }
+}
+
+fn authorities(path: &Path) -> anyhow::Result<RootCertStore> {
+    let mut roots = RootCertStore::empty();
+    for certificate in CertificateDer::pem_slice_iter(&std::fs::read(path)?) {
+        roots.add(certificate?)?;
+    }
+    anyhow::ensure!(!roots.is_empty(), "no certificate");
+    Ok(roots)
+}
+
+/// The innermost error names the cause; the outer ones only name hyper's layers.
+fn connection_error(mut error: &(dyn Error + 'static)) -> HttpError {
+    while let Some(source) = error.source() {
+        error = source;
+    }
+    HttpError::Connection(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::response::Redirect;
+    use axum::routing::get;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn calls_are_bounded_and_redirects_are_not_followed() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let routes = axum::Router::new()
+            .route("/five", get(async || "12345"))
+            .route("/moved", get(async || Redirect::to("/five")))
+            .route("/never", get(std::future::pending::<()>));
+        tokio::spawn(axum::serve(listener, routes).into_future());
+        let client = HttpClient::new(None).unwrap();
+        let call = |path: &str, millis, max_bytes| {
+            let request = Request::get(format!("http://{address}/{path}")).body(Bytes::new()).unwrap();
+            client.send(request, Duration::from_millis(millis), max_bytes)
+        };
+        assert_eq!(call("five", 60_000, 5).await.unwrap().body(), "12345");
+        assert!(matches!(call("five", 60_000, 4).await, Err(HttpError::TooLarge(4))));
+        assert_eq!(call("moved", 60_000, 5).await.unwrap().status(), 303);
+        assert!(matches!(call("never", 10, 5).await, Err(HttpError::Timeout(_))));
+    }
+
+    #[test]
+    fn a_file_without_certificates_is_named() {
+        let error = HttpClient::new(Some(Path::new("Cargo.toml"))).unwrap_err().to_string();
+        assert!(error.starts_with("Cargo.toml: no certificate"), "{error}");
+    }
+}

@@ -51,6 +51,13 @@ groups:
         annotations:
           summary: "{{ $value }} partitions are halted"
           runbook_url: RUNBOOK.md#featuregridpartitionhalted
+      - alert: FeaturegridNodeIsWaiting
+        expr: featuregrid_obstacle > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A node has had the obstacle {{ $labels.cause }} for 5 minutes"
+          runbook_url: RUNBOOK.md#featuregridnodeiswaiting
       - alert: FeaturegridNoNewEvents
         expr: max by (view) (featuregrid_feature_freshness_seconds) > 3600
         for: 15m

@@ -78,7 +78,7 @@ spec:
             httpGet: { path: /livez, port: metrics }
             periodSeconds: 1
             failureThreshold: 60
-          # Checks only the process: a restart does not help if Kafka, the bucket or another node is unavailable.
+          # Fails only for a stuck thread: a restart does not help if Kafka, the bucket or another node is unavailable.
           livenessProbe:
             httpGet: { path: /livez, port: metrics }
             periodSeconds: 10

@@ -108,6 +108,21 @@ tests:
               summary: "1 partitions are halted"
               runbook_url: RUNBOOK.md#featuregridpartitionhalted
 
+  - name: FeaturegridNodeIsWaiting
+    interval: 1m
+    input_series:
+      - { series: 'featuregrid_obstacle{cause="schema"}', values: '0 1x60' }
+      - { series: 'featuregrid_obstacle{cause="log"}', values: '0 1x3 0x60' }
+    alert_rule_test:
+      - { eval_time: 5m, alertname: FeaturegridNodeIsWaiting }
+      - eval_time: 7m
+        alertname: FeaturegridNodeIsWaiting
+        exp_alerts:
+          - exp_labels: { severity: warning, cause: schema }
+            exp_annotations:
+              summary: "A node has had the obstacle schema for 5 minutes"
+              runbook_url: RUNBOOK.md#featuregridnodeiswaiting
+
   - name: FeaturegridNoNewEvents
     interval: 1m
     input_series:

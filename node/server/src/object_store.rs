@@ -13,6 +13,7 @@ pub mod meter;
 pub mod object;
 pub mod write_once;
 pub mod open;
+mod outage;
 pub mod prices;
 pub mod read;
 mod s3;

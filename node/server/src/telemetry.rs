@@ -22,6 +22,7 @@ pub mod names;
 pub mod obstacles;
 pub mod traceparent;
 pub mod traces;
+pub(crate) mod watchdog;
 
 pub use histogram::AtomicHistogram;
 pub use ingested::{PartitionMeter, PollTally};

@@ -6,8 +6,9 @@ use std::time::Duration;
 use anyhow::bail;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{
-    DurabilityStatus, GetStatusRequest, GetStatusResponse, HistoryStatus, RecoveryStatus, StoreStatus,
+    DurabilityStatus, GetStatusRequest, GetStatusResponse, HistoryStatus, Obstacle, RecoveryStatus, StoreStatus,
 };
+use featuregrid_server::telemetry::obstacles;
 use serde_json::json;
 
 use super::client;
@@ -64,6 +65,7 @@ fn as_json(state: &GetStatusResponse) -> serde_json::Value {
         "project": state.project, "control_index": state.control_index, "accounting": accounting(state),
         "partitions": partitions.collect::<Vec<_>>(), "views": views.collect::<Vec<_>>(), "ranges": state.ranges,
         "held_ranges": state.held_ranges,
+        "obstacles": state.obstacles.iter().map(obstacle_as_json).collect::<Vec<_>>(),
         "keys": state.keys, "state_bytes": state.state_bytes, "memory_budget_bytes": state.memory_budget_bytes,
         "passivated_keys": state.passivated_keys, "passivated_bytes": state.passivated_bytes,
         "durability": state.durability.as_ref().map(durability_as_json),
@@ -71,6 +73,13 @@ fn as_json(state: &GetStatusResponse) -> serde_json::Value {
         "recovery": state.recovery.as_ref().map(recovery_as_json),
         "paused": state.paused, "store": state.store.as_ref().map(store_as_json),
         "freshness_micros": { "p50": state.freshness_micros_p50, "p99": state.freshness_micros_p99 },
+    })
+}
+
+fn obstacle_as_json(obstacle: &Obstacle) -> serde_json::Value {
+    json!({
+        "cause": obstacle.cause, "since": Timestamp(obstacle.since_micros).to_string(),
+        "waiting_for": obstacle.waiting_for, "help": obstacle.help,
     })
 }
 
@@ -189,6 +198,9 @@ fn show(state: &GetStatusResponse) {
         state.state_bytes as f64 / f64::from(1 << 20),
         if state.paused { ", consumption paused" } else { "" }
     );
+    for obstacle in &state.obstacles {
+        say!("{}", obstacles::describe(obstacle));
+    }
     if state.passivated_keys > 0 {
         let mib = state.passivated_bytes as f64 / f64::from(1 << 20);
         say!("{} of the keys are evicted to disk, {mib:.1} MiB", state.passivated_keys);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::state::progress::IngestProgress;
+use crate::telemetry::obstacles::{ObstacleCause, ObstacleReporter};
 
 /// A shard that accepts no frame for this long is overloaded: a frame takes less than a millisecond, and at most one
 /// per permit is queued.
@@ -26,11 +27,18 @@ pub(super) struct PauseState {
     memory: bool,
     shard: bool,
     since: Instant,
+    memory_obstacle: ObstacleReporter,
 }
 
 impl PauseState {
     pub(super) fn new(progress: Arc<IngestProgress>) -> Self {
-        Self { progress, memory: false, shard: false, since: Instant::now() }
+        Self {
+            progress,
+            memory: false,
+            shard: false,
+            since: Instant::now(),
+            memory_obstacle: ObstacleReporter::new(ObstacleCause::Memory),
+        }
     }
 
     pub(super) fn is_memory_full(&self) -> bool {
@@ -66,10 +74,12 @@ impl PauseState {
             (PauseReason::Memory { bytes, budget }, true) => {
                 let reason = "entity state has reached the memory budget; increase --memory-budget or add nodes";
                 tracing::warn!(partitions, reason, bytes, budget, "consumption paused");
+                self.memory_obstacle.report(format!("memory to read {partitions}"), reason);
             }
             (PauseReason::Memory { bytes, budget }, false) => {
                 let reason = "entity state is below the memory budget";
                 tracing::info!(partitions, reason, bytes, budget, after_ms, "consumption resumed");
+                self.memory_obstacle.clear();
             }
             (PauseReason::Shard(shard), true) => {
                 tracing::info!(partitions, reason = "a shard is overloaded", shard, "consumption paused");

@@ -30,6 +30,8 @@ use super::rejection::dead_letter;
 use super::replay::ActiveReplays;
 use super::{LogConsumer, LogError, LogEvent, close_in_background};
 use crate::clock;
+use crate::telemetry::obstacles::ObstacleCause;
+use crate::telemetry::watchdog::WatchedLoop;
 use crate::telemetry::{BackpressureCause, PartitionMeter, PipelineStage, PollTally};
 
 /// Chunks of a partition that may wait for dead letters to be written: a few commits' worth at full speed.
@@ -153,7 +155,10 @@ impl IngestWorker {
 
     /// Runs until the stop flag is set. After an error, the supervisor starts a new worker from the shards' positions.
     pub fn run(mut self) -> Result<(), WorkerError> {
+        let watched =
+            WatchedLoop::of_this_thread(&[ObstacleCause::Log, ObstacleCause::DeadLetters, ObstacleCause::Store]);
         while !self.context.stop.load(Ordering::Relaxed) {
+            watched.mark_iteration();
             self.context.progress.mark_iteration();
             if self.is_stopped() {
                 continue;

@@ -9,6 +9,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use parking_lot::Mutex;
 
 use super::object::{BoxFuture, ObjectStore};
+use super::outage::OutageDetector;
 use super::prices::PriceList;
 use crate::clock;
 use crate::telemetry::names::ANSWERS;
@@ -205,12 +206,13 @@ impl StoreMeter {
 pub struct MeteredStore {
     inner: Arc<dyn ObjectStore>,
     meter: Arc<StoreMeter>,
+    outages: OutageDetector,
 }
 
 impl MeteredStore {
     #[must_use]
     pub fn new(inner: Arc<dyn ObjectStore>, meter: Arc<StoreMeter>) -> Self {
-        Self { inner, meter }
+        Self { inner, meter, outages: OutageDetector::default() }
     }
 }
 
@@ -223,6 +225,7 @@ impl ObjectStore for MeteredStore {
         Box::pin(async move {
             let reply = answer.await;
             self.meter.record_reply(&reply);
+            self.outages.record(&*self.inner, &reply);
             reply
         })
     }

@@ -20,6 +20,11 @@ pub trait ObjectStore: Send + Sync + Debug {
     /// The location for messages: `file:///var/lib/featuregrid/objects`, `s3://bucket/prefix`.
     fn location(&self) -> String;
 
+    /// The error of the latest failed request, if the store keeps it.
+    fn last_failure(&self) -> Option<String> {
+        None
+    }
+
     /// Usage so far, if the store is metered.
     fn usage(&self) -> StoreUsage {
         StoreUsage::default()

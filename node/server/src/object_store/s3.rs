@@ -79,6 +79,10 @@ impl ObjectStore for S3Store {
         })
     }
 
+    fn last_failure(&self) -> Option<String> {
+        self.failure_log.latest()
+    }
+
     fn location(&self) -> String {
         StoreLocation::Bucket { bucket: self.bucket.clone(), prefix: self.prefix.clone() }.to_string()
     }

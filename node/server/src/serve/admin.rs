@@ -23,6 +23,7 @@ use crate::node::digest::digest;
 use crate::node::status::{RecoveryStatus, StoreStatus, status};
 use crate::routing::ReadError;
 use crate::telemetry::names::ANSWERS;
+use crate::telemetry::obstacles;
 
 /// The number of dead letters buffered for a slow client.
 const STREAM_BUFFER: usize = 16;
@@ -138,6 +139,7 @@ impl Admin for AdminService {
             state_bytes: state.bytes,
             memory_budget_bytes: state.memory_budget,
             paused: state.paused,
+            obstacles: obstacles::active().into_iter().map(Into::into).collect(),
             accounting_holds: state.accounting_holds,
             freshness_micros_p50: micros(50),
             freshness_micros_p99: micros(99),

@@ -1,5 +1,6 @@
-//! The monitoring endpoints: `/metrics` (OpenMetrics text) and the probes `/livez` and `/readyz`.
+//! The monitoring endpoints: `/metrics` and the probes `/livez` and `/readyz`.
 
+mod exposition;
 mod sample;
 #[cfg(test)]
 mod tests;
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::State;
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use thiserror::Error;
@@ -20,11 +21,12 @@ use tokio::sync::Mutex;
 use self::sample::sample;
 use crate::listening::{BoundPort, RunningServer, ShutdownSignal};
 use crate::node::Node;
+use crate::telemetry::metrics::encode_obstacles;
+use crate::telemetry::{obstacles, watchdog};
 
 /// How long a scrape waits for shards and brokers before it returns the previous values. Prometheus times out after 10
 /// s.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
-const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// The monitoring address cannot be bound.
 #[derive(Debug, Error)]
@@ -54,7 +56,7 @@ impl MonitoringServer {
         let state = Arc::new(MonitoringState::default());
         let routes = Router::new()
             .route("/metrics", get(metrics))
-            .route("/livez", get(|| async { "alive\n" }))
+            .route("/livez", get(live))
             .route("/readyz", get(ready))
             .with_state(Arc::clone(&state));
         let serve = |shutdown: ShutdownSignal| {
@@ -88,22 +90,39 @@ impl MonitoringServer {
     }
 }
 
-/// The readiness probe. Once state is recovered, it does not depend on peers, Kafka or the object store.
+async fn live() -> (StatusCode, String) {
+    let stalls = watchdog::stalls().join("\n");
+    if stalls.is_empty() {
+        return (StatusCode::OK, "alive\n".to_owned());
+    }
+    tracing::error!(error = stalls, "the liveness probe fails");
+    (StatusCode::SERVICE_UNAVAILABLE, stalls + "\n")
+}
+
+/// The readiness probe. Once state is recovered, it does not depend on peers, Kafka or the object store:
+/// obstacles are listed, but a node that waits still answers reads.
 async fn ready(State(state): State<Arc<MonitoringState>>) -> Response {
     let is_leaving =
         |node: &Arc<Node>| node.cluster_members.as_ref().is_some_and(|cluster_members| cluster_members.is_leaving());
-    let why = match state.node.get() {
-        None => "the node is starting",
-        Some(_) if !state.is_serving.load(Ordering::Relaxed) => "the node reads the records since its last snapshot",
-        Some(node) if is_leaving(node) => "the node is handing over its ranges",
-        Some(_) => return "ready\n".into_response(),
+    let unready = |why| (StatusCode::SERVICE_UNAVAILABLE, why);
+    let (code, summary) = match state.node.get() {
+        None => unready("the node is starting"),
+        Some(_) if !state.is_serving.load(Ordering::Relaxed) => {
+            unready("the node reads the records since its last snapshot")
+        }
+        Some(node) if is_leaving(node) => unready("the node is handing over its ranges"),
+        Some(_) => (StatusCode::OK, "ready"),
     };
-    (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response()
+    let lines: String = obstacles::active().into_iter().map(|it| obstacles::describe(&it.into()) + "\n").collect();
+    (code, format!("{summary}\n{lines}")).into_response()
 }
 
-async fn metrics(State(state): State<Arc<MonitoringState>>) -> Response {
+async fn metrics(State(state): State<Arc<MonitoringState>>, headers: HeaderMap) -> Response {
     let Some(node) = state.node.get() else {
-        return (StatusCode::SERVICE_UNAVAILABLE, "the node is starting\n").into_response();
+        if obstacles::active().is_empty() {
+            return (StatusCode::SERVICE_UNAVAILABLE, "the node is starting\n").into_response();
+        }
+        return exposition::reply(&headers, encode_obstacles());
     };
     let sampling = async {
         let _one = state.sample_lock.lock().await;
@@ -112,8 +131,5 @@ async fn metrics(State(state): State<Arc<MonitoringState>>) -> Response {
     if tokio::time::timeout(SAMPLE_TIMEOUT, sampling).await.is_err() {
         tracing::debug!("shards or brokers are slow; metrics show the previous values");
     }
-    match node.metrics.encode() {
-        Ok(text) => ([(header::CONTENT_TYPE, OPENMETRICS)], text).into_response(),
-        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
-    }
+    exposition::reply(&headers, node.metrics.encode())
 }

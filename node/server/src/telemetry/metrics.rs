@@ -25,6 +25,7 @@ use super::feature_status::FeatureStatusMeter;
 use super::histogram::{AtomicHistogram, FRESHNESS_EDGES, READ_EDGES, STAGE_EDGES};
 use super::ingested::{PartitionMeter, SourceMeter};
 use super::names::{self, ANSWERS, MEMBER_STATES, MetricDescriptor};
+use super::obstacles::{self, ObstacleCause};
 use super::traces::TracedRecords;
 use crate::clock;
 
@@ -293,9 +294,21 @@ impl NodeMetrics {
     /// Encodes all metrics as OpenMetrics text. The `Result` is from the library; writing to a `String` cannot fail.
     pub fn encode(&self) -> Result<String, std::fmt::Error> {
         let mut text = String::new();
-        text::encode(&mut text, &self.registry)?;
-        Ok(text)
+        text::encode_registry(&mut text, &self.registry)?;
+        Ok(text + &encode_obstacles()?)
     }
+}
+
+/// The end of every page of metrics, and the whole page of a node that cannot start.
+pub(crate) fn encode_obstacles() -> Result<String, std::fmt::Error> {
+    let mut registry = Registry::default();
+    let gauges: [IntGauge; _] = series(&mut registry, &names::OBSTACLE, ObstacleCause::NAMES);
+    for obstacle in obstacles::active() {
+        gauges[obstacle.cause as usize].set(1);
+    }
+    let mut text = String::new();
+    text::encode(&mut text, &registry)?;
+    Ok(text)
 }
 
 fn read() -> AtomicHistogram {

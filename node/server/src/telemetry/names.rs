@@ -152,6 +152,11 @@ pub const CONSUMER_LAG: MetricDescriptor = gauge(
 /// Halted partitions.
 pub const PARTITIONS_HALTED: MetricDescriptor =
     gauge("featuregrid_partitions_halted", &[], "Halted partitions; the log and `featuregrid status` have the reason");
+pub const OBSTACLE: MetricDescriptor = gauge(
+    "featuregrid_obstacle",
+    &["cause"],
+    "1 while the node waits for something; `featuregrid status` and /readyz have the details",
+);
 /// Paused ingest.
 pub const BACKPRESSURE: MetricDescriptor = MetricDescriptor {
     unit: SECONDS,
@@ -355,7 +360,7 @@ pub const BUILD_INFO: MetricDescriptor = MetricDescriptor {
 };
 
 /// All metrics, in the order of `METRICS.md`.
-pub const ALL: [&MetricDescriptor; 47] = [
+pub const ALL: &[&MetricDescriptor] = &[
     &EVENTS_INGESTED,
     &EVENTS_REJECTED,
     &EVENTS_LATE,
@@ -369,6 +374,7 @@ pub const ALL: [&MetricDescriptor; 47] = [
     &FEATURE_FRESHNESS,
     &CONSUMER_LAG,
     &PARTITIONS_HALTED,
+    &OBSTACLE,
     &BACKPRESSURE,
     &CONSUMPTION_PAUSED,
     &STATE_BYTES,

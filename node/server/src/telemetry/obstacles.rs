@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::wire::v1;
 use parking_lot::Mutex;
 
 use crate::clock;
@@ -47,6 +48,19 @@ pub struct ActiveObstacle {
     pub waiting_for: String,
     /// What an operator can do.
     pub help: String,
+}
+
+impl From<ActiveObstacle> for v1::Obstacle {
+    fn from(ActiveObstacle { cause, since, waiting_for, help }: ActiveObstacle) -> Self {
+        Self { cause: cause.name().to_owned(), since_micros: since.0, waiting_for, help }
+    }
+}
+
+/// The line of `status` and `/readyz`.
+#[must_use]
+pub fn describe(obstacle: &v1::Obstacle) -> String {
+    let since = Timestamp(obstacle.since_micros - obstacle.since_micros % 1_000_000);
+    format!("waiting for {} (since {since}); {}", obstacle.waiting_for, obstacle.help)
 }
 
 /// All obstacles, oldest first.

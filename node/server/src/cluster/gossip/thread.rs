@@ -17,6 +17,7 @@ use rand::rngs::StdRng;
 use super::keyring::SEAL_BYTES;
 use super::{GossipProfile, GossipSettings, MemberId, Seeds};
 use crate::entropy;
+use crate::telemetry::watchdog::WatchedLoop;
 
 /// Below the MTU of common networks.
 const DATAGRAM_BYTES: usize = 1400;
@@ -101,7 +102,9 @@ impl GossipLoop {
 
     fn run(mut self, stop: &AtomicBool) {
         let mut buffer = [0; DATAGRAM_BYTES];
+        let watched = WatchedLoop::of_this_thread(&[]);
         while !stop.load(Ordering::Relaxed) {
+            watched.mark_iteration();
             self.announce();
             self.receive(&mut buffer);
             while let Some(timer) = self.timers.first_entry().filter(|timer| timer.key().0 <= Instant::now()) {

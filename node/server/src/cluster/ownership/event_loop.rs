@@ -28,6 +28,8 @@ use super::{
 use crate::ingest::barrier::ReaderBarrier;
 use crate::object_store::object::ObjectStore;
 use crate::state::plans::PlanRegistry;
+use crate::telemetry::obstacles::ObstacleCause;
+use crate::telemetry::watchdog::WatchedLoop;
 use crate::{clock, entropy};
 
 /// Maximum interval between engine ticks.
@@ -146,7 +148,9 @@ impl OwnershipEventLoop {
     /// Runs until a stop is requested or the lease is lost.
     pub(super) fn run(&mut self, liveness_check: &OnceLock<LivenessCheck>, leased: &AtomicBool) {
         self.is_reading = true;
+        let watched = WatchedLoop::of_this_thread(&[ObstacleCause::Log]);
         while !self.stopped && self.ended.is_none() {
+            watched.mark_iteration();
             // Until a liveness check is set, assume progress.
             let (reads, folds) = liveness_check.get().map_or((true, true), |liveness_check| liveness_check());
             if reads {

@@ -9,13 +9,25 @@ use super::S3Failure;
 /// Minimum interval between log lines. Metrics count every failed request.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The time of the last log line, and the number of failures suppressed since.
 #[derive(Debug, Default)]
-pub(super) struct FailureLog(Mutex<(Option<Instant>, u64)>);
+pub(super) struct FailureLog {
+    /// The time of the last log line, and the number of failures suppressed since.
+    suppressed: Mutex<(Option<Instant>, u64)>,
+    latest: Mutex<Option<String>>,
+}
 
 impl FailureLog {
+    pub(super) fn latest(&self) -> Option<String> {
+        self.latest.lock().clone()
+    }
+
+    pub(super) fn set_latest(&self, failure: &S3Failure) {
+        *self.latest.lock() = Some(failure.to_string());
+    }
+
     /// Logs a failure unless one was logged recently: as a warning if it is transient, otherwise as an error.
     pub(super) fn log(&self, place: &str, failure: &S3Failure, what: &str) {
+        self.set_latest(failure);
         let Some(unsaid) = self.take_suppressed(Instant::now()) else { return };
         if failure.is_transient() {
             tracing::warn!(store = place, error = %failure, unsaid, "{what}");
@@ -26,7 +38,7 @@ impl FailureLog {
 
     /// If a log line is due, the number of failures suppressed since the last one.
     fn take_suppressed(&self, now: Instant) -> Option<u64> {
-        let mut state = self.0.lock();
+        let mut state = self.suppressed.lock();
         let (logged, unsaid) = &mut *state;
         if logged.is_some_and(|logged| now.saturating_duration_since(logged) < LOG_INTERVAL) {
             *unsaid += 1;

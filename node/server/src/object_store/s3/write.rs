@@ -68,6 +68,8 @@ impl S3Store {
         let outcome = failure.write_outcome(condition);
         if outcome == PutOutcome::Unknown {
             self.failure_log.log(&name, failure, "the result of a write to the object store is unknown");
+        } else if outcome == PutOutcome::Retry {
+            self.failure_log.set_latest(failure);
         }
         outcome
     }

@@ -19,6 +19,7 @@ use crate::node::status::{NodeStatus, status};
 use crate::node::{Node, NodeSettings};
 use crate::serve::GrpcServer;
 use crate::telemetry::names::{ALL, MetricKind};
+use crate::telemetry::obstacles::{ObstacleCause, ObstacleReporter};
 use crate::telemetry::*;
 
 const DEFINITIONS: &str = "
@@ -46,7 +47,8 @@ type Samples = BTreeMap<String, f64>;
 
 async fn get(address: std::net::SocketAddr, path: &str) -> String {
     let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
-    let request = format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
+    let request =
+        format!("GET {path} HTTP/1.1\r\nhost: x\r\naccept: application/openmetrics-text\r\nconnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut text = String::new();
     stream.read_to_string(&mut text).await.unwrap();
@@ -185,11 +187,16 @@ async fn running_node_exports_every_metric() {
     let data = DataDir::open(folder.path()).unwrap();
     let log = EmbeddedLog::open(&data.log(), 1).unwrap();
     let metrics = MonitoringServer::start("127.0.0.1:0").await.unwrap();
-    let is_starting = |reply: String| reply.starts_with("HTTP/1.1 503") && reply.ends_with("the node is starting\n");
+    let obstacle = ObstacleReporter::new(ObstacleCause::SignIn);
+    obstacle.report("a token", "ask the issuer");
     assert!(get(metrics.address(), "/livez").await.starts_with("HTTP/1.1 200"));
+    let starting = get(metrics.address(), "/readyz").await;
+    assert!(starting.starts_with("HTTP/1.1 503") && starting.contains("the node is starting\n"), "{starting}");
     assert!(
-        is_starting(get(metrics.address(), "/readyz").await) && is_starting(get(metrics.address(), "/metrics").await)
+        starting.contains("\nwaiting for a token (since 20") && starting.contains("Z); ask the issuer\n"),
+        "{starting}"
     );
+    assert_eq!(sum(&parse(&get(metrics.address(), "/metrics").await), "featuregrid_obstacle", &["sign_in"]), 1.0);
     let node = Arc::new(Node::start(settings(data, &log)).await.unwrap());
     node.freshness.reset();
     metrics.attach(&node);

@@ -85,7 +85,7 @@ autoscaling:
 monitoring:
   # Discovery by Prometheus: annotations, podMonitor or serviceMonitor (Prometheus operator), or "off".
   scrape: annotations
-  # OTLP endpoint for the spans of sampled traces, for example http://collector:4317.
+  # OTLP endpoint (gRPC, http:// or https://) for the spans of sampled traces, for example http://collector:4317.
   traces: ""
   # Create a PrometheusRule with the alerts of files/alerts.yaml.
   rules: false

@@ -51,7 +51,7 @@ pub(super) async fn run(arguments: ServeArguments) -> anyhow::Result<ExitCode> {
     let Some(data) = &config.data else {
         bail!("no data folder; set --data DIR, or node.data in the configuration file");
     };
-    let collector = TraceExporter::start(effective.get("node.name"))?;
+    let collector = TraceExporter::start(effective.get("node.name"));
     let monitoring = match &config.metrics {
         None => None,
         Some(listen) => optional_server(listen, MonitoringServer::start(&listen.address).await)?,

@@ -4,65 +4,28 @@
 //! node only adds spans to sampled traces and never starts one, so unsampled traffic costs nothing. The exporter is
 //! configured by `OTEL_EXPORTER_OTLP_ENDPOINT` and the related standard variables.
 
+mod exporter;
+
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::time::Timestamp;
 use opentelemetry::global::{self, BoxedSpan};
-use opentelemetry::trace::{Span as _, SpanBuilder, SpanContext, TraceContextExt as _, Tracer as _};
+use opentelemetry::trace::{Span as _, SpanBuilder, SpanContext, SpanKind, TraceContextExt as _, Tracer as _};
 use opentelemetry::{Context, KeyValue};
-use opentelemetry_otlp::SpanExporter;
-use opentelemetry_sdk::Resource;
-use opentelemetry_sdk::trace::SdkTracerProvider;
 use parking_lot::Mutex;
 
+pub use self::exporter::TraceExporter;
 use super::traceparent::{HEADER, sampled};
 
 /// The limit of traced records that are read but not visible yet. Beyond it, the first by partition and offset gets no
 /// spans.
 const PENDING_MAX: usize = 1024;
-const ENDPOINTS: [&str; 2] = ["OTEL_EXPORTER_OTLP_ENDPOINT", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"];
-
-/// Whether a collector is configured.
-fn is_enabled() -> bool {
-    ENDPOINTS.iter().any(|name| std::env::var_os(name).is_some_and(|value| !value.is_empty()))
-}
-
-/// Sends the spans of this process to a collector.
-pub struct TraceExporter(SdkTracerProvider);
-
-impl TraceExporter {
-    /// Returns `None` if no collector is configured. Must be called within a tokio runtime.
-    ///
-    /// # Errors
-    /// The configured endpoint is invalid.
-    pub fn start(instance: Option<&str>) -> anyhow::Result<Option<Self>> {
-        if !is_enabled() {
-            return Ok(None);
-        }
-        let name = std::env::var("OTEL_SERVICE_NAME").unwrap_or_else(|_| "featuregrid".to_owned());
-        let instance = instance.map(|name| KeyValue::new("service.instance.id", name.to_owned()));
-        let resource = Resource::builder().with_service_name(name).with_attributes(instance).build();
-        let exporter = SpanExporter::builder().with_tonic().build()?;
-        let provider = SdkTracerProvider::builder().with_resource(resource).with_batch_exporter(exporter).build();
-        global::set_tracer_provider(provider.clone());
-        tracing::info!("sending spans of sampled traces to the OpenTelemetry collector");
-        Ok(Some(Self(provider)))
-    }
-
-    /// Flushes pending spans.
-    pub async fn stop(self) {
-        let sent = tokio::task::spawn_blocking(move || self.0.shutdown()).await;
-        if let Ok(Err(error)) = sent {
-            tracing::warn!(%error, "cannot send the last spans to the collector");
-        }
-    }
-}
 
 /// Starts a span in the caller's trace, if that is sampled. The span ends when dropped.
 pub(crate) fn span(name: &'static str, traceparent: Option<&[u8]>) -> Option<BoxedSpan> {
-    Some(begin(SpanBuilder::from_name(name), sampled(traceparent?)?))
+    Some(begin(SpanBuilder::from_name(name).with_kind(SpanKind::Server), sampled(traceparent?)?))
 }
 
 fn begin(span: SpanBuilder, caller: SpanContext) -> BoxedSpan {
@@ -83,7 +46,7 @@ struct PendingRecord {
 impl TracedRecords {
     /// Returns `None` if no collector is configured.
     pub(super) fn if_enabled() -> Option<Self> {
-        is_enabled().then(Self::default)
+        exporter::setting("ENDPOINT").map(|_| Self::default())
     }
 
     /// Starts tracking a record if its trace is sampled.
@@ -132,7 +95,7 @@ mod tests {
     use featuregrid_protocol::ids::SourceId;
     use opentelemetry::trace::TraceId;
     use opentelemetry_sdk::error::OTelSdkResult;
-    use opentelemetry_sdk::trace::{SpanData, SpanExporter};
+    use opentelemetry_sdk::trace::{SdkTracerProvider, SpanData, SpanExporter};
 
     use super::*;
     use crate::ingest::{LazyHeaders, RecordHeader, RecordMetadata};
@@ -175,6 +138,7 @@ mod tests {
         let spans = exporter.0.lock();
         let names: Vec<&str> = spans.iter().map(|span| span.name.as_ref()).collect();
         assert_eq!(names, ["ingest", "apply", "read"]);
+        assert_eq!(spans[2].span_kind, SpanKind::Server);
         let trace = TraceId::from_hex("0af7651916cd43dd8448eb211c80319c").unwrap();
         assert!(spans.iter().all(|span| span.span_context.trace_id() == trace));
         assert_eq!(

@@ -1,0 +1,102 @@
+//! The connection to the trace collector. A collector that is missing or wrongly configured is an obstacle, and never
+//! stops the node.
+
+use std::time::Duration;
+
+use anyhow::Context as _;
+use opentelemetry::{Key, KeyValue, global};
+use opentelemetry_otlp::{SpanExporter, WithTonicConfig as _};
+use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::trace::{SdkTracerProvider, SpanExporter as _};
+use tokio::task::JoinHandle;
+use tonic::transport::{Certificate, ClientTlsConfig, Identity};
+
+use crate::telemetry::obstacles::{ObstacleCause, ObstacleReporter};
+
+/// Spans may be rare, so the collector is tested with an empty export.
+const PROBE_INTERVAL: Duration = Duration::from_secs(30);
+
+/// A variable of the OTLP exporter. The one for traces precedes the general one, and an empty one is unset.
+pub(super) fn setting(name: &str) -> Option<String> {
+    let of = |signal| std::env::var(format!("OTEL_EXPORTER_OTLP_{signal}{name}")).ok().filter(|it| !it.is_empty());
+    of("TRACES_").or_else(|| of(""))
+}
+
+/// Sends the spans of this process to a collector.
+pub struct TraceExporter {
+    provider: Option<SdkTracerProvider>,
+    probe: JoinHandle<()>,
+}
+
+impl TraceExporter {
+    /// Returns `None` if no collector is configured. Must be called within a tokio runtime.
+    #[must_use]
+    pub fn start(instance: Option<&str>) -> Option<Self> {
+        let endpoint = setting("ENDPOINT")?;
+        let mut provider = None;
+        let for_probes = connect(&endpoint).and_then(|exporter| {
+            let builder = SdkTracerProvider::builder().with_resource(resource(instance)).with_batch_exporter(exporter);
+            global::set_tracer_provider(provider.insert(builder.build()).clone());
+            tracing::info!("sending spans of sampled traces to the OpenTelemetry collector");
+            connect(&endpoint)
+        });
+        Some(Self { provider, probe: tokio::spawn(probe(endpoint, for_probes)) })
+    }
+
+    /// Flushes pending spans.
+    pub async fn stop(self) {
+        self.probe.abort();
+        let Some(provider) = self.provider else { return };
+        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || provider.shutdown()).await {
+            tracing::warn!(%error, "cannot send the last spans to the collector");
+        }
+    }
+}
+
+fn resource(instance: Option<&str>) -> Resource {
+    let detected = Resource::builder().build().get(&Key::new("service.name"));
+    let name = detected.filter(|name| !name.as_str().starts_with("unknown_service"));
+    let instance = instance.map(|name| KeyValue::new("service.instance.id", name.to_owned()));
+    Resource::builder()
+        .with_service_name(name.unwrap_or_else(|| "featuregrid".into()))
+        .with_attributes(instance)
+        .build()
+}
+
+fn connect(endpoint: &str) -> anyhow::Result<SpanExporter> {
+    let builder = SpanExporter::builder().with_tonic();
+    if endpoint.starts_with("http://") {
+        return Ok(builder.build()?);
+    }
+    // The library reads none of these variables, and trusts no authority by default.
+    let file = |name| setting(name).map(|path| std::fs::read(&path).context(path)).transpose();
+    let mut tls = match file("CERTIFICATE")? {
+        Some(pem) => ClientTlsConfig::new().ca_certificate(Certificate::from_pem(pem)),
+        None => ClientTlsConfig::new().with_native_roots(),
+    };
+    if let Some((certificate, key)) = file("CLIENT_CERTIFICATE")?.zip(file("CLIENT_KEY")?) {
+        tls = tls.identity(Identity::from_pem(certificate, key));
+    }
+    Ok(builder.with_tls_config(tls).build()?)
+}
+
+async fn probe(endpoint: String, exporter: anyhow::Result<SpanExporter>) {
+    let obstacle = ObstacleReporter::new(ObstacleCause::TraceCollector);
+    let help = match setting("PROTOCOL").filter(|protocol| protocol != "grpc") {
+        Some(protocol) => format!("featuregrid sends spans by gRPC, not {protocol}; name that port, usually 4317"),
+        None => "start the collector, or correct the variables OTEL_EXPORTER_OTLP_* and restart the node".to_owned(),
+    };
+    // Credentials in the URL must not reach `status`.
+    let collector = endpoint.rsplit('@').next().unwrap_or_default();
+    loop {
+        let result = match &exporter {
+            Ok(exporter) => exporter.export(Vec::new()).await.map_err(|error| error.to_string()),
+            Err(error) => Err(format!("{error:#}").replace(&endpoint, collector)),
+        };
+        match result {
+            Ok(()) => obstacle.clear(),
+            Err(error) => obstacle.report(format!("the trace collector {collector}: {error}"), &help),
+        }
+        tokio::time::sleep(PROBE_INTERVAL).await;
+    }
+}

@@ -80,6 +80,7 @@ fn value(text: &mut String, value: &Value) {
     let from = text.len();
     match value {
         Value::Null => return text.push_str("null"),
+        _ if is_empty(value) => return text.push_str("null"),
         // Beyond 64 bits, Feast only has doubles.
         Value::Int(int) if i64::try_from(*int).is_err() => return number(text, *int as f64),
         Value::Float(float) => return number(text, *float),
@@ -90,6 +91,15 @@ fn value(text: &mut String, value: &Value) {
     let _ = write!(text, "{value}");
     if matches!(value, Value::Decimal { .. }) && !text[from..].contains('.') {
         text.push_str(".0");
+    }
+}
+
+/// Feast's client cannot infer the type of `[]` or `{}`, and refuses the whole reply.
+fn is_empty(value: &Value) -> bool {
+    match value {
+        Value::List(values) => values.is_empty(),
+        Value::Counts(counts) => counts.values.is_empty() && counts.other == 0,
+        _ => false,
     }
 }
 
@@ -105,6 +115,7 @@ fn number(text: &mut String, float: f64) {
 /// Maps the seven statuses to Feast's four.
 fn status(reading: &FeatureReading) -> &'static str {
     match reading.status {
+        ValueStatus::Present | ValueStatus::Defaulted if is_empty(&reading.value) => "NULL_VALUE",
         ValueStatus::Present | ValueStatus::Defaulted => "PRESENT",
         // An overflowed aggregate that still has a value counts as present.
         ValueStatus::Overflow if reading.value == Value::Null => "NULL_VALUE",

@@ -1,4 +1,5 @@
 //! Types and times as Feast's clients infer them.
+use featuregrid_protocol::value::ValueCounts;
 use proptest::prelude::*;
 
 use super::*;
@@ -20,6 +21,15 @@ fn integers_and_fractions_are_encoded_differently() {
     assert_eq!(written(Value::Decimal { unscaled: 4200, scale: 2 }), "42.0");
     assert_eq!(written(Value::Decimal { unscaled: -5, scale: 2 }), "-0.05");
     assert_eq!(written(Value::Null), "null");
+}
+
+#[test]
+fn empty_lists_and_histograms_are_null() {
+    let histogram = |other| Value::Counts(Box::new(ValueCounts { values: Vec::new(), other }));
+    assert_eq!(written(Value::List([].into())), "null");
+    assert_eq!(written(Value::List([Value::Int(1)].into())), "[1]");
+    assert_eq!(written(histogram(0)), "null");
+    assert_eq!(written(histogram(2)), r#"{"__other__":2}"#);
 }
 
 #[test]

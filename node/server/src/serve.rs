@@ -22,10 +22,11 @@ use admin::AdminService;
 pub use feast::FeastServer;
 use featuregrid_protocol::wire::DESCRIPTORS;
 use featuregrid_protocol::wire::v1::admin_server::AdminServer;
-use featuregrid_protocol::wire::v1::feature_grid_server::FeatureGridServer;
+use featuregrid_protocol::wire::v1::feature_grid_server::{FeatureGridServer, SERVICE_NAME};
 use service::FeatureGridService;
 use thiserror::Error;
 use tonic::transport::Server as Transport;
+use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 use crate::listening::{BoundPort, PENDING_RESETS_MAX, RunningServer};
@@ -49,6 +50,9 @@ pub enum ServeError {
 /// How long calls in flight may take to finish when a server stops.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Room for a push of the largest record, with its key and headers.
+const REQUEST_BYTES_MAX: usize = 16 << 20;
+
 pub struct GrpcServer {
     health: HealthReporter,
     listening: RunningServer,
@@ -69,8 +73,7 @@ impl GrpcServer {
         let refused = |error| ServeError::Listen(listen.to_owned(), error);
         let bound = BoundPort::bind(listen).await.map_err(refused)?;
         let (health, health_service) = tonic_health::server::health_reporter();
-        health.set_not_serving::<FeatureGridServer<FeatureGridService>>().await;
-        health.set_service_status("", tonic_health::ServingStatus::NotServing).await;
+        set_health(&health, ServingStatus::NotServing).await;
         let reflection = tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(DESCRIPTORS)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
@@ -81,7 +84,9 @@ impl GrpcServer {
             .add_service(health_service)
             .add_service(reflection)
             .add_service(AdminServer::new(AdminService::new(Arc::clone(&node))))
-            .add_service(FeatureGridServer::new(FeatureGridService::new(node)));
+            .add_service(
+                FeatureGridServer::new(FeatureGridService::new(node)).max_decoding_message_size(REQUEST_BYTES_MAX),
+            );
         let listening = bound.serve("the gRPC server", router, tls);
         tracing::info!(address = %listening.address, tls = tls.is_some(), "listening");
         Ok(Self { health, listening })
@@ -94,13 +99,23 @@ impl GrpcServer {
 
     /// Sets health to `SERVING`, after state has been recovered.
     pub async fn set_serving(&self) {
-        self.health.set_serving::<FeatureGridServer<FeatureGridService>>().await;
-        self.health.set_service_status("", tonic_health::ServingStatus::Serving).await;
+        set_health(&self.health, ServingStatus::Serving).await;
+    }
+
+    /// Sets health to `NOT_SERVING`, so that balancers choose other nodes. Calls are still answered.
+    pub async fn set_leaving(&self) {
+        set_health(&self.health, ServingStatus::NotServing).await;
     }
 
     /// Stops accepting calls and waits briefly for those in flight.
     pub async fn stop(self) {
         self.listening.stop(SHUTDOWN_TIMEOUT).await;
+    }
+}
+
+async fn set_health(health: &HealthReporter, status: ServingStatus) {
+    for service in ["", SERVICE_NAME] {
+        health.set_service_status(service, status).await;
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::bail;
 use featuregrid_lab::processes::exit_with_parent;
@@ -18,6 +19,8 @@ use super::node::{NodeArguments, PreparedNode};
 use super::setting_flags::{HasFlagGroup, SettingFlags};
 use super::store::StoreArguments;
 use super::{enable_mutation, shutdown_signal};
+
+const LEAVING_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// `featuregrid serve`
 #[derive(Debug, clap::Args)]
@@ -106,6 +109,12 @@ async fn serve(
         }
     };
     let fatal_error = node.take_fatal_error();
+    let set_leaving = async || {
+        server.set_leaving().await;
+        if let Some(feast) = &feast {
+            feast.set_leaving();
+        }
+    };
     let serving = async {
         let ends = node.log_ends()?;
         // A halted partition is in the log and in GetStatus, and does not block the others.
@@ -123,20 +132,28 @@ async fn serve(
         if let Some(monitoring) = monitoring {
             monitoring.set_serving();
         }
+        // `featuregrid drain` also makes a node leave.
+        if let Some(cluster_members) = &node.cluster_members {
+            while !cluster_members.is_leaving() {
+                tokio::time::sleep(LEAVING_CHECK_INTERVAL).await;
+            }
+            set_leaving().await;
+        }
         std::future::pending::<anyhow::Result<()>>().await
     };
     let served = tokio::select! {
-        () = shutdown_signal() => {
-            node.leave().await;
-            Ok(ExitCode::SUCCESS)
-        }
-        why = fatal_error => {
-            tracing::error!(error = why.unwrap_or_default(), "the node stops because of an error");
-            Ok(ExitCode::FAILURE)
-        }
-        ended = serving => ended.map(|()| ExitCode::SUCCESS),
-        () = commit_durable_offsets(node) => Ok(ExitCode::SUCCESS),
-    };
+            () = shutdown_signal() => {
+    set_leaving().await;
+                node.leave().await;
+                Ok(ExitCode::SUCCESS)
+            }
+            why = fatal_error => {
+                tracing::error!(error = why.unwrap_or_default(), "the node stops because of an error");
+                Ok(ExitCode::FAILURE)
+            }
+            ended = serving => ended.map(|()| ExitCode::SUCCESS),
+            () = commit_durable_offsets(node) => Ok(ExitCode::SUCCESS),
+        };
     if let Some(feast) = feast {
         feast.stop().await;
     }

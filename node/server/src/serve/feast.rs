@@ -56,6 +56,11 @@ impl FeastServer {
         self.serving.store(true, Ordering::Relaxed);
     }
 
+    /// Makes `/health` return 503. Requests are still answered.
+    pub fn set_leaving(&self) {
+        self.serving.store(false, Ordering::Relaxed);
+    }
+
     /// Stops accepting requests and waits briefly for those in flight.
     pub async fn stop(self) {
         self.listening.stop(super::SHUTDOWN_TIMEOUT).await;

@@ -17,6 +17,7 @@ mod interceptors;
 mod write;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use aws_sdk_s3::Client;
@@ -40,6 +41,8 @@ pub(super) struct S3Store {
     /// Whether TLS protects the body, so that its hash need not be signed.
     is_tls: bool,
     failure_log: Arc<FailureLog>,
+    /// Since the last successful write.
+    throttled_writes: Arc<AtomicU32>,
     meter: Arc<StoreMeter>,
 }
 

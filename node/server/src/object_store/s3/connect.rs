@@ -78,6 +78,7 @@ pub(super) async fn connect_with(
         prefix: prefix.to_owned(),
         encryption: options.encryption.clone(),
         is_tls: endpoint.as_deref().is_none_or(|endpoint| endpoint.starts_with("https:")),
+        throttled_writes: Arc::default(),
         failure_log: Arc::default(),
         meter,
     };

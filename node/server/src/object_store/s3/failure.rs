@@ -62,6 +62,11 @@ impl S3Failure {
         known.contains(&self.code.as_str()) || self.code.starts_with("Throttl") || self.is_busy()
     }
 
+    /// Whether the store refused the request for its rate. Any other 503 may come from a proxy, after the write.
+    pub(super) fn is_throttled(&self) -> bool {
+        self.status == Some(429) || self.code == "SlowDown"
+    }
+
     fn is_busy(&self) -> bool {
         // 409 is a concurrent request; 501 is an unsupported operation, which is permanent.
         self.status.is_none_or(|status| matches!(status, 408 | 409 | 429) || status >= 500 && status != 501)
@@ -81,7 +86,7 @@ impl S3Failure {
     /// an error code.
     pub(super) fn write_outcome(&self, condition: &PutCondition) -> PutOutcome {
         match (self.status, self.code.as_str()) {
-            _ if !self.was_sent => PutOutcome::Retry,
+            _ if !self.was_sent || self.is_throttled() => PutOutcome::Retry,
             (Some(412), _) | (Some(200..300), "PreconditionFailed") => PutOutcome::Lost,
             // The condition requires a version, but the object does not exist.
             (Some(404), _) if self.is_absent() && matches!(condition, PutCondition::Matches(_)) => PutOutcome::Lost,
@@ -113,7 +118,9 @@ mod tests {
             (failure(409, "ConditionalRequestConflict"), PutOutcome::Retry, PutOutcome::Retry),
             (failure(200, "InternalError"), PutOutcome::Unknown, PutOutcome::Unknown),
             (failure(500, "InternalError"), PutOutcome::Unknown, PutOutcome::Unknown),
-            (failure(503, "SlowDown"), PutOutcome::Unknown, PutOutcome::Unknown),
+            (failure(429, ""), PutOutcome::Retry, PutOutcome::Retry),
+            (failure(503, "SlowDown"), PutOutcome::Retry, PutOutcome::Retry),
+            (failure(503, ""), PutOutcome::Unknown, PutOutcome::Unknown),
             (failure(403, "AccessDenied"), PutOutcome::Unknown, PutOutcome::Unknown),
             (S3Failure::transient("broken pipe"), PutOutcome::Unknown, PutOutcome::Unknown),
             (S3Failure { was_sent: false, ..S3Failure::transient("no clock") }, PutOutcome::Retry, PutOutcome::Retry),

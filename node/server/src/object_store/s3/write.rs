@@ -1,6 +1,8 @@
 //! Conditional writes, as a single request or a multipart upload. A write is never resent here.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use aws_sdk_s3::primitives::ByteStream;
 use aws_sdk_s3::types::ServerSideEncryption;
@@ -14,6 +16,9 @@ use super::{S3Encryption, S3Failure, S3Store};
 
 /// Larger bodies are sent in parts: below this, the further requests cost more time than they save.
 pub(super) const WHOLE_MAX: usize = 16 << 20;
+/// Delays the caller's retry of a throttled write. The longest pause, 0.8 s, still lets a lease be renewed in time.
+const THROTTLE_PAUSE: Duration = Duration::from_millis(200);
+const THROTTLE_DOUBLINGS: u32 = 2;
 
 /// The `If-None-Match` and `If-Match` values for a condition.
 pub(super) fn headers(condition: &PutCondition) -> (Option<String>, Option<String>) {
@@ -58,8 +63,17 @@ impl S3Store {
             return tokio::spawn(upload.run(until)).await.unwrap_or(PutOutcome::Unknown);
         }
         match self.put_whole(key, self.body(body), condition).await {
-            Ok(etag) => PutOutcome::Done(etag),
-            Err(failure) => self.failed(key.path(), &failure, condition),
+            Ok(etag) => {
+                self.throttled_writes.store(0, Ordering::Relaxed);
+                PutOutcome::Done(etag)
+            }
+            Err(failure) => {
+                if failure.is_throttled() {
+                    let earlier = self.throttled_writes.fetch_add(1, Ordering::Relaxed);
+                    tokio::time::sleep(THROTTLE_PAUSE * (1 << earlier.min(THROTTLE_DOUBLINGS))).await;
+                }
+                self.failed(key.path(), &failure, condition)
+            }
         }
     }
 

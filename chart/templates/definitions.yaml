@@ -1,6 +1,5 @@
-{{- if .Release.IsUpgrade }}
 # Running nodes do not read the changed file. This job applies it to all of them, from the same offset of each partition on. Unchanged
-# definitions have no effect.
+# definitions have no effect. Argo CD runs this hook after every sync.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -33,4 +32,3 @@ spec:
         - name: config
           configMap: { name: {{ include "featuregrid.name" . }} }
         {{- include "featuregrid.certificates.volume" . | nindent 8 }}
-{{- end }}

@@ -13,6 +13,14 @@ spec:
     - from:
         - podSelector:
             matchLabels: {{- include "featuregrid.selector" . | nindent 14 }}
+    # The job that applies definitions, and the pod of `helm test`.
+    - from:
+        - podSelector:
+            matchLabels: { app.kubernetes.io/instance: {{ .Release.Name | quote }} }
+            matchExpressions:
+              - { key: app.kubernetes.io/name, operator: In, values: [featuregrid-apply, featuregrid-selftest] }
+      ports:
+        - { port: grpc }
     - ports:
         - { port: grpc }
         {{- if not .Values.secrets.tls }}

@@ -7,9 +7,13 @@ metadata:
   name: {{ $name }}
   labels: {{- include "featuregrid.labels" . | nindent 4 }}
 spec:
-  {{- /* An upgrade must not undo the autoscaler. */}}
   {{- if not .Values.autoscaling.enabled }}
   replicas: {{ include "featuregrid.nodes" . }}
+  {{- else }}
+  {{- /* Keep the present number: another would undo the autoscaler, and removing the field would reset it to 1. */}}
+  {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+  replicas: {{ .spec.replicas }}
+  {{- end }}
   {{- end }}
   serviceName: {{ $name }}-nodes
   # OrderedReady would block: the first node becomes ready only after others have started.

@@ -28,8 +28,7 @@ ask_grid() { helm test grid --logs | tee "$work/helm-test.txt"; grep -q 'selftes
 first_node() { kubectl get pod grid-featuregrid-0 -o jsonpath='{.status.podIP}:7450'; }
 
 for program in helm kubectl buildah podman openssl promtool prometheus; do command -v "$program" >/dev/null || fail "$program is not installed"; done
-cargo build --release --features tls
-fg=$PWD/target/release/featuregrid
+program
 
 printf '%s cores: %s events and %s reads a second\n' "$cores" "$RATE" "$READS"
 
@@ -41,6 +40,9 @@ promtool check rules chart/files/alerts.yaml
 
 step "2. three nodes on Kubernetes: rolled, changed, scaled, deleted and drained under load"
 chart/image/build "$IMAGE" "$fg" > "$work/image.txt"
+megabytes=$(($(stat -c %s "$(tail -n 1 "$work/image.txt")") / 1000000))
+printf 'image_megabytes=%s\n' "$megabytes"
+[ "$megabytes" -lt 85 ] || fail "the image is too large"
 [ -z "${IMPORT:-}" ] || $IMPORT "$(tail -n 1 "$work/image.txt")"
 LISTEN_ON=$HOST tests/kafka/broker start "$work/kafka" > "$work/broker.txt"
 brokers=$(tail -n 1 "$work/broker.txt")
@@ -124,5 +126,15 @@ address=$(first_node)
 grep 'it requires TLS' "$work/plain.txt" || fail "the error of a plain client does not mention TLS"
 FEATUREGRID_TLS__CA=$work/ca.crt FEATUREGRID_TLS__CERTIFICATE=$work/tls.crt FEATUREGRID_TLS__KEY=$work/tls.key \
   "$fg" get user_spend user_id=u1 --address "$address"
+
+step "7. nine nodes stay nine when autoscaling is turned on"
+nine=("${install[@]}" --set secrets.tls=certificates --set replicas=9)
+pod_ids() { kubectl get pods --selector=app.kubernetes.io/name=featuregrid -o jsonpath='{.items[*].metadata.uid}'; }
+helm upgrade grid "${nine[@]}"
+before=$(pod_ids)
+helm upgrade grid "${nine[@]}" --set autoscaling.enabled=true
+kubectl get statefulset grid-featuregrid -o jsonpath='replicas={.spec.replicas} ready={.status.readyReplicas}{"\n"}' | tee "$work/nine.txt"
+same "nodes" "$(cat "$work/nine.txt")" "replicas=9 ready=9"
+same "pods" "$(pod_ids)" "$before"
 
 printf '\ndeploy: every check held\n'

@@ -5,6 +5,7 @@
 - Each file of chart/examples is linted and rendered, as an installation and as an upgrade. Each object is validated against the schemas
   of the oldest and the newest supported Kubernetes.
 - Values that cannot work must be refused with the right message.
+- The network policy must admit the jobs of the release, and no other pod.
 - Each alert must fire in a test of `promtool test rules`, and have a section in the runbook.
 
 Prints the failures, then one JSON object with counts.
@@ -79,6 +80,27 @@ def faults(thing: dict[str, Any]) -> Iterator[str]:
             yield f"Kubernetes {version}: {kind}: {error.message}"
 
 
+def admits(policy: dict[str, Any], labels: dict[str, str]) -> bool:
+    """Whether a pod of the policy's namespace, which has no labels itself, reaches the port grpc."""
+
+    def selects(peer: dict[str, Any]) -> bool:
+        selector = peer.get("podSelector", {})
+        listed = all(it["operator"] == "In" and labels.get(it["key"]) in it["values"] for it in selector.get("matchExpressions", []))
+        return set(peer) == {"podSelector"} and listed and selector.get("matchLabels", {}).items() <= labels.items()
+
+    rules = [rule for rule in policy["spec"]["ingress"] if "ports" not in rule or {"port": "grpc"} in rule["ports"]]
+    return any("from" not in rule or any(map(selects, rule["from"])) for rule in rules)
+
+
+def admitted_jobs(chart: helm.Chart) -> int:
+    """Renders as Argo CD does, never as an upgrade. The same job of another release must not be admitted."""
+    values = {"definitions": DEFINITIONS, **yaml.safe_load((CHART / "examples" / "locked-down.yaml").read_text())}
+    kinds = {thing["kind"]: thing for thing in objects(chart, values, upgrade=False)}
+    pods = [kinds["Job"]["spec"]["template"]["metadata"]["labels"], kinds["Pod"]["metadata"]["labels"]]
+    policy = kinds["NetworkPolicy"]
+    return sum(admits(policy, pod) and not admits(policy, pod | {"app.kubernetes.io/instance": "other"}) for pod in pods)
+
+
 def alerts() -> tuple[set[str], set[str], list[str]]:
     """Names of all alerts, names of those that fire in a test, and failures of promtool."""
     rules = yaml.safe_load((CHART / "files" / "alerts.yaml").read_text())
@@ -107,6 +129,8 @@ def main() -> int:
             except helm.HelmError as error:
                 wrong.append(f"{path.name}: {error}")
             rendered += 1
+        if (jobs := admitted_jobs(chart)) != 2:
+            wrong.append(f"the network policy admits {jobs} of 2 jobs")
         for values, said in REFUSED:
             try:
                 list(objects(chart, {"definitions": DEFINITIONS, **values}, False))
@@ -117,7 +141,7 @@ def main() -> int:
     for it in wrong:
         print(it)
     counts = {"rendered": rendered, "objects": checked, "refused": len(REFUSED), "alerts": len(there), "fired_in_test": len(there & fired)}
-    print(json.dumps({**counts, "wrong": len(wrong)}))
+    print(json.dumps({**counts, "jobs_admitted": jobs, "wrong": len(wrong)}))
     return 1 if wrong or not rendered else 0
 
 

@@ -1,0 +1,99 @@
+"""Findings about S3 and AWS credentials."""
+
+import collections
+import hashlib
+import http.client
+import json
+import os
+import threading
+import time
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+from servers import ROOT, featuregrid, until
+
+
+def serve(servers, answer):
+    """An HTTP server whose `answer(request, body)` returns status, headers and body."""
+
+    class Handler(BaseHTTPRequestHandler):
+        def respond(self):
+            status, headers, body = answer(self, self.rfile.read(int(self.headers.get("content-length", 0))))
+            self.send_response_only(status)
+            for name, value in (headers | {"Content-Length": len(body), "Connection": "close"}).items():
+                self.send_header(name, value)
+            self.end_headers()
+            self.wfile.write(body)
+
+        do_GET = do_PUT = do_POST = do_DELETE = respond
+
+    server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    servers.callback(server.shutdown)
+    return f"http://127.0.0.1:{server.server_port}"
+
+
+class LeaseLimit:
+    """A node behind a proxy that answers 429 if its lease is written again within `interval` seconds."""
+
+    def __init__(self, servers, interval):
+        self.s3 = servers.s3()
+        self.interval = interval
+        self.written_at = 0
+        self.counts = collections.Counter()
+        store = ["--store", f"{self.s3.url}/limited", "--store-endpoint", serve(servers, self.forward)]
+        self.node = servers.node("--definitions", ROOT / "tests/accept/push.yaml", "--ranges", 4, *store).ready()
+
+    def forward(self, request, body):
+        if request.command == "PUT" and "/lease/" in request.path:
+            if time.monotonic() - self.written_at < self.interval:
+                self.counts["refused"] += 1
+                return 429, {}, b""
+            self.written_at = time.monotonic()
+            self.counts["written"] += 1
+        connection = http.client.HTTPConnection(self.s3.address.removeprefix("http://"))
+        connection.request(request.command, request.path, body, request.headers)
+        reply = connection.getresponse()
+        return reply.status, dict(reply.getheaders()), reply.read()
+
+
+def other_2(servers):
+    """A versioned bucket is not filled with versions of the lease."""
+    limit = LeaseLimit(servers, 0)
+    limit.counts.clear()
+    time.sleep(5)
+    assert "NoncurrentVersionExpiration" in (ROOT / "node/STORAGE.md").read_text()
+    return f"the lease is still rewritten, {limit.counts['written']} times in 5 s; STORAGE.md names the lifecycle rule that this needs"
+
+
+def other_7(servers):
+    """A profile of `aws sso login` opens the bucket."""
+    s3 = servers.s3()
+    keys = {"accessKeyId": os.environ.pop("AWS_ACCESS_KEY_ID"), "secretAccessKey": os.environ.pop("AWS_SECRET_ACCESS_KEY")}
+    tokens = []
+
+    def portal(request, _):
+        tokens.append(request.headers["x-amz-sso_bearer_token"])
+        return 200, {}, json.dumps({"roleCredentials": keys | {"expiration": int(time.time() + 3600) * 1000}}).encode()
+
+    url = serve(servers, portal)
+    home = servers.path("home")
+    (home / ".aws/sso/cache").mkdir(parents=True)
+    (home / f".aws/sso/cache/{hashlib.sha1(b'work').hexdigest()}.json").write_text('{"accessToken": "signed-in", "expiresAt": "2100-01-01T00:00:00Z"}')
+    (home / ".aws/config").write_text(
+        f"[profile dev]\nsso_session=work\nsso_account_id=1\nsso_role_name=grid\n[sso-session work]\nsso_region=us-east-1\nsso_start_url={url}\n"
+    )
+    env = {"HOME": str(home), "AWS_PROFILE": "dev", "AWS_ENDPOINT_URL_SSO": url, "AWS_ENDPOINT_URL_SSO_OIDC": url}
+    featuregrid("selftest", "store", "--store", f"{s3.url}/sso", "--rounds", 2, env=env)
+    assert set(tokens) == {"signed-in"}, tokens
+
+
+def other_10(servers):
+    """A store that takes one write of an object a second is asked more slowly, and one that takes none is an obstacle."""
+    limit = LeaseLimit(servers, 1)
+    until("ten renewals", lambda: limit.counts["written"] > 10)
+    assert limit.counts["refused"] <= 2.5 * limit.counts["written"], limit.counts
+    assert "is unknown" not in limit.node.log()
+    limit.interval = 1e9
+    until("the obstacle", lambda: "cannot be written: 429" in limit.node.http("/readyz")[1])
+    limit.interval = 0
+    until("its end", lambda: limit.node.http("/readyz") == (200, "ready\n"))

@@ -1,0 +1,15 @@
+"""featuregrid as the online and offline store of Feast. Needs the extra `feast`; see FEAST.md."""
+
+from ._objects import objects
+from ._source import FeatureGridSource
+from .offline import FeatureGridOfflineStore, FeatureGridOfflineStoreConfig
+from .online import FeatureGridOnlineStore, FeatureGridOnlineStoreConfig
+
+__all__ = [
+    "FeatureGridOfflineStore",
+    "FeatureGridOfflineStoreConfig",
+    "FeatureGridOnlineStore",
+    "FeatureGridOnlineStoreConfig",
+    "FeatureGridSource",
+    "objects",
+]

@@ -1,0 +1,57 @@
+"""Feast's types for results. Both stores convert values here, so that served and historical ones are equal."""
+
+import json
+from typing import Any
+
+import pyarrow as pa
+from feast import Field
+from feast.types import Array, Bool, FeastType, Float64, Int64, String
+
+from .._schema import ResultType
+from ..errors import InvalidRequest, LimitExceeded
+
+_ALLOWED_ITEMS = {"int": ("int64", "int32", "double", "float"), "bool": ("bool",), "text": ("string",)}
+_BITS = {"int32": 32, "int64": 64}
+
+
+def feast_type(result: ResultType) -> FeastType:
+    if result.shape == "counts":
+        return String
+    item = {"int": Int64, "bool": Bool, "text": String}.get(result.item, Float64)
+    return Array(item) if result.shape == "list" else item
+
+
+class DeclaredType:
+    """The type of a Feast field, checked against the result and not its values, so that no read fails by its data."""
+
+    def __init__(self, view: str, field: Field, result: ResultType) -> None:
+        self._feature = f"{view}:{field.name}"
+        name = field.dtype.to_value_type().name.lower()
+        self._item = name.removesuffix("_list")
+        self._is_json = name == "string" and result.shape != "scalar"
+        self._shape = result.shape
+        self.is_list = name != self._item
+        self.proto_field = f"{name}_val"
+        has_shape = result.shape == ("list" if self.is_list else "scalar")
+        if not (self._is_json or (has_shape and self._item in _ALLOWED_ITEMS.get(result.item, ("double", "float")))):
+            raise InvalidRequest(f"Feast declares `{self._feature}` as {field.dtype}; declare {feast_type(result)}")
+
+    def convert(self, values: list[Any]) -> list[Any]:
+        if self._is_json:
+            # Arrow returns a histogram as pairs.
+            form = dict if self._shape == "counts" else list
+            return [None if value is None else json.dumps(form(value), sort_keys=True) for value in values]
+        return [value and self._items(value) for value in values] if self.is_list else self._items(values)
+
+    def to_arrow(self, values: list[Any]) -> Any:
+        item = pa.type_for_alias(self._item)
+        return pa.array(self.convert(values), pa.list_(item) if self.is_list else item)
+
+    def _items(self, values: list[Any]) -> list[Any]:
+        if self._item in ("double", "float"):
+            return [None if value is None else float(value) for value in values]
+        if bits := _BITS.get(self._item):
+            limit = 1 << (bits - 1)
+            if large := [value for value in values if value and not -limit <= value < limit]:
+                raise LimitExceeded(f"`{self._feature}`: {large[0]} exceeds {bits} bits; declare it as Float64")
+        return values

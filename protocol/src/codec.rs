@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use thiserror::Error;
 
 use crate::control::{ControlDecision, ControlEntry, PartitionStart};
-use crate::history::HistoryBookmark;
+use crate::history::{HistoryBookmark, HistoryCoverage};
 use crate::lease::Lease;
 use crate::limits::OBJECT_BYTES_MAX;
 use crate::log_ends::LogEnds;
@@ -48,6 +48,7 @@ stored! {
     16 1 KnownTopic, "identity of a topic";
     17 1 HistoryBookmark, "bookmark of the event history";
     18 1 LogEnds, "ends of the log";
+    19 1 HistoryCoverage, "coverage of the event history";
 }
 
 /// A record cannot be encoded or decoded. The caller reads the object again or treats it as corrupt.

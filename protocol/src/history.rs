@@ -6,8 +6,11 @@
 //! A file's name depends only on the preceding link. The first writer of a name wins, and other writers continue from
 //! the end of that file.
 
+mod coverage;
+
 use std::fmt;
 
+pub use coverage::{HistoryCoverage, SourceCoverage};
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{ControlIndex, Offset, PartitionId};

@@ -501,6 +501,7 @@ impl<'p, 't> SimWorld<'p, 't> {
             | ObjectKey::StartOffset(_)
             | ObjectKey::Topic(_)
             | ObjectKey::LogEnds
+            | ObjectKey::HistoryCoverage
             | ObjectKey::Bookmark(_)
             | ObjectKey::History(_) => {}
         }

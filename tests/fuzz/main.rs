@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock};
 use featuregrid_actors::shard::{RangeSnapshot, Shard};
 use featuregrid_protocol::codec::{StoredRecord, decode};
 use featuregrid_protocol::control::{ControlDecision, ControlEntry, PartitionStart};
-use featuregrid_protocol::history::HistoryBookmark;
+use featuregrid_protocol::history::{HistoryBookmark, HistoryCoverage};
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::lease::Lease;
 use featuregrid_protocol::log_ends::LogEnds;
@@ -94,6 +94,7 @@ fn records(body: &[u8]) {
     record::<PartitionStart>(body);
     record::<KnownTopic>(body);
     record::<HistoryBookmark>(body);
+    record::<HistoryCoverage>(body);
     record::<LogEnds>(body);
 }
 

@@ -34,6 +34,8 @@ pub enum ObjectKey {
     Topic(String),
     /// Log end offsets over time.
     LogEnds,
+    /// How far the event history is complete.
+    HistoryCoverage,
     /// The lease of one incarnation.
     Lease(Incarnation),
     /// The owner and durable state of a range.
@@ -105,6 +107,7 @@ impl ObjectKey {
             "begin" => Self::StartOffset(PartitionId(name.parse().ok()?)),
             "topic" if !name.contains('/') => Self::Topic(name.to_owned()),
             "ends" if name == "log" => Self::LogEnds,
+            "ends" if name == "history" => Self::HistoryCoverage,
             "lease" => {
                 let (node, boot) = name.split_once('/')?;
                 Self::Lease(Incarnation { node: NodeId(node.parse().ok()?), boot: boot.parse().ok()? })
@@ -139,6 +142,7 @@ impl fmt::Display for ObjectKey {
             Self::StartOffset(partition) => write!(f, "begin/{:010}", partition.0),
             Self::Topic(name) => write!(f, "topic/{name}"),
             Self::LogEnds => write!(f, "ends/log"),
+            Self::HistoryCoverage => write!(f, "ends/history"),
             Self::Lease(incarnation) => write!(f, "lease/{:010}/{:020}", incarnation.node.0, incarnation.boot),
             Self::Manifest(range) => write!(f, "manifest/{range}"),
             Self::Part(range, name) => write!(f, "part/{range}/{name}"),

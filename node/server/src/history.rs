@@ -5,9 +5,10 @@
 //! tool reads them. Files are written atomically, and each event is in exactly one.
 //!
 //! Parts: [`HistoryFileBuilder`] builds one file, `EventEncoder` encodes its columns, [`HistoryChain`] keeps the files
-//! of a partition contiguous.
+//! of a partition contiguous, `coverage` records how far they are complete.
 
 mod chain;
+mod coverage;
 mod file_builder;
 mod writer;
 mod reader;
@@ -60,7 +61,7 @@ pub enum EventHistoryError {
     /// An object is truncated or is not a history file.
     #[error("{0} in {1} is damaged: {2}; restore it from a copy of the object store")]
     Damaged(String, String, String),
-    /// The bookmark cannot be encoded.
+    /// The bookmark or the coverage cannot be encoded.
     #[error(transparent)]
     Bookmark(CodecError),
     #[error("events do not become Parquet: {0}")]

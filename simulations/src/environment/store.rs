@@ -254,6 +254,7 @@ impl SimStore {
             | ObjectKey::StartOffset(_)
             | ObjectKey::Topic(_)
             | ObjectKey::LogEnds
+            | ObjectKey::HistoryCoverage
             | ObjectKey::Bookmark(_) => WriteClass::Decision,
             ObjectKey::Part(..) | ObjectKey::History(_) => WriteClass::Part,
             ObjectKey::Lease(_) => match codec::decode::<Lease>(body) {

@@ -5,7 +5,10 @@ use std::sync::Arc;
 use anyhow::{Context, bail};
 use bytes::Bytes;
 use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
-use featuregrid_protocol::history::{HistoryFileMetadata, HistoryFileName};
+use featuregrid_protocol::codec::{self, StoredRecord};
+use featuregrid_protocol::control::ControlEntry;
+use featuregrid_protocol::history::{HistoryCoverage, HistoryFileMetadata, HistoryFileName};
+use featuregrid_protocol::ids::ControlIndex;
 use tokio::runtime::{Builder, Runtime};
 
 use super::chain::contents;
@@ -70,6 +73,24 @@ impl HistoryReader {
         let bytes = Bytes::from_owner(object.bytes);
         let contents = contents(bytes.clone()).map_err(anyhow::Error::msg).with_context(place)?;
         Ok((bytes, contents))
+    }
+
+    /// How far the history is complete; empty if no node has recorded that.
+    pub fn coverage(&self) -> anyhow::Result<HistoryCoverage> {
+        Ok(self.record(&ObjectKey::HistoryCoverage)?.unwrap_or_default())
+    }
+
+    /// An entry of the control log of the cluster that wrote the history.
+    pub fn control_entry(&self, index: ControlIndex) -> anyhow::Result<Option<ControlEntry>> {
+        self.record(&ObjectKey::Control(index))
+    }
+
+    fn record<T: StoredRecord>(&self, key: &ObjectKey) -> anyhow::Result<Option<T>> {
+        let found = self.with_retries(|| try_get(&*self.store, key, None))?;
+        found
+            .map(|object| codec::decode(&object.bytes))
+            .transpose()
+            .with_context(|| format!("{key} in {}", self.place()))
     }
 
     fn with_retries<T, A: Future<Output = Option<T>>>(&self, request: impl Fn() -> A) -> anyhow::Result<T> {

@@ -40,7 +40,7 @@ feature_views:
 const PARTITION: PartitionId = PartitionId(0);
 const RECORDS: u64 = 120;
 
-fn plan() -> Arc<Plan> {
+pub(super) fn plan() -> Arc<Plan> {
     Arc::new(definition::compile(DEFINITIONS, "definitions", None, ControlIndex(0)).unwrap())
 }
 

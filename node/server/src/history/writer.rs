@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::history::VisibilityTracker;
 use featuregrid_actors::ports::{ObjectKey, ObjectPrefix, RequestIdAllocator, StoreRequest};
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::history::{HistoryLink, UtcDay};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::HISTORY_FILE_BYTES;
@@ -22,7 +23,7 @@ use tokio::runtime::Handle;
 
 use super::chain::HistoryChain;
 use super::file_builder::HistoryFileBuilder;
-use super::{EncodedHistoryFile, EventHistoryError};
+use super::{EncodedHistoryFile, EventHistoryError, coverage};
 use crate::cluster::ownership::OwnershipHandle;
 use crate::ingest::{EventLog, LogEvent, PartitionBounds};
 use crate::object_store::object::ObjectStore;
@@ -36,6 +37,8 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 /// If the log has more records but delivers none for this long, the partition is skipped until the next interval.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often the history is written while a caller waits for it.
+const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum time between two warnings.
 const WARN_INTERVAL: Duration = Duration::from_secs(30);
 /// How often expired files are deleted. A listing costs one request per 1,000 files.
@@ -71,6 +74,8 @@ struct WriteCounters {
     missing: AtomicU64,
     /// By partition, where the history ends.
     ends: Mutex<BTreeMap<PartitionId, Offset>>,
+    /// The time until which all sources are complete.
+    complete_until: Mutex<Option<Timestamp>>,
 }
 
 /// Totals written since the node started, and the current lag.
@@ -144,6 +149,15 @@ impl HistoryWriter {
         Arc::downgrade(&self.stop)
     }
 
+    /// Writes the history without waiting for the interval to end, until it is complete up to the time of this call.
+    pub async fn complete(&self) {
+        let now = Some(clock::wall());
+        while *self.counters.complete_until.lock() < now {
+            self.flush_now();
+            tokio::time::sleep(FLUSH_INTERVAL).await;
+        }
+    }
+
     /// Writes pending events now, without waiting for the interval to end.
     pub fn flush_now(&self) {
         if let Some(thread) = &self.thread {
@@ -200,19 +214,38 @@ impl WriterThread {
         let every = Duration::from_micros(self.settings.interval.0.unsigned_abs());
         while !self.is_stopped() {
             std::thread::park_timeout(every);
+            // A round ends at the offsets of its start. On a busy topic, it would otherwise never end.
+            let goal = (self.context.visible_offsets)();
             // Round robin, one file each, so that a lagging partition does not delay the rest.
             let mut behind = self.context.progress.partitions();
             while !behind.is_empty() {
                 behind.retain(|partition| match self.next_file(*partition) {
-                    Ok(is_more) => is_more,
+                    Ok(is_more) => is_more && self.counters.ends.lock().get(partition) < goal.0.get(partition),
                     Err(error) => {
                         self.log_failure(*partition, &error);
                         false
                     }
                 });
             }
+            self.publish_coverage();
             self.delete_expired();
         }
+    }
+
+    fn publish_coverage(&self) {
+        let HistoryContext { plans, progress, ownership, store, .. } = &*self.context;
+        if self.is_stopped() || !ownership.is_leased() {
+            return;
+        }
+        let written = OffsetVector(self.counters.ends.lock().clone());
+        let covered = coverage::measure(&plans.latest(), progress, written);
+        if plans.format_level() >= FormatLevel::TWO
+            && let Err(error) = self.runtime.block_on(coverage::publish(&**store, &covered))
+        {
+            tracing::warn!(%error, "cannot record how far the event history is complete");
+            return;
+        }
+        *self.counters.complete_until.lock() = covered.sources.values().map(|it| it.complete_until).min().flatten();
     }
 
     fn is_stopped(&self) -> bool {
@@ -334,13 +367,19 @@ impl WriterThread {
         let PartitionPosition { next, max, .. } =
             if earliest <= begin.next { begin } else { self.resume_position(partition, begin.next, earliest)? };
         let mut first = None;
-        self.scan(partition, next, visibility.next(), &mut |item| {
+        let is_whole = self.scan(partition, next, visibility.next(), &mut |item| {
             if let ScanItem::Record(record) = item {
                 first = visibility.applied_at(record.offset).map(|applied| record.log_timestamp.min(applied));
             }
             first.is_none()
         })?;
-        let Some(logged) = first else { return Ok(None) };
+        let Some(logged) = first else {
+            // Offsets without records, such as those of aborted transactions, need no file.
+            if is_whole {
+                self.counters.ends.lock().insert(partition, next.max(visibility.next()));
+            }
+            return Ok(None);
+        };
         tracing::info!(%partition, from = next, "the event history starts");
         let begin = HistoryLink { next, max, logged, applied: Timestamp::MIN };
         self.runtime.block_on(HistoryChain::begin(Arc::clone(store), &source.name, partition, begin)).map(Some)

@@ -95,6 +95,17 @@ fn history(facts: &history::HistoryStats) -> v1::HistoryStatus {
     v1::HistoryStatus { events: *events, files: *files, bytes: *bytes, missing: *missing, lag: lag.values().sum() }
 }
 
+async fn write_history(node: &Node, deadline: std::time::Instant) -> Result<(), Status> {
+    let Some(writer) = &node.history_writer else {
+        return Err(Status::failed_precondition("the node writes no event history; set --store and --history-every"));
+    };
+    tokio::time::timeout_at(deadline.into(), writer.complete()).await.map_err(|_| {
+        Status::deadline_exceeded(
+            "the event history was not written in time; wait longer, or check `featuregrid status`",
+        )
+    })
+}
+
 #[tonic::async_trait]
 impl Admin for AdminService {
     async fn get_status(&self, _: Request<v1::GetStatusRequest>) -> Result<Response<v1::GetStatusResponse>, Status> {
@@ -185,6 +196,10 @@ impl Admin for AdminService {
         let reached = self.node.reaches(&ends, deadline).await;
         if let Some(why) = self.node.progress.any_halted() {
             return Err(Status::failed_precondition(why));
+        }
+        if request.get_ref().history {
+            write_history(&self.node, deadline).await?;
+            return Ok(Response::new(v1::WaitDurableResponse { token: Some(encode::token(&ends)) }));
         }
         let durable = tokio::time::timeout_at(deadline.into(), self.node.make_durable(&ends));
         if !reached || durable.await.is_err() {

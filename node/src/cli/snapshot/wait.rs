@@ -27,7 +27,7 @@ pub(super) async fn run(arguments: SnapshotWaitArguments) -> anyhow::Result<Exit
     let begin = Instant::now();
     let mut client = client::admin(&address, wait).await?;
     loop {
-        let mut request = tonic::Request::new(WaitDurableRequest {});
+        let mut request = tonic::Request::new(WaitDurableRequest::default());
         request.set_timeout(wait.saturating_sub(begin.elapsed()));
         match client.wait_durable(request).await {
             Ok(reply) => {

@@ -1,0 +1,104 @@
+//! Computes and stores how far the event history is complete.
+
+use featuregrid_actors::ports::{ObjectKey, PutCondition, PutOutcome, RequestIdAllocator, StoreReply, StoreRequest};
+use featuregrid_protocol::codec;
+use featuregrid_protocol::history::{HistoryCoverage, SourceCoverage};
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::OffsetVector;
+
+use super::EventHistoryError;
+use crate::object_store::object::ObjectStore;
+use crate::object_store::read::try_get;
+use crate::state::progress::IngestProgress;
+use crate::{clock, entropy};
+
+/// Conflicts with other nodes after which the write is left to the next interval.
+const ATTEMPTS_MAX: usize = 3;
+
+/// The coverage of a history whose files end at `written`.
+///
+/// Its time is that of the newest sample of log ends that the files cover. A sample reads the clock before the ends; in
+/// the other order, the time would cover a record that was appended in between.
+pub(super) fn measure(plan: &Plan, progress: &IngestProgress, mut written: OffsetVector) -> HistoryCoverage {
+    let starts = progress.partitions().into_iter().map(|partition| (partition, progress.start_offset(partition)));
+    for (partition, start) in starts {
+        written.0.entry(partition).or_insert(start);
+    }
+    let now = clock::wall();
+    let sources = (0..).map(SourceId).zip(&plan.sources).filter_map(|(id, source)| {
+        let ends = written.0.iter().filter(|(partition, _)| partition.source() == id);
+        let coverage = SourceCoverage {
+            complete_until: progress.staleness(id, &written).map(|age| now - age),
+            ends: ends.map(|(partition, end)| (partition.number(), *end)).collect(),
+        };
+        // The partitions of a new source may not have been found yet.
+        (!coverage.ends.is_empty()).then(|| (source.name.clone(), coverage))
+    });
+    HistoryCoverage { sources: sources.collect() }
+}
+
+/// Merges `coverage` into the stored record, so that a node that lags never moves it backwards.
+pub(super) async fn publish(store: &dyn ObjectStore, coverage: &HistoryCoverage) -> Result<(), EventHistoryError> {
+    let mut requests = RequestIdAllocator::new(entropy::number(), 0);
+    for _ in 0..ATTEMPTS_MAX {
+        let key = ObjectKey::HistoryCoverage;
+        let Some(found) = try_get(store, &key, None).await else { break };
+        // A damaged record is replaced: all of it can be measured again.
+        let stored: Option<HistoryCoverage> = found.as_ref().and_then(|object| codec::decode(&object.bytes).ok());
+        let mut merged = stored.clone().unwrap_or_default();
+        merged.merge(coverage);
+        if stored.as_ref() == Some(&merged) {
+            return Ok(());
+        }
+        let body = codec::encode(&merged).map_err(EventHistoryError::Bookmark)?.into();
+        let condition = found.map_or(PutCondition::Absent, |object| PutCondition::Matches(object.etag));
+        let reply = store.perform(StoreRequest::Put { id: requests.next_id(), key, body, condition }).await;
+        if matches!(reply, StoreReply::Put { outcome: PutOutcome::Done(_), .. }) {
+            return Ok(());
+        }
+    }
+    Err(EventHistoryError::UnknownOutcome(store.location()))
+}
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_actors::decode::LogEndSample;
+    use featuregrid_actors::ports::MonotonicTime;
+    use featuregrid_protocol::ids::PartitionId;
+    use featuregrid_protocol::time::{Span, Timestamp};
+
+    use super::*;
+    use crate::history::tests::plan;
+    use crate::object_store::memory::MemoryStore;
+
+    #[test]
+    fn time_is_that_of_the_newest_covered_sample() {
+        let hour = Span::seconds(3600);
+        // The second partition is empty, and has no file.
+        let progress = IngestProgress::new([(PartitionId(0), 0), (PartitionId(1), 40)]);
+        for (hours, end) in [(3, 10), (1, 20)] {
+            let ends = OffsetVector([(PartitionId(0), end), (PartitionId(1), 40)].into());
+            progress.record_log_ends(LogEndSample { at: MonotonicTime(clock::monotonic().0 - hours * hour.0), ends });
+        }
+        let hours_behind = |end| {
+            let coverage = measure(&plan(), &progress, OffsetVector([(PartitionId(0), end)].into()));
+            coverage.sources["payments"].complete_until.map(|time| (clock::wall() - time).0 / hour.0)
+        };
+        assert_eq!([9, 10, 19, 20].map(hours_behind), [None, Some(3), Some(3), Some(1)]);
+    }
+
+    #[tokio::test]
+    async fn lagging_writer_does_not_lower_the_record() {
+        let coverage = |time, first, second| {
+            let ends = [(0, first), (1, second)].into();
+            let source = SourceCoverage { complete_until: Some(Timestamp(time)), ends };
+            HistoryCoverage { sources: [("payments".to_owned(), source)].into() }
+        };
+        let store = MemoryStore::default();
+        publish(&store, &coverage(9, 5, 1)).await.unwrap();
+        publish(&store, &coverage(7, 3, 2)).await.unwrap();
+        let stored = try_get(&store, &ObjectKey::HistoryCoverage, None).await.unwrap().unwrap();
+        assert_eq!(codec::decode(&stored.bytes), Ok(coverage(9, 5, 2)));
+    }
+}

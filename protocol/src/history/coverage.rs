@@ -1,0 +1,45 @@
+//! How far the event history is complete. Its files cannot show this, because an idle partition gets none.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::Offset;
+use crate::time::Timestamp;
+
+/// One record for the cluster, from format level 2 on. It is a lower bound: files may have been written since.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HistoryCoverage {
+    /// By name, because readers compile their own definitions, which may number the sources differently.
+    pub sources: BTreeMap<String, SourceCoverage>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SourceCoverage {
+    /// All records that were in the log at this time, by a node's clock, are covered.
+    pub complete_until: Option<Timestamp>,
+    /// By partition number, the first offset that is not covered.
+    pub ends: BTreeMap<u32, Offset>,
+}
+
+impl HistoryCoverage {
+    /// Adds what another writer has covered.
+    pub fn merge(&mut self, other: &Self) {
+        for (name, other) in &other.sources {
+            let source = self.sources.entry(name.clone()).or_default();
+            source.complete_until = source.complete_until.max(other.complete_until);
+            other.ends.iter().for_each(|(partition, end)| source.raise(*partition, *end));
+        }
+    }
+}
+
+impl SourceCoverage {
+    #[must_use]
+    pub fn end(&self, partition: u32) -> Offset {
+        self.ends.get(&partition).copied().unwrap_or_default()
+    }
+
+    pub fn raise(&mut self, partition: u32, end: Offset) {
+        self.ends.insert(partition, end.max(self.end(partition)));
+    }
+}

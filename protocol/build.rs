@@ -22,6 +22,12 @@ fn wire() -> Result<(), Box<dyn std::error::Error>> {
     ])?;
     let out = std::path::PathBuf::from(std::env::var_os("OUT_DIR").ok_or("OUT_DIR is not set")?);
     std::fs::write(out.join("featuregrid.bin"), compiler.encode_file_descriptor_set())?;
-    tonic_prost_build::configure().compile_fds(compiler.file_descriptor_set())?;
+    let mut builder = tonic_prost_build::configure();
+    for name in
+        ["Description", "SourceDescription", "SourceField", "ViewDescription", "TypedName", "ServiceDescription"]
+    {
+        builder = builder.type_attribute(format!(".featuregrid.v1.{name}"), "#[derive(serde::Serialize)]");
+    }
+    builder.compile_fds(compiler.file_descriptor_set())?;
     Ok(())
 }

@@ -147,6 +147,7 @@ fn is_retryable(status: &Status) -> bool {
 fn endpoint(address: &str) -> Result<Endpoint, Status> {
     let uri = if address.contains("://") { address.to_owned() } else { format!("http://{address}") };
     let endpoint = Endpoint::from_shared(uri)
+        .and_then(|endpoint| endpoint.user_agent(concat!("featuregrid-rust/", env!("CARGO_PKG_VERSION"))))
         .map_err(|_| Status::invalid_argument(format!("`{address}` is not an address; write HOST:PORT")))?;
     Ok(endpoint
         .connect_timeout(CONNECT_TIMEOUT)

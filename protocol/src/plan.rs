@@ -280,6 +280,19 @@ impl ViewPlan {
         features.chain(self.derived.iter().map(|derived| derived.name.as_str()))
     }
 
+    /// The type of a result in replies and training sets.
+    ///
+    /// # Panics
+    /// If `result` is no index among [`ViewPlan::results`].
+    #[must_use]
+    pub fn result_type(&self, result: usize) -> ResultType {
+        let Some(feature) = self.features.get(result) else {
+            return ResultType::Scalar(self.derived[result - self.features.len()].formula.of);
+        };
+        let column = self.ladders[feature.ladder].columns[feature.column];
+        feature.operator.result_type(self.measures[column.measure].items())
+    }
+
     /// The index among [`ViewPlan::results`] of the result of this name.
     #[must_use]
     pub fn result_index(&self, name: &str) -> Option<usize> {

@@ -1,7 +1,8 @@
-//! The gRPC messages, clients and server traits generated from `proto/`. `column` converts feature values and `request`
-//! converts request values.
+//! The gRPC messages, clients and server traits generated from `proto/`. `column` converts feature values, `request`
+//! request values, and `description` plans.
 
 mod column;
+mod description;
 mod request;
 
 /// The public API.

@@ -12,6 +12,7 @@
 //! Parts: [`names`] declares the metrics, [`metrics`] holds their values, [`logs`]
 //! sets up logging, [`traces`] exports spans, [`obstacles`] lists what the node waits for.
 
+mod clients;
 pub mod feature_status;
 pub mod freshness;
 mod histogram;
@@ -24,6 +25,7 @@ pub mod traceparent;
 pub mod traces;
 pub(crate) mod watchdog;
 
+pub use clients::ClientLibrary;
 pub use histogram::AtomicHistogram;
 pub use ingested::{PartitionMeter, PollTally};
 pub use metrics::{BackpressureCause, NodeMetrics, PipelineStage, RequestOutcome};

@@ -11,6 +11,7 @@ use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::{Plan, ViewPlan};
+use featuregrid_protocol::wire::v1::Description;
 use featuregrid_server::files;
 use serde_json::json;
 
@@ -152,7 +153,7 @@ fn as_json(plan: &Plan) -> serde_json::Value {
     let services = plan.services.iter().map(|service| json!({"name": service.name, "features": service.results.len()}));
     json!({
         "valid": true, "project": plan.project, "views": views.collect::<Vec<_>>(),
-        "services": services.collect::<Vec<_>>(),
+        "services": services.collect::<Vec<_>>(), "description": Description::from(plan),
     })
 }
 

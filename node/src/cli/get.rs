@@ -1,15 +1,19 @@
 //! `featuregrid get`: the features of one entity, from a running node.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::wire::v1::{EntityKey, FeatureColumn, GetFeaturesRequest};
+use featuregrid_protocol::wire::v1::{
+    DescribeRequest, Description, EntityKey, FeatureColumn, GetFeaturesRequest, ViewDescription,
+};
 use featuregrid_server::telemetry::traceparent::HEADER;
 use serde_json::json;
 
-use super::output::{DisplayedFeature, OutputFormat, first_entity, say, table, values_json};
+use super::output::{DisplayedFeature, OutputFormat, first_entity, say, table, with_values};
 use super::{client, duration};
 
 /// `featuregrid get`
@@ -17,7 +21,7 @@ use super::{client, duration};
 pub(super) struct GetArguments {
     /// Feature view.
     view: String,
-    /// Entity: KEY=VALUE for each join key, in the order of the definitions.
+    /// Entity: KEY=VALUE for each join key.
     #[arg(required = true)]
     keys: Vec<String>,
     /// Request value for on-demand features; may be repeated.
@@ -43,20 +47,23 @@ pub(super) struct GetArguments {
 }
 
 pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
-    let part = |pair: &String| pair.split_once('=').map(|(_, value)| value.to_owned());
-    let parts: Option<Vec<String>> = arguments.keys.iter().map(part).collect();
-    let Some(parts) = parts else { bail!("write the entity as KEY=VALUE, for example user_id=u1") };
+    let pairs: Option<Vec<(&str, &str)>> = arguments.keys.iter().map(|pair| pair.split_once('=')).collect();
+    let Some(pairs) = pairs else { bail!("write the entity as KEY=VALUE, for example user_id=u1") };
     let request = client::request_values(&arguments.request)?;
     let as_of = arguments.as_of.as_deref().map(Timestamp::parse).transpose()?;
     let mut client = client::connect(&arguments.address, Duration::ZERO).await?;
+    // Nodes of the first release have no description. Any other failure shows in the read.
+    let description = client.describe(DescribeRequest {}).await.ok().and_then(|reply| reply.into_inner().description);
+    let description = description.unwrap_or_default();
+    let described = description.views.iter().find(|view| view.name == arguments.view);
+    let parts = key_parts(&pairs, described);
     let request = GetFeaturesRequest {
         entities: vec![EntityKey { parts, as_of_micros: None }],
         views: vec![arguments.view.clone()],
-        service: String::new(),
         as_of_micros: as_of.map(|at| at.0),
-        at_least: None,
         request,
         max_staleness_micros: arguments.max_staleness.map(|max| max.as_micros() as i64),
+        ..GetFeaturesRequest::default()
     };
     let mut request = tonic::Request::new(request);
     if let Some(caller) = &arguments.traceparent {
@@ -91,21 +98,42 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
             };
             let flags: serde_json::Map<String, serde_json::Value> = features.iter().map(flags).collect();
             let token = view.tokens.first().and_then(|place| response.tokens.get(*place as usize));
-            let token = token.cloned().unwrap_or_default().offsets;
-            let token: std::collections::BTreeMap<String, u64> =
-                token.into_iter().map(|(partition, next)| (partition.to_string(), next)).collect();
-            say!(
-                "{}",
-                json!({
-                    "features": values_json(&features), "status": statuses, "flags": flags,
-                    "effective_instant": evaluation_time.to_string(),
-                    "epoch": view.epochs.first(), "control_index": response.control_index, "token": token,
-                    "staleness_ms": staleness_ms,
-                })
-            );
+            let token: BTreeMap<u32, u64> = token.cloned().unwrap_or_default().offsets.into_iter().collect();
+            let report = json!({
+                "status": statuses, "flags": flags, "effective_instant": evaluation_time.to_string(),
+                "epoch": view.epochs.first(), "control_index": response.control_index, "token": token,
+                "tokens": described.and_then(|view| spine_tokens(&description, view, evaluation_time, &token)),
+                "staleness_ms": staleness_ms,
+            });
+            say!("{}", with_values(&report, &[("features", &features)])?);
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// The values in the order of the view's join keys. With other names, they stay in the order of the arguments.
+fn key_parts(pairs: &[(&str, &str)], view: Option<&ViewDescription>) -> Vec<String> {
+    if let Some(ViewDescription { name, join_keys, .. }) = view.filter(|view| view.join_keys.len() == pairs.len()) {
+        let value = |key: &String| pairs.iter().find(|(name, _)| name == key).map(|(_, value)| (*value).to_owned());
+        if let Some(parts) = join_keys.iter().map(value).collect() {
+            return parts;
+        }
+        eprintln!("warning: `{name}` has the join keys {}; the values are taken in this order", join_keys.join(", "));
+    }
+    pairs.iter().map(|(_, value)| (*value).to_owned()).collect()
+}
+
+/// The cell `tokens` of a spine row that reproduces the read.
+fn spine_tokens(
+    description: &Description,
+    view: &ViewDescription,
+    as_of: Timestamp,
+    token: &BTreeMap<u32, u64>,
+) -> Option<serde_json::Value> {
+    let source = description.sources.iter().find(|source| source.name == view.source)?;
+    let own = token.iter().filter(|(id, _)| u32::from(PartitionId(**id).source().0) == source.id);
+    let offsets: BTreeMap<u32, u64> = own.map(|(id, next)| (PartitionId(*id).number(), *next)).collect();
+    Some(json!({&view.name: {"as_of": as_of.to_string(), "offsets": {&source.name: offsets}}}))
 }
 
 /// The bits of `FeatureColumn.flags` as words.

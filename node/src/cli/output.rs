@@ -1,10 +1,11 @@
 //! Prints command results as tables, text and JSON.
 
+use std::collections::BTreeMap;
 use std::io::Write as _;
 
 use clap::ValueEnum;
 use featuregrid_protocol::wire::v1;
-use serde_json::{Map, json};
+use serde_json::value::{RawValue, to_raw_value};
 
 use super::style::TerminalStyle;
 
@@ -56,12 +57,24 @@ pub(super) fn first_entity(reply: &v1::GetFeaturesResponse) -> Vec<DisplayedFeat
     shown.collect()
 }
 
-/// The feature values as a JSON object.
-pub(super) fn values_json(features: &[DisplayedFeature<'_>]) -> serde_json::Value {
-    let value = |shown: &DisplayedFeature<'_>| serde_json::from_str(&shown.value).unwrap_or(json!(shown.value));
-    let values: Map<String, serde_json::Value> =
-        features.iter().map(|shown| (shown.feature.to_owned(), value(shown))).collect();
-    values.into()
+/// The object `report` with a further member for each list of feature values. These do not pass through
+/// [`serde_json::Value`], which would round large numbers to doubles.
+pub(super) fn with_values(
+    report: &serde_json::Value,
+    members: &[(&str, &[DisplayedFeature<'_>])],
+) -> serde_json::Result<String> {
+    let mut object = BTreeMap::new();
+    for (name, value) in report.as_object().into_iter().flatten() {
+        object.insert(name.as_str(), to_raw_value(value)?);
+    }
+    for (name, features) in members {
+        let mut values = BTreeMap::new();
+        for DisplayedFeature { feature, value, .. } in *features {
+            values.insert(feature, RawValue::from_string(value.clone()).or_else(|_| to_raw_value(value))?);
+        }
+        object.insert(name, to_raw_value(&values)?);
+    }
+    serde_json::to_string(&object)
 }
 
 /// Prints a report as JSON, or as one line per non-null field.

@@ -10,7 +10,7 @@ use featuregrid_protocol::wire::v1::PushRequest;
 use serde_json::json;
 
 use super::client;
-use super::output::{DisplayedFeature, OutputFormat, first_entity, say, table, values_json};
+use super::output::{DisplayedFeature, OutputFormat, first_entity, say, table, with_values};
 
 /// A script may push directly after `featuregrid serve &`, before the node listens.
 const STARTUP_WAIT: Duration = Duration::from_secs(5);
@@ -67,14 +67,11 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
     let before = first_entity(&before);
     let after = first_entity(&after);
     match arguments.output {
-        OutputFormat::Json => say!(
-            "{}",
-            json!({
-                "partition": reply.partition, "offset": reply.offset,
-                "event_time": Timestamp(reply.event_micros).to_string(),
-                "before": values_json(&before), "after": values_json(&after),
-            })
-        ),
+        OutputFormat::Json => {
+            let event_time = Timestamp(reply.event_micros).to_string();
+            let report = json!({"partition": reply.partition, "offset": reply.offset, "event_time": event_time});
+            say!("{}", with_values(&report, &[("before", &before), ("after", &after)])?);
+        }
         OutputFormat::Table => {
             let at = Timestamp(reply.event_micros);
             say!("partition {} offset {}, event time {at}", reply.partition, reply.offset);

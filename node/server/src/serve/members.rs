@@ -17,6 +17,12 @@ fn all(node: &Node) -> Vec<ClusterMember> {
     node.cluster_members.as_ref().map_or_else(Vec::new, |cluster_members| cluster_members.all())
 }
 
+/// The addresses at which clients can read.
+pub(super) fn addresses(node: &Node) -> Vec<String> {
+    let serving = all(node).into_iter().filter(|member| member.state() != "down" && !member.address.is_empty());
+    serving.map(|member| member.address).collect()
+}
+
 pub(super) fn members(node: &Node) -> v1::GetMembersResponse {
     let member = |peer: ClusterMember| v1::Member {
         state: peer.state().to_owned(),

@@ -1,7 +1,9 @@
 //! Resolves the view, feature and service names of a request to results, in reply order.
 
 use featuregrid_actors::shard::ResultSelection;
+use featuregrid_protocol::limits::SERVICE_ENTRIES_MAX;
 use featuregrid_protocol::plan::{Plan, ServiceResult};
+use featuregrid_protocol::wire::v1;
 use thiserror::Error;
 use tonic::Status;
 
@@ -29,6 +31,29 @@ pub(super) struct RequestedResults {
 }
 
 impl RequestedResults {
+    pub(super) fn of_read(plan: &Plan, request: &v1::GetFeaturesRequest) -> Result<Self, Status> {
+        let v1::GetFeaturesRequest { views, service, features, .. } = request;
+        if features.is_empty() {
+            return Self::of(plan, views, service);
+        }
+        if !views.is_empty() || !service.is_empty() {
+            return Err(Status::invalid_argument("set only one of `views`, `service` and `features`"));
+        }
+        if features.len() > SERVICE_ENTRIES_MAX {
+            let message =
+                format!("the request has {} features; the limit is {SERVICE_ENTRIES_MAX}: split it", features.len());
+            return Err(Status::invalid_argument(message));
+        }
+        let mut results = Vec::new();
+        for entry in features {
+            results.extend(match entry.split_once(':') {
+                Some(feature) => Self::of_features(plan, &[feature])?.results,
+                None => Self::of(plan, std::slice::from_ref(entry), "")?.results,
+            });
+        }
+        Ok(Self { results })
+    }
+
     /// All results of the named views, or those of a service.
     pub(super) fn of(plan: &Plan, views: &[String], service: &str) -> Result<Self, Status> {
         match (views.is_empty(), service.is_empty()) {

@@ -48,6 +48,7 @@ pub(super) fn response(
             values: Values::of(column.values.iter()),
             statuses: collapse_if_uniform(column.statuses),
             flags: collapse_if_uniform(column.flags),
+            r#type: None,
         }
     });
     let features = features.collect();
@@ -72,7 +73,13 @@ pub(super) fn response(
             staleness_micros: staleness,
         });
     }
-    v1::GetFeaturesResponse { features, views: columns, control_index: plan.index.0, tokens: tokens.wire() }
+    v1::GetFeaturesResponse {
+        features,
+        views: columns,
+        control_index: plan.index.0,
+        tokens: tokens.wire(),
+        sources: Vec::new(),
+    }
 }
 
 /// The column of one feature, under construction.

@@ -16,14 +16,14 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Request, Response, Status};
 use tracing::{Instrument as _, field};
 
-use super::push;
 use super::requested::RequestedResults;
 use super::response::response;
+use super::{members, named_keys, push};
 use crate::clock;
 use crate::convert::encode;
 use crate::node::Node;
-use crate::routing::{EntityLookup, RETRY_INTERVAL, ReadError, RoutedRead};
-use crate::telemetry::{PipelineStage, RequestOutcome, traceparent, traces};
+use crate::routing::{EntityLookup, RETRY_INTERVAL, ReadError, RoutedRead, ViewAnswer};
+use crate::telemetry::{ClientLibrary, PipelineStage, RequestOutcome, traceparent, traces};
 
 /// A call without a deadline ends after this long.
 const DEFAULT_DEADLINE: Duration = Duration::from_secs(5);
@@ -52,7 +52,8 @@ impl FeatureGrid for FeatureGridService {
         let begin = clock::monotonic();
         let deadline = deadline(&request);
         let (metadata, _, request) = request.into_parts();
-        let entities = request.entities.len();
+        self.node.metrics.record_request(client(&metadata));
+        let entities = request.keys.first().map_or(request.entities.len(), |column| column.values.len());
         let span =
             tracing::debug_span!("read", api = "grpc", entities, trace_id = field::Empty, parent_id = field::Empty);
         traceparent::record_ids(&span, caller(&metadata));
@@ -66,6 +67,7 @@ impl FeatureGrid for FeatureGridService {
         let begin = clock::monotonic();
         let deadline = deadline(&request);
         let (metadata, _, request) = request.into_parts();
+        self.node.metrics.record_request(client(&metadata));
         let source = &request.source;
         let bytes = request.payload.len();
         let span = tracing::debug_span!("push", source, bytes, trace_id = field::Empty, parent_id = field::Empty);
@@ -74,6 +76,16 @@ impl FeatureGrid for FeatureGridService {
         let answer = push::push(&self.node, request, deadline).instrument(span).await;
         self.node.metrics.record_push(outcome(&answer), clock::monotonic() - begin);
         answer.map(Response::new)
+    }
+
+    async fn describe(&self, _: Request<v1::DescribeRequest>) -> Result<Response<v1::DescribeResponse>, Status> {
+        let plan = self.node.router.plan();
+        Ok(Response::new(v1::DescribeResponse {
+            description: Some(v1::Description::from(&*plan)),
+            control_index: plan.index.0,
+            release: env!("CARGO_PKG_VERSION").to_owned(),
+            addresses: members::addresses(&self.node),
+        }))
     }
 }
 
@@ -97,7 +109,10 @@ impl FeatureGridService {
         request: &v1::GetFeaturesRequest,
         deadline: Instant,
     ) -> Result<v1::GetFeaturesResponse, Status> {
-        let requested = RequestedResults::of(plan, &request.views, &request.service)?;
+        let requested = RequestedResults::of_read(plan, request)?;
+        if !request.keys.is_empty() {
+            return named_keys::read(&self.node, plan, request, &requested, deadline).await;
+        }
         let selections: Arc<[ResultSelection]> = requested.selections().into();
         let clock = clock::wall();
         let keys = keys(plan, &selections, &request.entities)?;
@@ -110,15 +125,29 @@ impl FeatureGridService {
         let at_least = encode::offsets(request.at_least.clone());
         let selected = Arc::clone(&selections);
         let read = RoutedRead { index: plan.index, selections: selected, sent, entities, at_least, deadline };
-        let started = clock::monotonic();
-        let answers = match request.max_staleness_micros {
-            Some(max) => self.node.router.read_fresh(read, Span(max)).await,
-            None => self.node.router.read(read).await,
-        };
-        let answers = answers.map_err(|error| read_status_with_halt(&self.node, error))?;
-        self.node.metrics.record_stage(PipelineStage::Read, clock::monotonic() - started);
+        let answers = route(&self.node, read, request.max_staleness_micros).await?;
         Ok(response(&self.node, plan, &requested, &selections, &answers))
     }
+}
+
+/// Reads entities of one type from their replicas.
+pub(super) async fn route(
+    node: &Node,
+    read: RoutedRead,
+    max_staleness_micros: Option<i64>,
+) -> Result<Vec<Vec<ViewAnswer>>, Status> {
+    let started = clock::monotonic();
+    let answers = match max_staleness_micros {
+        Some(max) => node.router.read_fresh(read, Span(max)).await,
+        None => node.router.read(read).await,
+    };
+    let answers = answers.map_err(|error| read_status_with_halt(node, error))?;
+    node.metrics.record_stage(PipelineStage::Read, clock::monotonic() - started);
+    Ok(answers)
+}
+
+fn client(metadata: &MetadataMap) -> ClientLibrary {
+    metadata.get("user-agent").map_or(ClientLibrary::Other, |agent| ClientLibrary::of_user_agent(agent.as_bytes()))
 }
 
 fn caller(metadata: &MetadataMap) -> Option<&[u8]> {
@@ -147,7 +176,7 @@ fn keys(plan: &Plan, selections: &[ResultSelection], entities: &[v1::EntityKey])
         let [one, other] = [&plan.views[pair[0].view], &plan.views[pair[1].view]];
         if one.entity != other.entity {
             let message = format!(
-                "`{}` has the entity `{}` and `{}` has `{}`; request views of one entity only",
+                "`{}` has the entity `{}` and `{}` has `{}`; request views of one entity only, or send `keys`",
                 one.name, one.entity, other.name, other.entity
             );
             return Err(Status::invalid_argument(message));

@@ -1,5 +1,6 @@
 //! Tests of the gRPC services through a client.
 
+mod named_keys;
 mod on_demand;
 
 use std::time::Duration;

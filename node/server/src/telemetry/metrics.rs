@@ -20,6 +20,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::{Metric, Registry, Unit};
 
+use super::clients::ClientLibrary;
 use super::feature_status;
 use super::feature_status::FeatureStatusMeter;
 use super::histogram::{AtomicHistogram, FRESHNESS_EDGES, READ_EDGES, STAGE_EDGES};
@@ -99,6 +100,7 @@ pub struct NodeMetrics {
     stages: [AtomicHistogram; STAGES.len()],
     reads: Family<MetricLabels, AtomicHistogram, fn() -> AtomicHistogram>,
     pushes: [AtomicHistogram; REQUEST_OUTCOMES.len()],
+    requests: [IntCounter; ClientLibrary::LABELS.len()],
     backpressure: [SecondsCounter; CAUSES.len()],
     feature_status: FeatureStatusMeter,
     /// Records of sampled traces, if a trace collector is configured.
@@ -158,6 +160,7 @@ impl NodeMetrics {
         let stages = family(to, &names::STAGE, stage as fn() -> AtomicHistogram);
         let reads = family(to, &names::READ, read as fn() -> AtomicHistogram);
         let pushes = family(to, &names::PUSH, read as fn() -> AtomicHistogram);
+        let requests = series(to, &names::REQUESTS, ClientLibrary::LABELS);
         let feature_status = FeatureStatusMeter::new(to, plan);
         let freshness = Family::default();
         register(to, &names::FEATURE_FRESHNESS, freshness.clone());
@@ -232,6 +235,7 @@ impl NodeMetrics {
             event_to_feature,
             stages: STAGES.map(|stage| of(&stages, &names::STAGE, &[stage])),
             reads,
+            requests,
             pushes: REQUEST_OUTCOMES.map(|ended| of(&pushes, &names::PUSH, &[ended])),
             backpressure: CAUSES.map(|cause| of(&backpressure, &names::BACKPRESSURE, &[cause])),
             feature_status,
@@ -279,6 +283,10 @@ impl NodeMetrics {
     pub fn record_read(&self, api: &str, outcome: RequestOutcome, took: Span) {
         let labels = labels(&names::READ, &[api, REQUEST_OUTCOMES[outcome as usize]]);
         self.reads.get_or_create(&labels).observe(took);
+    }
+
+    pub fn record_request(&self, client: ClientLibrary) {
+        self.requests[client as usize].inc();
     }
 
     pub fn record_push(&self, outcome: RequestOutcome, took: Span) {

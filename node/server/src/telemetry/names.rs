@@ -131,6 +131,12 @@ pub const PUSH: MetricDescriptor = seconds(
     &["outcome"],
     "Time from a push until reads see its event, by outcome as for reads",
 );
+/// Calls by client library.
+pub const REQUESTS: MetricDescriptor = counter(
+    "featuregrid_requests_total",
+    &["client"],
+    "Reads and pushes by client library: python, rust, feast (the plugin and the HTTP API) or other",
+);
 /// Status of returned values.
 pub const FEATURE_STATUS: MetricDescriptor =
     counter("featuregrid_feature_status_total", &["view", "status"], "Returned feature values by view and status");
@@ -370,6 +376,7 @@ pub const ALL: &[&MetricDescriptor] = &[
     &STAGE,
     &READ,
     &PUSH,
+    &REQUESTS,
     &FEATURE_STATUS,
     &FEATURE_FRESHNESS,
     &CONSUMER_LAG,

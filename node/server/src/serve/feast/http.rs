@@ -28,7 +28,7 @@ use super::request::{FeastQuery, parse_query};
 use crate::clock;
 use crate::node::Node;
 use crate::routing::{EntityLookup, RETRY_INTERVAL, ReadError, RoutedRead, ViewAnswer};
-use crate::telemetry::{PipelineStage, RequestOutcome, feature_status, traceparent, traces};
+use crate::telemetry::{ClientLibrary, PipelineStage, RequestOutcome, feature_status, traceparent, traces};
 
 const EVALUATION_TIME_HEADER: HeaderName = HeaderName::from_static("featuregrid-instant");
 pub(super) const JSON: [(HeaderName, HeaderValue); 1] =
@@ -94,6 +94,7 @@ async fn get_online_features(State(state): State<Arc<HandlerState>>, request: Re
         status if status.is_client_error() => RequestOutcome::Invalid,
         _ => RequestOutcome::Error,
     };
+    state.node.metrics.record_request(ClientLibrary::Feast);
     state.node.metrics.record_read("feast", outcome, clock::monotonic() - begin);
     response
 }

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use featuregrid_actors::shard::ResultSelection;
 use featuregrid_protocol::key;
 use featuregrid_protocol::limits::{FEAST_VALUES_MAX, KEY_PART_BYTES_MAX, READ_ENTITIES_MAX, SERVICE_ENTRIES_MAX};
 use featuregrid_protocol::plan::{Plan, ServiceResult, ViewPlan};
@@ -18,6 +17,7 @@ use serde_json::value::RawValue;
 
 use super::error::FeastError;
 use crate::convert::json;
+use crate::serve::groups::{ViewGroup, group_by_join_keys};
 use crate::serve::requested::RequestedResults;
 
 /// The body that Feast's clients send. Other fields are ignored.
@@ -44,17 +44,6 @@ pub(super) struct FeastQuery<'a> {
     pub(super) groups: Vec<ViewGroup>,
 }
 
-/// Views with the same join keys: they are read together.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct ViewGroup {
-    /// The selected results of each view.
-    pub(super) selections: Vec<ResultSelection>,
-    /// The request values of each view.
-    pub(super) sent: Vec<TypedRequestColumns>,
-    /// Canonical key bytes, one for each row.
-    pub(super) keys: Vec<Arc<[u8]>>,
-}
-
 pub(super) fn parse_query<'a>(plan: &'a Plan, body: &'a [u8]) -> Result<FeastQuery<'a>, FeastError> {
     let body: Body<'a> = serde_json::from_slice(body).map_err(|error| {
         FeastError::bad_request(format!("this is not a request for online features: {error}; send {{\"entities\": {{join key: [values]}}, \"features\": [\"view:feature\"]}}"))
@@ -63,25 +52,16 @@ pub(super) fn parse_query<'a>(plan: &'a Plan, body: &'a [u8]) -> Result<FeastQue
     let requested = requested(plan, service, body.features.as_deref().unwrap_or_default())?;
     let names = names(plan, &requested, body.full_feature_names)?;
     let rows = rows(&body.entities, requested.results.len())?;
-    let (mut groups, mut used): (Vec<(Vec<&str>, ViewGroup)>, Vec<&str>) = Default::default();
     let selections = requested.selections();
     let views: Vec<usize> = selections.iter().map(|selection| selection.view).collect();
     let sent = request_values(plan, &views, rows, &body.entities)?;
-    for (selection, sent) in selections.into_iter().zip(sent) {
-        let view = selection.view;
-        let keys: Vec<&str> = plan.views[view].keys.iter().map(|(name, _)| name.as_str()).collect();
-        if let Some((_, group)) = groups.iter_mut().find(|(known, _)| *known == keys) {
-            group.selections.push(selection);
-            group.sent.push(sent);
-            continue;
-        }
-        let encoded = encode(&plan.views[view].name, &keys, &body.entities, rows)?;
+    let mut used: Vec<&str> = Vec::new();
+    let groups = group_by_join_keys(plan, selections.into_iter().zip(sent), |view, keys| {
         used.extend(keys.iter().filter(|key| !used.contains(key)).copied().collect::<Vec<_>>());
-        groups.push((keys, ViewGroup { selections: vec![selection], sent: vec![sent], keys: encoded }));
-    }
+        encode(&view.name, keys, &body.entities, rows)
+    })?;
     let written = |name: &str| body.entities.get(name).map(|column| column.iter().map(|value| value.get()).collect());
     let entities = used.into_iter().filter_map(|name| Some((name, written(name)?))).collect();
-    let groups = groups.into_iter().map(|(_, group)| group).collect();
     Ok(FeastQuery { entities, requested, names, groups })
 }
 

@@ -1,4 +1,5 @@
 //! Tests of parsing valid and invalid request bodies.
+use featuregrid_actors::shard::ResultSelection;
 use featuregrid_protocol::definition::compile;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::request::TypedRequestValue;

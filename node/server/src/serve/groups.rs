@@ -1,0 +1,39 @@
+//! Splits a read of several entity types into groups of views with the same join keys.
+
+use std::sync::Arc;
+
+use featuregrid_actors::shard::ResultSelection;
+use featuregrid_protocol::plan::{Plan, ViewPlan};
+use featuregrid_protocol::request::TypedRequestColumns;
+
+/// Views with the same join keys: they are read together.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct ViewGroup {
+    /// The selected results of each view.
+    pub(super) selections: Vec<ResultSelection>,
+    /// The request values of each view.
+    pub(super) sent: Vec<TypedRequestColumns>,
+    /// Canonical key bytes, one for each row.
+    pub(super) keys: Vec<Arc<[u8]>>,
+}
+
+/// `encode_keys` receives the first view of each group and the names of its join keys.
+pub(super) fn group_by_join_keys<'p, E>(
+    plan: &'p Plan,
+    views: impl Iterator<Item = (ResultSelection, TypedRequestColumns)>,
+    mut encode_keys: impl FnMut(&ViewPlan, &[&'p str]) -> Result<Vec<Arc<[u8]>>, E>,
+) -> Result<Vec<ViewGroup>, E> {
+    let mut groups: Vec<(Vec<&str>, ViewGroup)> = Vec::new();
+    for (selection, sent) in views {
+        let view = &plan.views[selection.view];
+        let names: Vec<&str> = view.keys.iter().map(|(name, _)| name.as_str()).collect();
+        if let Some((_, group)) = groups.iter_mut().find(|(known, _)| *known == names) {
+            group.selections.push(selection);
+            group.sent.push(sent);
+        } else {
+            let keys = encode_keys(view, &names)?;
+            groups.push((names, ViewGroup { selections: vec![selection], sent: vec![sent], keys }));
+        }
+    }
+    Ok(groups.into_iter().map(|(_, group)| group).collect())
+}

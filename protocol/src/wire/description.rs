@@ -1,0 +1,82 @@
+//! Describes a plan to clients, so that none of them needs to interpret definitions.
+
+use serde::ser::{Serialize, SerializeStruct, Serializer};
+
+use super::v1::data_type::{Kind, Shape};
+use super::v1::{
+    DataType, Description, ServiceDescription, SourceDescription, SourceField, TypedName, ViewDescription,
+};
+use crate::expression::ValueType;
+use crate::plan::{Plan, ResultType, ServicePlan, ServiceResult, SourcePlan, ViewPlan};
+
+impl From<&Plan> for Description {
+    fn from(plan: &Plan) -> Self {
+        Self {
+            project: plan.project.clone(),
+            sources: (0..).zip(&plan.sources).map(|(id, source)| describe_source(id, source)).collect(),
+            views: plan.views.iter().map(|view| describe_view(plan, view)).collect(),
+            services: plan.services.iter().map(|service| describe_service(plan, service)).collect(),
+        }
+    }
+}
+
+fn describe_source(id: u32, source: &SourcePlan) -> SourceDescription {
+    let fields = source.fields.iter().map(|field| SourceField { name: field.name.clone(), path: field.path.clone() });
+    SourceDescription {
+        id,
+        name: source.name.clone(),
+        fields: fields.collect(),
+        event_timestamp: Some(SourceField { name: "event_timestamp".to_owned(), path: source.event_timestamp.clone() }),
+        event_id: source.event_id.clone().map(|path| SourceField { name: "event_id".to_owned(), path }),
+    }
+}
+
+fn describe_view(plan: &Plan, view: &ViewPlan) -> ViewDescription {
+    let typed = |name: &str, of: ResultType| TypedName { name: name.to_owned(), r#type: Some(of.into()) };
+    ViewDescription {
+        name: view.name.clone(),
+        source: plan.source_of(view).name.clone(),
+        entity: view.entity.clone(),
+        join_keys: view.keys.iter().map(|(name, _)| name.clone()).collect(),
+        features: view.results().enumerate().map(|(result, name)| typed(name, view.result_type(result))).collect(),
+        request: view.request.iter().map(|value| typed(&value.name, ResultType::Scalar(value.kind.into()))).collect(),
+    }
+}
+
+fn describe_service(plan: &Plan, service: &ServicePlan) -> ServiceDescription {
+    let features = service.results.iter().filter_map(|ServiceResult { view, result }| {
+        let view = &plan.views[*view];
+        Some(format!("{}:{}", view.name, view.results().nth(*result)?))
+    });
+    ServiceDescription { name: service.name.clone(), features: features.collect() }
+}
+
+impl From<ResultType> for DataType {
+    fn from(result: ResultType) -> Self {
+        let (shape, item) = match result {
+            ResultType::Scalar(item) => (Shape::Scalar, item),
+            ResultType::List(item) => (Shape::List, item),
+            ResultType::Counts(item) => (Shape::Counts, item),
+        };
+        let kind = match item {
+            ValueType::Bool => Kind::Bool,
+            ValueType::Int => Kind::Int,
+            ValueType::Decimal(_) => Kind::Decimal,
+            ValueType::Float => Kind::Float,
+            ValueType::Text => Kind::Text,
+            ValueType::Timestamp => Kind::Timestamp,
+        };
+        Self { kind: kind.into(), shape: shape.into(), scale: item.scale().unwrap_or_default().into() }
+    }
+}
+
+/// Writes enums by name, as protobuf's JSON mapping does. The other messages of a description derive their form.
+impl Serialize for DataType {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut fields = serializer.serialize_struct("DataType", 3)?;
+        fields.serialize_field("kind", self.kind().as_str_name())?;
+        fields.serialize_field("shape", self.shape().as_str_name())?;
+        fields.serialize_field("scale", &self.scale)?;
+        fields.end()
+    }
+}

@@ -15,6 +15,7 @@ mod demo;
 mod dlq;
 mod doctor;
 mod eval;
+mod feast;
 mod get;
 mod load;
 mod members;
@@ -83,6 +84,8 @@ enum CliCommand {
     Schema,
     /// Print the reference of operators and windows, or test them all on a node.
     Ops(ops::OpsArguments),
+    /// Translate the stream feature views of a Feast repository into definitions; needs the Python package.
+    Feast(feast::FeastArguments),
     /// Run a node.
     ///
     /// The node reads the topics of its definitions and answers reads until it gets SIGTERM or Ctrl-C. Without
@@ -210,6 +213,7 @@ fn run(command: CliCommand) -> anyhow::Result<ExitCode> {
         CliCommand::Commands(arguments) => Ok(commands::run(&arguments)),
         CliCommand::Demo(arguments) => block_on(demo::run(arguments)),
         CliCommand::Eval(arguments) => eval::run(&arguments),
+        CliCommand::Feast(arguments) => feast::run(&arguments),
         CliCommand::Validate(arguments) => definitions::validate(&arguments),
         CliCommand::Plan(arguments) => definitions::plan(&arguments),
         CliCommand::Schema => Ok(definitions::schema()),

@@ -2,14 +2,18 @@
 //! computed by `actors`, with the code that serves reads.
 //!
 //! Parts: [`spine`] and [`events`] read the input (JSONL or Parquet), [`results`] holds the values, [`table`] writes
-//! the output, [`compare`] checks it against served values.
+//! the output, [`compare`] checks it against served values. [`completeness`] and [`versions`] check the spine against
+//! the event history, and [`progress`] counts the work.
 
 pub mod results;
 mod columnar;
 pub mod compare;
+pub mod completeness;
 pub mod events;
+pub mod progress;
 pub mod spine;
 pub mod table;
+pub mod versions;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -26,6 +30,7 @@ use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_protocol::request::TypedRequestColumns;
 
 use self::events::EventInput;
+use self::progress::TrainingProgress;
 use self::results::TrainingResults;
 use self::spine::Spine;
 
@@ -71,6 +76,17 @@ pub fn build(
     events: &[EventInput],
     options: TrainingOptions,
 ) -> anyhow::Result<TrainingSet> {
+    build_with_progress(plan, spine, events, options, &TrainingProgress::default())
+}
+
+/// Like [`build`], and counts its work in `progress`.
+pub fn build_with_progress(
+    plan: &Arc<Plan>,
+    spine: Spine,
+    events: &[EventInput],
+    options: TrainingOptions,
+    progress: &TrainingProgress,
+) -> anyhow::Result<TrainingSet> {
     let held = spine.bytes().saturating_add(TrainingResults::bytes(plan, &spine));
     let Some(left) = options.memory.checked_sub(held).filter(|left| *left > 0) else {
         bail!(
@@ -83,7 +99,7 @@ pub fn build(
     let mut answers = TrainingResults::new(plan, &spine);
     let mut parts = 1;
     loop {
-        match evaluate_parts(plan, &spine, events, (options.known, left), parts, &mut answers) {
+        match evaluate_parts(plan, &spine, events, (options.known, left), parts, &mut answers, progress) {
             Ok((counters, applied, duplicate)) => {
                 answers.arrange();
                 answers.check().with_context(|| spine.path().display().to_string())?;
@@ -116,6 +132,7 @@ fn evaluate_parts(
     (known, memory): (TrainingMode, usize),
     parts: u64,
     answers: &mut TrainingResults,
+    progress: &TrainingProgress,
 ) -> anyhow::Result<(PartitionCounters, usize, u64)> {
     let mut counters = PartitionCounters::default();
     let mut applied = 0;
@@ -123,8 +140,10 @@ fn evaluate_parts(
     for part in 0..parts {
         let (queries, places) = build_queries(plan, spine, known, |hash| hash % parts == part)?;
         let mut history = TrainingHistory::new(queries, memory);
-        events::read(plan, events, &mut history)?;
-        history.evaluate(SpineQueries { plan, spine, places: &places, answers })?;
+        progress.evaluated.set(0);
+        progress.queries.set(places.len() as u64);
+        events::read(plan, events, &mut history, progress)?;
+        history.evaluate(SpineQueries { plan, spine, places: &places, answers, progress })?;
         counters = history.counters();
         applied += history.rows();
         duplicate += history.duplicates();
@@ -138,6 +157,7 @@ struct SpineQueries<'a> {
     spine: &'a Spine,
     places: &'a [(u32, u16)],
     answers: &'a mut TrainingResults,
+    progress: &'a TrainingProgress,
 }
 
 impl QueryHandler for SpineQueries<'_> {
@@ -150,6 +170,7 @@ impl QueryHandler for SpineQueries<'_> {
     fn on_result(&mut self, query: usize, reading: ViewReading) {
         let (row, view) = self.places[query];
         self.answers.put(row as usize, view.into(), &reading);
+        self.progress.evaluated.increment();
     }
 }
 
@@ -168,6 +189,7 @@ fn build_queries(
     for (number, row) in spine.rows.iter().enumerate() {
         let mut has_view = false;
         for (view, columns) in &views {
+            let Some((as_of, cutoff)) = row.query(*view) else { continue };
             bytes.clear();
             let mut is_whole = true;
             for column in columns {
@@ -187,7 +209,7 @@ fn build_queries(
             has_view |= is_whole;
             if is_whole && is_of_part(KeyHash::of(&bytes).0) {
                 spine.request_values(plan, *view, number)?;
-                queries.push(*view, &bytes, row.as_of, &row.knowledge);
+                queries.push(*view, &bytes, as_of, cutoff);
                 places.push((number as u32, *view as u16));
             }
         }

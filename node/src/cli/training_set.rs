@@ -1,5 +1,8 @@
 //! `featuregrid training-set`: adds point-in-time features to the rows of a spine.
 
+mod history_checks;
+mod parent;
+
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -12,9 +15,11 @@ use featuregrid_server::history::HistoryReader;
 use featuregrid_server::training::compare::{TrainingComparison, compare};
 use featuregrid_server::training::events::EventInput;
 use featuregrid_server::training::spine::Spine;
-use featuregrid_server::training::{TrainingOptions, TrainingSet, build, table};
+use featuregrid_server::training::{TrainingOptions, TrainingSet, build_with_progress, table};
 use serde_json::json;
 
+use self::history_checks::{HistoryCheckArguments, HistoryFindings};
+use self::parent::{ParentProcessArguments, error_report};
 use super::ReportFormat;
 use super::output::say;
 
@@ -31,8 +36,8 @@ pub(super) struct TrainingSetArguments {
     events: Vec<String>,
     /// Spine: a file with the entities and times to compute features for (Parquet or JSON lines).
     ///
-    /// Columns are the join keys, `as_of`, optionally `token` or `known_at`, request values, and any others, which are
-    /// copied.
+    /// Columns are the join keys, `as_of`, optionally `tokens`, `token` or `known_at`, request values, and any others,
+    /// which are copied.
     #[arg(long)]
     spine: PathBuf,
     /// File to write: the rows of the spine with their features.
@@ -55,6 +60,10 @@ pub(super) struct TrainingSetArguments {
     /// Output format of the summary on stdout.
     #[arg(long, value_enum, default_value = "text")]
     report: ReportFormat,
+    #[command(flatten)]
+    history: HistoryCheckArguments,
+    #[command(flatten)]
+    parent: ParentProcessArguments,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -66,6 +75,15 @@ enum KnownArgument {
 }
 
 pub(super) fn run(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCode> {
+    write_training_set(arguments).inspect_err(|error| {
+        if arguments.report == ReportFormat::Json {
+            say!("{}", error_report(error));
+        }
+    })
+}
+
+fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCode> {
+    let progress = arguments.parent.start()?;
     let plan = Arc::new(files::plan(&arguments.definitions)?);
     let memory = super::memory_budget(arguments.memory);
     let spine = Spine::read(&arguments.spine, &plan, memory)?;
@@ -75,10 +93,11 @@ pub(super) fn run(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCode> 
         KnownArgument::AsHappened => TrainingMode::AsHappened,
     };
     let events = arguments.events.iter().map(|given| events(given)).collect::<anyhow::Result<Vec<_>>>()?;
-    let set = build(&plan, spine, &events, TrainingOptions { known, memory })?;
+    let findings = arguments.history.check(&plan, &spine, &events, known)?;
+    let set = build_with_progress(&plan, spine, &events, TrainingOptions { known, memory }, &progress)?;
     table::write(&set, &arguments.output)?;
     let found = arguments.compare.as_deref().map(|path| compare(&set, path)).transpose()?;
-    print(arguments.report, &set, found.as_ref());
+    print(arguments.report, &set, found.as_ref(), findings.as_ref());
     let holds = found.is_none_or(|found| found.differing == 0);
     Ok(if holds { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -90,7 +109,12 @@ fn events(given: &str) -> anyhow::Result<EventInput> {
     Ok(EventInput::File(given.to_owned()))
 }
 
-fn print(report: ReportFormat, set: &TrainingSet, found: Option<&TrainingComparison>) {
+fn print(
+    report: ReportFormat,
+    set: &TrainingSet,
+    found: Option<&TrainingComparison>,
+    findings: Option<&HistoryFindings>,
+) {
     let TrainingSet { answers, counters, applied, duplicate, parts, .. } = set;
     let PartitionCounters { records, late, dead_lettered, tombstones, unmatched, routed, .. } = counters;
     for line in found.iter().flat_map(|found| &found.shown) {
@@ -119,6 +143,9 @@ fn print(report: ReportFormat, set: &TrainingSet, found: Option<&TrainingCompari
     if let Some(found) = found {
         result["compared"] = found.compared.into();
         result["differing"] = found.differing.into();
+    }
+    if let Some(findings) = findings {
+        findings.add_to(&mut result);
     }
     say!("{result}");
 }

@@ -20,6 +20,7 @@ use featuregrid_actors::training::TrainingHistory;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::{LatenessClock, Plan};
 
+use super::progress::TrainingProgress;
 use crate::history::HistoryReader;
 
 #[derive(Debug)]
@@ -34,8 +35,13 @@ pub enum EventInput {
 ///
 /// # Errors
 /// When a file cannot be read, or a row of it cannot be used: file, row and column.
-pub fn read(plan: &Plan, given: &[EventInput], history: &mut TrainingHistory) -> anyhow::Result<()> {
-    let mut sink = Sink { plan, history };
+pub fn read(
+    plan: &Plan,
+    given: &[EventInput],
+    history: &mut TrainingHistory,
+    progress: &TrainingProgress,
+) -> anyhow::Result<()> {
+    let mut sink = Sink { plan, history, progress };
     for given in given {
         let given = match given {
             EventInput::File(given) => given,
@@ -68,11 +74,13 @@ impl File<'_> {
 struct Sink<'a> {
     plan: &'a Plan,
     history: &'a mut TrainingHistory,
+    progress: &'a TrainingProgress,
 }
 
 impl Sink<'_> {
-    /// The partition and offset of a record. The offset defaults to the partition's next one.
+    /// Counts a record and returns its partition and offset. The offset defaults to the partition's next one.
     fn position(&self, source: SourceId, number: u32, offset: Option<Offset>) -> anyhow::Result<(PartitionId, Offset)> {
+        self.progress.records.increment();
         let partition = PartitionId::of(source, number).with_context(|| format!("there is no partition {number}"))?;
         Ok((partition, offset.unwrap_or_else(|| self.history.next(partition))))
     }

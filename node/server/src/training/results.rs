@@ -281,14 +281,7 @@ impl TrainingValues {
 
 /// An empty column of the result's type, with capacity for `rows`.
 fn empty(view: &ViewPlan, result: usize, rows: usize) -> TrainingValues {
-    let answers = match view.features.get(result) {
-        None => plan::ResultType::Scalar(view.derived[result - view.features.len()].formula.of),
-        Some(feature) => {
-            let column = view.ladders[feature.ladder].columns[feature.column];
-            feature.operator.result_type(view.measures[column.measure].items())
-        }
-    };
-    match answers {
+    match view.result_type(result) {
         plan::ResultType::Scalar(ValueType::Int) => TrainingValues::Int(Vec::with_capacity(rows)),
         plan::ResultType::Scalar(ValueType::Decimal(scale)) => {
             TrainingValues::Decimal { scale, unscaled: Vec::with_capacity(rows) }

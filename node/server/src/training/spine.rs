@@ -4,8 +4,10 @@
 mod cells;
 mod json;
 mod parquet;
+mod tokens;
 
 pub use cells::{SpineCells, SpineColumn};
+pub use tokens::ServedView;
 
 use std::borrow::Cow;
 use std::path::{Path, PathBuf};
@@ -57,6 +59,8 @@ pub struct SpineRow {
     pub as_of: Timestamp,
     /// The visible events; by default, those applied at `as_of`.
     pub knowledge: VisibilityCutoff,
+    /// The views of the column `tokens`. If there are any, they replace the two fields above.
+    pub served: Box<[ServedView]>,
 }
 
 /// A spine, column by column.
@@ -95,6 +99,7 @@ impl Spine {
             bail!("{}: add `{AS_OF}`, for example \"{AS_OF}\": \"2026-01-01T12:00:00Z\"", path.display());
         };
         let token = spine.column(TOKEN);
+        let tokens = spine.column(tokens::TOKENS);
         let known_at = spine.column(KNOWN_AT);
         let mut rows = Vec::with_capacity(count);
         for row in 0..count {
@@ -103,7 +108,10 @@ impl Spine {
                 spine.columns[column].cells.timestamp(row).with_context(place)
             };
             let as_of = timestamp(as_of)?.with_context(|| format!("{}: `{AS_OF}` is missing", spine.location(row)))?;
-            let token = token.and_then(|column| spine.columns[column].cells.json(row));
+            let (served, bytes) = tokens::parse(plan, tokens.and_then(|column| spine.columns[column].cells.json(row)))
+                .with_context(|| format!("{}, column `{}`", spine.location(row), tokens::TOKENS))?;
+            budget.take(bytes)?;
+            let token = token.filter(|_| served.is_empty()).and_then(|column| spine.columns[column].cells.json(row));
             let known_at = known_at.map(timestamp).transpose()?.flatten();
             let knowledge = match (token, known_at) {
                 (Some(token), _) => {
@@ -115,7 +123,7 @@ impl Spine {
                 (None, Some(timestamp)) => VisibilityCutoff::At(timestamp),
                 (None, None) => VisibilityCutoff::At(as_of),
             };
-            rows.push(SpineRow { as_of, knowledge });
+            rows.push(SpineRow { as_of, knowledge, served });
         }
         spine.bytes = budget.given - budget.left;
         spine.rows = rows;

@@ -14,13 +14,20 @@ use crate::history::HistoryReader;
 /// Reads the relevant files of every source that has a view, one at a time.
 pub(super) fn read(reader: &HistoryReader, sink: &mut Sink<'_>) -> anyhow::Result<()> {
     let plan = sink.plan;
+    let coverage = reader.coverage()?;
     for (at, source) in plan.sources.iter().enumerate() {
         let id = SourceId(at as u16);
         if !plan.views.iter().any(|view| view.source == id) {
             continue;
         }
         let names = reader.files(&source.name)?;
-        if names.is_empty() {
+        // A partition without events has no files, but tokens name it.
+        let covered = coverage.sources.get(&source.name);
+        for partition in covered.iter().flat_map(|it| it.ends.keys()).filter_map(|number| PartitionId::of(id, *number))
+        {
+            sink.history.register_partition(partition)?;
+        }
+        if names.is_empty() && covered.is_none() {
             bail!("{} has no event history of `{}`", reader.place(), source.name);
         }
         let needs_from = sink.history.queries().earliest_needed(id);

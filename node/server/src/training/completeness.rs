@@ -1,0 +1,148 @@
+//! Finds the rows of a spine that are newer than the event history. Their values would look plausible, but lack the
+//! latest events.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use featuregrid_actors::training::{TrainingMode, VisibilityCutoff};
+use featuregrid_protocol::history::{HistoryCoverage, SourceCoverage};
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::time::Timestamp;
+
+use super::spine::Spine;
+use crate::history::HistoryReader;
+
+/// The rows that the history does not cover.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct IncompleteRows {
+    /// Rows whose token is beyond the history. They certainly lack records.
+    pub by_token: usize,
+    /// Other rows whose time is beyond it. They lack records unless the topic was idle.
+    pub by_time: usize,
+    /// The file and row of the first one.
+    first: String,
+    /// The sources that are behind, and the time until which each is complete.
+    sources: BTreeMap<String, Option<Timestamp>>,
+}
+
+impl IncompleteRows {
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.by_token + self.by_time
+    }
+
+    /// The time that all sources that are behind have reached, if it is known.
+    #[must_use]
+    pub fn complete_until(&self) -> Option<Timestamp> {
+        self.sources.values().copied().min().flatten()
+    }
+}
+
+impl fmt::Display for IncompleteRows {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let sources = self.sources.keys().map(String::as_str).collect::<Vec<_>>().join("`, `");
+        write!(
+            f,
+            "the event history of `{sources}` does not cover {} rows (the first: {}): ",
+            self.count(),
+            self.first
+        )?;
+        match self.complete_until() {
+            Some(time) => write!(f, "it is complete until {time}"),
+            None => write!(f, "it has no time of completeness yet, which nodes store from format level 2 on"),
+        }
+    }
+}
+
+impl std::error::Error for IncompleteRows {}
+
+/// Compares a spine with a history that may be growing.
+pub struct CompletenessCheck<'a> {
+    plan: &'a Plan,
+    spine: &'a Spine,
+    mode: TrainingMode,
+    reader: &'a HistoryReader,
+    coverage: HistoryCoverage,
+}
+
+impl<'a> CompletenessCheck<'a> {
+    #[must_use]
+    pub fn new(plan: &'a Plan, spine: &'a Spine, mode: TrainingMode, reader: &'a HistoryReader) -> Self {
+        Self { plan, spine, mode, reader, coverage: HistoryCoverage::default() }
+    }
+
+    /// Must precede the reading of events, so that all files that it counts on are read.
+    ///
+    /// # Errors
+    /// The store does not answer, or an object is damaged.
+    pub fn run(&mut self) -> anyhow::Result<IncompleteRows> {
+        self.coverage.merge(&self.reader.coverage()?);
+        let incomplete = self.compare()?;
+        if incomplete.by_token == 0 {
+            return Ok(incomplete);
+        }
+        // The record is written after the files, and not at all at format level 1.
+        for source in incomplete.sources.keys() {
+            self.inspect_last_files(source)?;
+        }
+        self.compare()
+    }
+
+    fn inspect_last_files(&mut self, source: &str) -> anyhow::Result<()> {
+        let names = self.reader.files(source)?;
+        let coverage = self.coverage.sources.entry(source.to_owned()).or_default();
+        for last in names.chunk_by(|a, b| a.partition == b.partition).filter_map(<[_]>::last) {
+            if last.from >= coverage.end(last.partition) {
+                coverage.raise(last.partition, self.reader.file(last)?.1.to.next);
+            }
+        }
+        Ok(())
+    }
+
+    fn compare(&self) -> anyhow::Result<IncompleteRows> {
+        let views = self.spine.views(self.plan)?;
+        let nothing = SourceCoverage::default();
+        let mut incomplete = IncompleteRows::default();
+        for (number, row) in self.spine.rows.iter().enumerate() {
+            let mut worst = None;
+            for (view, _) in &views {
+                let Some((as_of, cutoff)) = row.query(*view) else { continue };
+                let view = &self.plan.views[*view];
+                let source = &self.plan.source_of(view).name;
+                let coverage = self.coverage.sources.get(source).unwrap_or(&nothing);
+                let gap = match (cutoff, self.mode) {
+                    (VisibilityCutoff::Token(token), _) if !covers(coverage, view.source, token) => Gap::Token,
+                    (_, TrainingMode::AsHappened) if coverage.complete_until < Some(as_of) => Gap::Time,
+                    (VisibilityCutoff::At(at), TrainingMode::AsKnown) if coverage.complete_until < Some(*at) => {
+                        Gap::Time
+                    }
+                    _ => continue,
+                };
+                worst = worst.max(Some(gap));
+                incomplete.sources.insert(source.clone(), coverage.complete_until);
+            }
+            match worst {
+                Some(Gap::Token) => incomplete.by_token += 1,
+                Some(Gap::Time) => incomplete.by_time += 1,
+                None => continue,
+            }
+            if incomplete.count() == 1 {
+                incomplete.first = self.spine.location(number);
+            }
+        }
+        Ok(incomplete)
+    }
+}
+
+/// What a row has beyond the history, in order of severity.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Gap {
+    Time,
+    Token,
+}
+
+fn covers(coverage: &SourceCoverage, source: SourceId, token: &OffsetVector) -> bool {
+    token.0.iter().all(|(partition, next)| partition.source() != source || *next <= coverage.end(partition.number()))
+}

@@ -1,0 +1,74 @@
+//! What a program that runs `training-set` as its child needs: progress, errors as JSON, and no orphan.
+
+use std::io::Write as _;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use clap::ValueEnum;
+use featuregrid_server::training::completeness::IncompleteRows;
+use featuregrid_server::training::progress::TrainingProgress;
+use serde_json::{Value as Json, json};
+
+use crate::cli::INTERRUPTED;
+
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+
+#[derive(Debug, clap::Args)]
+pub(super) struct ParentProcessArguments {
+    /// Print the progress on stderr.
+    #[arg(long, value_enum)]
+    progress: Option<ProgressFormat>,
+    /// End when stdin is closed, as happens when the program that started this one is killed.
+    #[arg(long)]
+    end_with_stdin: bool,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum ProgressFormat {
+    /// Five lines a second, with the `records` that were read and how many of the `queries` were `evaluated`.
+    Json,
+}
+
+impl ParentProcessArguments {
+    /// Starts the threads that the flags ask for. Progress is printed until the result is dropped.
+    pub(super) fn start(&self) -> std::io::Result<Arc<TrainingProgress>> {
+        if self.end_with_stdin {
+            std::thread::Builder::new().name("stdin".to_owned()).spawn(end_with_stdin)?;
+        }
+        let progress = Arc::default();
+        if self.progress.is_some() {
+            let progress = Arc::downgrade(&progress);
+            std::thread::Builder::new().name("progress".to_owned()).spawn(move || print_progress(&progress))?;
+        }
+        Ok(progress)
+    }
+}
+
+fn end_with_stdin() {
+    // An error also means that the parent is gone.
+    let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
+    std::process::exit(INTERRUPTED.into());
+}
+
+fn print_progress(progress: &Weak<TrainingProgress>) {
+    let line = |progress: Arc<TrainingProgress>| {
+        let TrainingProgress { records, queries, evaluated } = &*progress;
+        let counts = json!({"records": records.get(), "queries": queries.get(), "evaluated": evaluated.get()});
+        format!("{}\n", json!({"progress": counts}))
+    };
+    // One write for a line, so that the end of the process does not cut it.
+    while progress.upgrade().is_some_and(|progress| std::io::stderr().write_all(line(progress).as_bytes()).is_ok()) {
+        std::thread::sleep(PROGRESS_INTERVAL);
+    }
+}
+
+pub(super) fn error_report(error: &anyhow::Error) -> Json {
+    let message = format!("{error:#}");
+    match error.downcast_ref::<IncompleteRows>() {
+        None => json!({"error": {"code": "failed", "message": message}}),
+        Some(rows) => json!({"error": {
+            "code": "incomplete_history", "message": message, "rows": rows.count(),
+            "complete_until": rows.complete_until().map(|time| time.to_string()),
+        }}),
+    }
+}

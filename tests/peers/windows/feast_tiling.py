@@ -1,4 +1,4 @@
-"""Feast's tiling on five numbers, by its own modules as they are installed: the negative example of the comparison.
+"""Feast's tiling on five numbers, by its own modules as they are installed.
 
     feast_tiling.py
 

@@ -10,6 +10,11 @@
 //! [`LogEndHistory`] bounds staleness.
 
 mod chunk;
+mod encoding;
+mod extract;
+mod fault;
+mod field;
+mod headers;
 mod json;
 mod log_ends;
 mod record_decoder;
@@ -17,7 +22,10 @@ mod project;
 mod typed;
 
 pub use chunk::DecodedChunk;
-pub use json::{DecodedField, JsonDecoder};
+pub use extract::FieldExtractor;
+pub use fault::FieldFault;
+pub use field::DecodedField;
+pub use headers::{LazyHeaders, RecordHeader, RecordHeaders};
+pub use json::{JsonDecoder, follow_json};
 pub use log_ends::{LogEndHistory, LogEndSample};
 pub use record_decoder::{DeadReason, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
-pub use typed::parse_timestamp;

@@ -8,9 +8,11 @@ mod change;
 mod compile;
 mod draft;
 mod shape;
+mod warnings;
 mod yaml;
 
 pub use self::change::{ChangeEffect, ChangeKind, PlanChange, changes};
+pub use self::warnings::warnings;
 use crate::diagnostics::errors::{DefinitionErrors, ErrorCollector};
 use crate::diagnostics::location::{SourceText, TextLocation};
 use crate::format_level::FormatLevel;

@@ -1,6 +1,10 @@
 //! Parses integers and decimals to unscaled i64 values without using floats.
 
+mod spelling;
+
 use serde::{Deserialize, Serialize};
+pub(crate) use spelling::is_shortest_integer;
+pub use spelling::shortest;
 
 use crate::mutations;
 use crate::mutations::Mutation;

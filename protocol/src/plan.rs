@@ -8,6 +8,8 @@
 mod calendar;
 mod derived;
 mod entity_size;
+mod field;
+mod key_spelling;
 mod operator;
 mod session;
 
@@ -16,6 +18,7 @@ use std::collections::BTreeMap;
 pub use calendar::{CalendarUnit, CalendarWindow, ZoneName};
 pub use derived::{DerivedFeature, FormulaInput, RequestValue};
 pub use entity_size::{LargestEntity, LargestPage};
+pub use field::{ErrorPolicy, FieldEncoding, FieldPlan, FieldRules, PathStep, ReadingVersion, RecordPart};
 pub use operator::{
     AccumulatorSet, AnomalyBaseline, Operator, OperatorArgument, PercentileLevel, ResultType, SECONDS, SigmaThreshold,
     VarianceKind,
@@ -27,6 +30,7 @@ use crate::expression::{Expression, ValueType};
 use crate::ids::{ColumnId, ControlIndex, SourceId, ViewId};
 use crate::limits;
 use crate::number::NumericDomain;
+pub use crate::time::epoch::TimeUnit;
 use crate::time::{Span, Timestamp};
 
 /// Index of a field in [`SourcePlan::fields`].
@@ -128,10 +132,10 @@ pub struct SourcePlan {
     pub topic: String,
     /// The declared fields with a path. Computed fields are inlined into the expressions that use them.
     pub fields: Vec<FieldPlan>,
-    /// Path of the event timestamp: RFC 3339 text, or whole milliseconds since 1970 as a number.
-    pub event_timestamp: Vec<String>,
-    /// Path of the event id. Among records of one partition with the same id, only the first is applied.
-    pub event_id: Option<Vec<String>>,
+    pub reading: ReadingVersion,
+    pub event_timestamp: FieldPlan,
+    /// Among records of one partition with the same id, only the first is applied.
+    pub event_id: Option<FieldPlan>,
     /// How far an event may be behind the lateness clock.
     pub allowed_lateness: Span,
     pub lateness_clock: LatenessClock,
@@ -192,6 +196,11 @@ impl LatePolicy {
 }
 
 impl SourcePlan {
+    /// What is read from a record, by slot: the declared fields, the event timestamp, and the event id if there is one.
+    pub fn slots(&self) -> impl Iterator<Item = &FieldPlan> + Clone {
+        self.fields.iter().chain([&self.event_timestamp]).chain(&self.event_id)
+    }
+
     /// How far the partition's maximum event time may pass an event before its id is dropped; any duplicate is late by
     /// then. That maximum is at most `max_skew` ahead of its record's append time.
     #[must_use]
@@ -209,24 +218,12 @@ impl SourcePlan {
     }
 }
 
-/// One declared field of a source.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FieldPlan {
-    /// Name used in views.
-    pub name: String,
-    /// Path in the payload, outermost first.
-    pub path: Vec<String>,
-    /// Declared type; undeclared fields are text, and decimal(6) where used as a number.
-    pub kind: Option<FieldKind>,
-}
-
 /// Declared type of a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FieldKind {
     Text,
     Bool,
     Number(NumericDomain),
-    /// RFC 3339 text, or whole milliseconds since 1970.
     Timestamp,
 }
 

@@ -1,5 +1,8 @@
-//! Timestamps and spans in microseconds UTC. [`zone`] provides time zones.
+//! Timestamps and spans in microseconds UTC. [`zone`] provides time zones; [`epoch`] and [`civil`] read other
+//! notations than RFC 3339.
 
+pub mod civil;
+pub mod epoch;
 pub mod zone;
 
 use std::fmt;

@@ -301,7 +301,13 @@ impl ServingNode {
         due.truncate(records as usize);
         for recorded in due {
             let ReferenceRecord { offset, log_timestamp, admit, ref payload } = recorded.record;
-            interpreter.record(&decode::RawRecord { offset, log_timestamp, admit, payload: payload.as_deref() });
+            interpreter.record(&decode::RawRecord {
+                offset,
+                log_timestamp,
+                admit,
+                payload: payload.as_deref(),
+                ..decode::RawRecord::default()
+            });
             let is_new = recorded.applied_at == Timestamp::MAX;
             recorded.applied_at = recorded.applied_at.min(clock);
             let Some(chunk) = interpreter.cut() else { continue };

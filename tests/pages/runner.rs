@@ -121,7 +121,7 @@ impl ScriptRunner {
         let LoggedRecord { partition, offset, log_timestamp, admit, ref payload } = *logged;
         let payload = payload.as_deref().map(str::as_bytes);
         let decoder = self.decoder(partition);
-        let outcome = decoder.record(&RawRecord { offset, log_timestamp, admit, payload });
+        let outcome = decoder.record(&RawRecord { offset, log_timestamp, admit, payload, ..RawRecord::default() });
         if let Some(chunk) = decoder.cut() {
             self.apply(partition, chunk);
         }
@@ -240,7 +240,7 @@ impl ScriptRunner {
         for logged in &self.log {
             let LoggedRecord { partition, offset, log_timestamp, admit, ref payload } = *logged;
             let payload = payload.as_deref().map(str::as_bytes);
-            let record = RawRecord { offset, log_timestamp, admit, payload };
+            let record = RawRecord { offset, log_timestamp, admit, payload, ..RawRecord::default() };
             history.record(partition, &record, None).map_err(|error| error.to_string())?;
         }
         let mut answers = BTreeMap::new();

@@ -5,220 +5,144 @@
 //! declared paths are extracted, as slices of the payload, so a number stays text and never passes through a float. If
 //! a key is repeated, the last value wins.
 
+pub(super) mod lenient;
 mod surrogates;
+mod visitor;
 
-use std::borrow::Cow;
-use std::fmt;
+use featuregrid_protocol::plan::{PathStep, ReadingVersion};
 
-use serde::de::{DeserializeSeed, Deserializer as _, Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor};
-use serde_json::value::RawValue;
+use self::visitor::{ParseMode, PathVisitor};
+use super::field::DecodedField;
 
-/// One field of one record.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum DecodedField<'a> {
-    /// The path does not exist.
-    #[default]
-    Missing,
-    Null,
-    Bool(bool),
-    /// A number, as written.
-    Number(&'a str),
-    /// Text, unescaped.
-    Text(Cow<'a, str>),
-    /// An object or a list.
-    Composite,
-}
+/// How many JSON texts inside each other a path enters with `reading: 2`.
+const NESTED_TEXTS_MAX: u8 = 4;
 
 /// A tree of the declared paths.
 #[derive(Clone, Debug)]
 pub struct JsonDecoder {
     root: PathNode,
     slots: usize,
+    mode: ParseMode,
 }
 
 #[derive(Clone, Debug, Default)]
 struct PathNode {
     children: Vec<(String, PathNode)>,
+    elements: Vec<(i32, PathNode)>,
     /// The slots of the paths that end here.
     leaves: Vec<usize>,
+    /// The slots of the paths that continue.
+    below: Vec<usize>,
 }
 
 impl JsonDecoder {
-    /// A decoder that puts the field at `paths[slot]` into `slot`.
+    /// A decoder that puts the field at `paths[slot]` into `slot`. Slots without a path are left to the caller.
     #[must_use]
-    pub fn new<'p>(paths: impl IntoIterator<Item = &'p [String]>) -> Self {
+    pub fn new<'p>(paths: impl IntoIterator<Item = Option<&'p [PathStep]>>, reading: ReadingVersion) -> Self {
         let mut root = PathNode::default();
         let mut slots = 0;
         for (slot, path) in paths.into_iter().enumerate() {
+            slots = slot + 1;
+            let Some(path) = path else { continue };
             let mut node = &mut root;
-            for name in path {
-                let at = node.children.iter().position(|(child, _)| child == name).unwrap_or_else(|| {
-                    node.children.push((name.clone(), PathNode::default()));
-                    node.children.len() - 1
-                });
-                node = &mut node.children[at].1;
+            for step in path {
+                node.below.push(slot);
+                node = match step {
+                    PathStep::Name(name) => branch(&mut node.children, name),
+                    PathStep::Index(index) => branch(&mut node.elements, index),
+                };
             }
             node.leaves.push(slot);
-            slots = slot + 1;
         }
-        Self { root, slots }
+        let is_lenient = reading == ReadingVersion::Two;
+        let texts_left = if is_lenient { NESTED_TEXTS_MAX } else { 0 };
+        Self { root, slots, mode: ParseMode { is_lenient, texts_left, has_escapes: true, is_slow: false } }
     }
 
-    /// Fills `fields`, one per slot. Returns whether the payload is exactly one JSON object.
+    /// Fills `fields`, one per slot. Returns whether the payload is exactly one JSON object; `reading: 2` also takes a
+    /// list, a text that holds either, and what `lenient` repairs.
     pub fn decode<'a>(&self, payload: &'a [u8], fields: &mut Vec<DecodedField<'a>>) -> bool {
+        fields.clear();
+        fields.resize_with(self.slots, DecodedField::default);
+        let payload = if self.mode.is_lenient { lenient::without_prefix(payload) } else { payload };
         let Ok(text) = std::str::from_utf8(payload) else { return false };
-        if payload.contains(&b'\\') && !surrogates::are_paired(text) {
-            return false;
-        }
-        // The fast path fails on a number beyond the float range where an object was expected. Such a payload is valid,
-        // so retry on the slow path.
-        self.parse(text, fields, false) || self.parse(text, fields, true)
+        let is_record = match payload.trim_ascii_start() {
+            [b'{', ..] => true,
+            [b'[', ..] | [b'"', b'{' | b'[', ..] => self.mode.is_lenient,
+            _ => false,
+        };
+        is_record && self.root.read(text, fields, self.mode)
     }
 
-    fn parse<'a>(&self, text: &'a str, fields: &mut Vec<DecodedField<'a>>, slow_path: bool) -> bool {
-        fields.clear();
-        fields.resize(self.slots, DecodedField::Missing);
-        let mut json = serde_json::Deserializer::from_str(text);
-        let inner = PathVisitor { node: &self.root, fields, slow_path, must_be_object: true };
-        inner.deserialize(&mut json).is_ok() && json.end().is_ok()
+    /// Fills the slots that have a path from any JSON value. Returns whether the text is one.
+    pub fn decode_value<'a>(&self, text: &'a str, fields: &mut [DecodedField<'a>]) -> bool {
+        self.root.clear_below(fields);
+        self.root.read(text, fields, self.mode)
     }
+}
+
+/// Continues a path that met a text in another format, by the rules of `reading: 2`.
+#[must_use]
+pub fn follow_json(text: &str, path: &[PathStep]) -> DecodedField<'static> {
+    let decoder = JsonDecoder::new([Some(path)], ReadingVersion::Two);
+    let mut field = DecodedField::Missing;
+    decoder.root.enter_text(text, std::slice::from_mut(&mut field), decoder.mode);
+    field
+}
+
+fn branch<'n, K: Clone + PartialEq>(branches: &'n mut Vec<(K, PathNode)>, key: &K) -> &'n mut PathNode {
+    let at = branches.iter().position(|(known, _)| known == key).unwrap_or_else(|| {
+        branches.push((key.clone(), PathNode::default()));
+        branches.len() - 1
+    });
+    &mut branches[at].1
 }
 
 impl PathNode {
-    fn clear_slots(&self, fields: &mut [DecodedField<'_>]) {
-        for slot in &self.leaves {
+    /// Reads a whole JSON document as the value of this node.
+    fn read<'a>(&self, text: &'a str, fields: &mut [DecodedField<'a>], mode: ParseMode) -> bool {
+        let mode = ParseMode { has_escapes: text.as_bytes().contains(&b'\\'), ..mode };
+        if mode.has_escapes && !surrogates::are_paired(text) {
+            return false;
+        }
+        PathVisitor { node: self, fields, mode }.document(text) || self.retry(text, fields, mode)
+    }
+
+    /// The fast path fails on a number beyond the float range where an object was expected, which is valid JSON.
+    #[cold]
+    fn retry<'a>(&self, text: &'a str, fields: &mut [DecodedField<'a>], mode: ParseMode) -> bool {
+        let mode = ParseMode { is_slow: true, has_escapes: true, ..mode };
+        let Some(repaired) = mode.is_lenient.then(|| lenient::quote_non_finite(text)).flatten() else {
+            self.clear_below(fields);
+            return PathVisitor { node: self, fields, mode }.document(text);
+        };
+        let mut found = vec![DecodedField::Missing; fields.len()];
+        let is_valid = PathVisitor { node: self, fields: &mut found, mode }.document(&repaired);
+        for slot in self.below.iter().chain(&self.leaves) {
+            fields[*slot] = std::mem::take(&mut found[*slot]).into_owned();
+        }
+        is_valid
+    }
+
+    /// Continues the paths inside a text. Broken JSON there spoils only their fields, never the record.
+    fn enter_text(&self, text: &str, fields: &mut [DecodedField<'_>], mode: ParseMode) {
+        if mode.texts_left == 0 || !text.trim_ascii_start().starts_with(['{', '[', '"']) {
+            return;
+        }
+        let mut found = vec![DecodedField::Missing; fields.len()];
+        let is_valid = self.read(text, &mut found, ParseMode { texts_left: mode.texts_left - 1, ..mode });
+        for slot in &self.below {
+            let field = std::mem::take(&mut found[*slot]);
+            fields[*slot] = if is_valid { field.into_owned() } else { DecodedField::invalid(text.as_bytes()) };
+        }
+    }
+
+    #[inline]
+    fn clear_below(&self, fields: &mut [DecodedField<'_>]) {
+        for slot in &self.below {
             fields[*slot] = DecodedField::Missing;
         }
-        for (_, child) in &self.children {
-            child.clear_slots(fields);
-        }
     }
-}
-
-/// Reads the value at an inner node: descends into objects and skips other values.
-struct PathVisitor<'n, 'f, 'a> {
-    node: &'n PathNode,
-    fields: &'f mut Vec<DecodedField<'a>>,
-    /// The slow path: inspects the first byte of each value before descending.
-    slow_path: bool,
-    must_be_object: bool,
-}
-
-impl<'a> DeserializeSeed<'a> for PathVisitor<'_, '_, 'a> {
-    type Value = ();
-
-    fn deserialize<D: serde::Deserializer<'a>>(self, deserializer: D) -> Result<(), D::Error> {
-        deserializer.deserialize_any(self)
-    }
-}
-
-impl<'n, 'a> PathVisitor<'n, '_, 'a> {
-    fn child<A: MapAccess<'a>>(&mut self, node: &'n PathNode, map: &mut A) -> Result<(), A::Error> {
-        node.clear_slots(self.fields);
-        let slow_path = self.slow_path;
-        if node.leaves.is_empty() && !slow_path {
-            return map.next_value_seed(PathVisitor { node, fields: self.fields, slow_path, must_be_object: false });
-        }
-        let raw: &'a RawValue = map.next_value()?;
-        let field = leaf(raw.get()).map_err(A::Error::custom)?;
-        for slot in &node.leaves {
-            self.fields[*slot] = field.clone();
-        }
-        if field == DecodedField::Composite && !node.children.is_empty() {
-            let mut json = serde_json::Deserializer::from_str(raw.get());
-            let inner = PathVisitor { node, fields: self.fields, slow_path, must_be_object: false };
-            json.deserialize_any(inner).map_err(A::Error::custom)?;
-        }
-        Ok(())
-    }
-
-    fn scalar<E: serde::de::Error>(&self) -> Result<(), E> {
-        if self.must_be_object { Err(E::custom("the payload is not a JSON object")) } else { Ok(()) }
-    }
-}
-
-impl<'a> Visitor<'a> for PathVisitor<'_, '_, 'a> {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a JSON value")
-    }
-
-    fn visit_map<A: MapAccess<'a>>(mut self, mut map: A) -> Result<(), A::Error> {
-        while let Some(at) = map.next_key_seed(ChildName(self.node))? {
-            match at {
-                Some(at) => self.child(&self.node.children[at].1, &mut map)?,
-                None => {
-                    map.next_value::<IgnoredAny>()?;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn visit_seq<A: SeqAccess<'a>>(self, mut seq: A) -> Result<(), A::Error> {
-        while seq.next_element::<IgnoredAny>()?.is_some() {}
-        self.scalar()
-    }
-
-    fn visit_unit<E: serde::de::Error>(self) -> Result<(), E> {
-        self.scalar()
-    }
-
-    fn visit_bool<E: serde::de::Error>(self, _: bool) -> Result<(), E> {
-        self.scalar()
-    }
-
-    fn visit_i64<E: serde::de::Error>(self, _: i64) -> Result<(), E> {
-        self.scalar()
-    }
-
-    fn visit_u64<E: serde::de::Error>(self, _: u64) -> Result<(), E> {
-        self.scalar()
-    }
-
-    fn visit_f64<E: serde::de::Error>(self, _: f64) -> Result<(), E> {
-        self.scalar()
-    }
-
-    fn visit_str<E: serde::de::Error>(self, _: &str) -> Result<(), E> {
-        self.scalar()
-    }
-}
-
-/// Finds a key among a node's children without allocating it.
-struct ChildName<'n>(&'n PathNode);
-
-impl<'a> DeserializeSeed<'a> for ChildName<'_> {
-    type Value = Option<usize>;
-
-    fn deserialize<D: serde::Deserializer<'a>>(self, deserializer: D) -> Result<Option<usize>, D::Error> {
-        deserializer.deserialize_str(self)
-    }
-}
-
-impl Visitor<'_> for ChildName<'_> {
-    type Value = Option<usize>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a key")
-    }
-
-    fn visit_str<E>(self, key: &str) -> Result<Option<usize>, E> {
-        Ok(self.0.children.iter().position(|(name, _)| name == key))
-    }
-}
-
-fn leaf(raw: &str) -> Result<DecodedField<'_>, serde_json::Error> {
-    Ok(match raw.as_bytes() {
-        [b'"', .., b'"'] if !raw.contains('\\') => DecodedField::Text(Cow::Borrowed(&raw[1..raw.len() - 1])),
-        [b'"', ..] => DecodedField::Text(Cow::Owned(serde_json::from_str(raw)?)),
-        [b'n', ..] => DecodedField::Null,
-        [b't', ..] => DecodedField::Bool(true),
-        [b'f', ..] => DecodedField::Bool(false),
-        [b'{' | b'[', ..] => DecodedField::Composite,
-        _ => DecodedField::Number(raw),
-    })
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //!
 //! A record matches a view if the view's `where` holds. The view rejects it if a filter field has the wrong type, or if
 //! it matches and has a null key or a wrong type in a key, the event id or a measure. Other views are not affected.
+//! With `on_error: ignore`, a wrong type in a measure only marks that measure as bad.
 
 use std::borrow::Cow;
 
@@ -9,11 +10,12 @@ use featuregrid_protocol::expression::Expression;
 use featuregrid_protocol::ids::{Offset, SourceId, ViewId};
 use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::limits::{KEY_PART_BYTES_MAX, TEXT_BYTES_MAX};
-use featuregrid_protocol::plan::{FieldSlot, JoinKey, Plan, ViewPlan};
+use featuregrid_protocol::plan::{ErrorPolicy, FieldSlot, JoinKey, Plan, ReadingVersion, SourcePlan, ViewPlan};
 use featuregrid_protocol::row::{EventId, RowBatch, RowHead, TextBuffer, text_word};
 use featuregrid_protocol::time::Timestamp;
 
-use super::json::DecodedField;
+use super::fault::{FaultKind, FieldFaults};
+use super::field::DecodedField;
 use super::typed::{RecordCells, RequiredCells};
 use crate::expression::{CompiledExpression, CompiledFilter, ExpressionCell, ExpressionInputs};
 
@@ -28,12 +30,21 @@ pub(super) enum ProjectionOutcome {
 }
 
 /// A field of the wrong type, where the view needs another.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct WrongType;
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct WrongType(pub(super) ErrorPolicy);
+
+impl WrongType {
+    pub(super) const REJECTS: Self = Self(ErrorPolicy::Reject);
+
+    pub(super) fn ignore_if_allowed(self) -> Result<(), Self> {
+        if self == Self::REJECTS { Err(self) } else { Ok(()) }
+    }
+}
 
 /// A record that passed parsing and the time checks.
 #[derive(Debug)]
 pub(super) struct ProjectionInput<'a> {
+    pub(super) source: &'a SourcePlan,
     /// By slot.
     pub(super) fields: &'a [DecodedField<'a>],
     pub(super) ts: Timestamp,
@@ -135,12 +146,17 @@ impl ViewProjector {
     }
 
     /// Appends the view's row for a record, if the view accepts it.
-    pub(super) fn project(&mut self, event: &ProjectionInput<'_>, rows: &mut RowBatch) -> ProjectionOutcome {
-        let mut cells = RecordCells::new(&self.inputs);
+    pub(super) fn project(
+        &mut self,
+        event: &ProjectionInput<'_>,
+        rows: &mut RowBatch,
+        faults: &mut FieldFaults,
+    ) -> ProjectionOutcome {
+        let mut cells = RecordCells::new(&self.inputs, faults);
         match self.filter.as_ref().map_or(Ok(true), |filter| holds(filter, &self.inputs, &mut cells, event)) {
             Ok(true) => {}
             Ok(false) => return ProjectionOutcome::Unmatched,
-            Err(WrongType) => return ProjectionOutcome::Rejected,
+            Err(_) => return ProjectionOutcome::Rejected,
         }
         if self.encode_key(&mut cells, event).is_err() {
             return ProjectionOutcome::Rejected;
@@ -164,31 +180,34 @@ impl ViewProjector {
         let key = &mut self.key;
         let mut encode = |part: &str| {
             if part.len() > KEY_PART_BYTES_MAX {
-                return Err(WrongType);
+                return Err(WrongType::REJECTS);
             }
             key::encode([part], key);
             Ok(())
         };
         for part in &self.keys {
             match part {
-                CompiledKeyPart::Field(slot) => match &event.fields[*slot] {
-                    DecodedField::Text(text) => encode(text)?,
-                    DecodedField::Number(text) => encode(text)?,
-                    DecodedField::Missing | DecodedField::Null | DecodedField::Bool(_) | DecodedField::Composite => {
-                        return Err(WrongType);
-                    }
-                },
+                CompiledKeyPart::Field(slot) => {
+                    let encoded = match (&event.fields[*slot], event.source.reading) {
+                        (DecodedField::Text(text) | DecodedField::Number(text), ReadingVersion::One) => encode(text),
+                        (field, _) => {
+                            field.key(&event.source.fields[*slot]).map_or(Err(WrongType::REJECTS), |key| encode(&key))
+                        }
+                    };
+                    encoded.inspect_err(|_| cells.faults.add(*slot, FaultKind::Key, event.fields))?;
+                }
                 CompiledKeyPart::Computed(needs, program) => {
-                    cells.load(needs, &self.inputs, event.fields)?;
-                    program.run(&cells.row(event.ts), |cell| match cell {
+                    cells.load(needs, &self.inputs, event)?;
+                    let encoded = program.run(&cells.row(event.ts), |cell| match cell {
                         ExpressionCell::Text(text) => encode(text),
                         ExpressionCell::Number(number) => encode(&number.to_string()),
                         ExpressionCell::Null
                         | ExpressionCell::Bad
                         | ExpressionCell::Bool(_)
                         | ExpressionCell::Float(_)
-                        | ExpressionCell::Timestamp(_) => Err(WrongType),
-                    })?;
+                        | ExpressionCell::Timestamp(_) => Err(WrongType::REJECTS),
+                    });
+                    encoded.inspect_err(|_| cells.blame_key(needs, &self.inputs, event))?;
                 }
             }
         }
@@ -210,7 +229,17 @@ impl ViewProjector {
             if let Some(filter) = measure.filter {
                 let answer = match self.filter_results[filter] {
                     Some(answer) => answer,
-                    None => holds(&self.filters[filter], &self.inputs, cells, event)?,
+                    None => match holds(&self.filters[filter], &self.inputs, cells, event) {
+                        Ok(answer) => answer,
+                        Err(wrong) => {
+                            wrong.ignore_if_allowed()?;
+                            // The event may belong to the measure. One without a value has no way to record that.
+                            let bit = u64::from(measure.value.is_some()) << at;
+                            present |= bit;
+                            bad |= bit;
+                            continue;
+                        }
+                    },
                 };
                 self.filter_results[filter] = Some(answer);
                 if !answer {
@@ -221,7 +250,7 @@ impl ViewProjector {
                 present |= 1 << at;
                 continue;
             };
-            cells.load(needs, &self.inputs, event.fields)?;
+            cells.load(needs, &self.inputs, event).or_else(WrongType::ignore_if_allowed)?;
             let row = &mut self.row;
             let texts = &mut self.texts;
             let is_good = match &measure.rank {
@@ -242,7 +271,7 @@ impl ViewProjector {
                     ExpressionCell::Null | ExpressionCell::Float(_) | ExpressionCell::Timestamp(_) => None,
                 }),
                 Some((needs, rank)) => {
-                    cells.load(needs, &self.inputs, event.fields)?;
+                    cells.load(needs, &self.inputs, event).or_else(WrongType::ignore_if_allowed)?;
                     let cells = cells.row(event.ts);
                     let rank = rank.run(&cells, |cell| match cell {
                         ExpressionCell::Number(number) => Some(i64::try_from(number).ok()),
@@ -286,6 +315,6 @@ fn holds<'r>(
     cells: &mut RecordCells<'r>,
     event: &ProjectionInput<'r>,
 ) -> Result<bool, WrongType> {
-    cells.load(&condition.needs, inputs, event.fields)?;
+    cells.load(&condition.needs, inputs, event)?;
     Ok(condition.filter.holds(&cells.row(event.ts)))
 }

@@ -9,18 +9,20 @@ use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::{FRAME_RECORDS_MAX, FRAME_ROWS_MAX, RECORD_BYTES_MAX};
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
-use featuregrid_protocol::plan::{LatePolicy, LatenessClock, Plan, SourcePlan};
+use featuregrid_protocol::plan::{FieldSlot, LatePolicy, LatenessClock, Plan, SourcePlan};
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition, ViewCounters};
 use featuregrid_protocol::row::{EventId, RowBatch};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::chunk::DecodedChunk;
-use super::json::{DecodedField, JsonDecoder};
+use super::extract::FieldExtractor;
+use super::fault::{FaultKind, FieldFault, FieldFaults};
+use super::field::DecodedField;
+use super::headers::RecordHeaders;
 use super::project::{ProjectionInput, ProjectionOutcome, ViewProjector, WrongType};
-use super::typed::parse_timestamp;
 
 /// A raw record from the log.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct RawRecord<'a> {
     /// Its offset; larger than that of every record before it, not always by one.
     pub offset: Offset,
@@ -30,6 +32,8 @@ pub struct RawRecord<'a> {
     pub admit: bool,
     /// `None` is a tombstone.
     pub payload: Option<&'a [u8]>,
+    pub key: Option<&'a [u8]>,
+    pub headers: RecordHeaders<'a>,
 }
 
 /// A [`RawRecord`] with its payload already parsed into fields.
@@ -113,10 +117,13 @@ impl DeadReason {
 pub struct RecordDecoder {
     partition: PartitionId,
     plan: Arc<Plan>,
-    decoder: JsonDecoder,
+    extractor: FieldExtractor,
     projectors: Vec<ViewProjector>,
     position: PartitionPosition,
     open: OpenChunk,
+    faults: FieldFaults,
+    unseen: Vec<FieldSlot>,
+    last_event_time: Timestamp,
 }
 
 /// The chunk being filled.
@@ -145,9 +152,21 @@ impl RecordDecoder {
     /// Starts at a full position, because the maximum event time determines lateness (trace A5).
     #[must_use]
     pub fn new(plan: Arc<Plan>, partition: PartitionId, start: PartitionPosition) -> Self {
-        let (decoder, projectors) = compile(&plan, partition);
+        let (extractor, projectors) = compile(&plan, partition);
         let open = OpenChunk::at(&start, projectors.len());
-        Self { partition, plan, decoder, projectors, position: start, open }
+        let unseen = (0..source_of(&plan, partition).slots().count()).collect();
+        let faults = FieldFaults::default();
+        Self {
+            partition,
+            plan,
+            extractor,
+            projectors,
+            position: start,
+            open,
+            faults,
+            unseen,
+            last_event_time: Timestamp::MIN,
+        }
     }
 
     #[must_use]
@@ -194,10 +213,45 @@ impl RecordDecoder {
 
     /// Like [`Self::record`], for a record that was read from columns instead of a payload.
     pub fn event(&mut self, event: &ParsedRecord<'_>) -> Option<RecordOutcome> {
-        self.process(event.offset, |this| match (event.event_time, this.source()) {
-            (Some(ts), source) => this.classify_event(source, event, ts),
-            (None, _) => RecordOutcome::Dead(DeadReason::NoTimestamp),
+        self.process(event.offset, |this| {
+            let source = this.source();
+            let Some(ts) = event.event_time else { return this.without_time(event.fields) };
+            if !this.extractor.rewrites() {
+                return this.classify_event(source, event, ts);
+            }
+            let mut fields = event.fields.to_vec();
+            this.extractor.rewrite(&mut fields);
+            this.classify_event(source, &ParsedRecord { fields: &fields, ..*event }, ts)
         })
+    }
+
+    /// The partition's source in the active plan.
+    #[must_use]
+    pub fn source_plan(&self) -> &SourcePlan {
+        source_of(&self.plan, self.partition)
+    }
+
+    /// The values of the last record that were needed and could not be used.
+    #[must_use]
+    pub fn faults(&self) -> &[FieldFault] {
+        &self.faults.0
+    }
+
+    /// The slots whose path was in no event under the active plan.
+    #[must_use]
+    pub fn unseen_slots(&self) -> &[FieldSlot] {
+        &self.unseen
+    }
+
+    /// The time by which the last record that had one was judged.
+    #[must_use]
+    pub fn last_event_time(&self) -> Timestamp {
+        self.last_event_time
+    }
+
+    fn without_time(&mut self, fields: &[DecodedField<'_>]) -> RecordOutcome {
+        self.faults.add(self.source().fields, FaultKind::EventTime, fields);
+        RecordOutcome::Dead(DeadReason::NoTimestamp)
     }
 
     fn process(&mut self, offset: Offset, classify: impl FnOnce(&mut Self) -> RecordOutcome) -> Option<RecordOutcome> {
@@ -205,6 +259,7 @@ impl RecordDecoder {
             return None;
         }
         self.position.next = offset + 1;
+        self.faults.0.clear();
         let outcome = classify(self);
         let deltas = &mut self.open.deltas;
         deltas.records += 1;
@@ -225,11 +280,12 @@ impl RecordDecoder {
         }
         let source = self.source();
         let mut fields = Vec::with_capacity(source.fields + 2);
-        if !self.decoder.decode(payload, &mut fields) {
+        if !self.extractor.payload(payload, &mut fields) {
             return RecordOutcome::Dead(DeadReason::Undecodable);
         }
-        let Some(ts) = fields.get(source.fields).and_then(parse_timestamp) else {
-            return RecordOutcome::Dead(DeadReason::NoTimestamp);
+        self.extractor.complete(record, &mut fields);
+        let Some(ts) = fields[source.fields].event_time(&self.source_plan().event_timestamp.rules) else {
+            return self.without_time(&fields);
         };
         let RawRecord { offset, log_timestamp, admit, .. } = *record;
         let event = ParsedRecord { offset, log_timestamp, admit, event_time: Some(ts), fields: &fields };
@@ -241,14 +297,13 @@ impl RecordDecoder {
     }
 
     fn source(&self) -> SourceRules {
-        let Some(source) = self.plan.source(self.partition.source()) else {
-            unreachable!("{} is read under {}, which does not have its source", self.partition, self.plan.index)
-        };
+        let source = self.source_plan();
         let SourcePlan { allowed_lateness, lateness_clock, max_skew, .. } = *source;
         SourceRules { fields: source.fields.len(), allowed_lateness, lateness_clock, max_skew }
     }
 
     fn classify_event(&mut self, source: SourceRules, event: &ParsedRecord<'_>, ts: Timestamp) -> RecordOutcome {
+        self.last_event_time = ts;
         if ts - event.log_timestamp > source.max_skew {
             return RecordOutcome::Dead(DeadReason::Future);
         }
@@ -262,16 +317,22 @@ impl RecordDecoder {
             }
             return RecordOutcome::Late;
         }
-        let id = event_id(event.fields.get(source.fields + 1), self.position.max);
-        self.position.max = self.position.max.max(ts);
-        self.project(&ProjectionInput { fields: event.fields, ts, offset: event.offset, id })
+        let max_before = self.position.max;
+        self.position.max = max_before.max(ts);
+        self.project(event, ts, max_before)
     }
 
-    fn project(&mut self, event: &ProjectionInput<'_>) -> RecordOutcome {
+    fn project(&mut self, event: &ParsedRecord<'_>, ts: Timestamp, max_before: Timestamp) -> RecordOutcome {
+        if !self.unseen.is_empty() {
+            self.unseen.retain(|slot| matches!(event.fields.get(*slot), Some(DecodedField::Missing)));
+        }
+        let source = source_of(&self.plan, self.partition);
+        let id = event_id(source, event.fields, max_before, &mut self.faults);
+        let event = &ProjectionInput { source, fields: event.fields, ts, offset: event.offset, id };
         let mut taken = 0;
         let mut rejected = 0;
         for (projector, counters) in self.projectors.iter_mut().zip(&mut self.open.views) {
-            match projector.project(event, &mut self.open.rows) {
+            match projector.project(event, &mut self.open.rows, &mut self.faults) {
                 ProjectionOutcome::Unmatched => {}
                 ProjectionOutcome::Row => {
                     counters.rows += 1;
@@ -334,31 +395,45 @@ impl RecordDecoder {
     /// From the next record on, `plan` is in force; the chunk before it is returned.
     pub fn switch(&mut self, plan: Arc<Plan>) -> Option<DecodedChunk> {
         let before = self.cut();
-        (self.decoder, self.projectors) = compile(&plan, self.partition);
+        (self.extractor, self.projectors) = compile(&plan, self.partition);
         self.open = OpenChunk::at(&self.position, self.projectors.len());
         self.plan = plan;
+        self.unseen = (0..self.source_plan().slots().count()).collect();
         before
     }
 }
 
-/// Builds the decoder and the view projectors of the partition's source. The slots are the declared fields, the event
-/// timestamp, and the event id if there is one.
-fn compile(plan: &Plan, partition: PartitionId) -> (JsonDecoder, Vec<ViewProjector>) {
-    let source = plan.source(partition.source());
-    let fields = source.into_iter().flat_map(|source| &source.fields).map(|field| field.path.as_slice());
-    let timestamp = source.map(|source| source.event_timestamp.as_slice());
-    let id = source.and_then(|source| source.event_id.as_deref());
-    (JsonDecoder::new(fields.chain(timestamp).chain(id)), ViewProjector::all(plan, partition.source()))
+fn source_of(plan: &Plan, partition: PartitionId) -> &SourcePlan {
+    let Some(source) = plan.source(partition.source()) else {
+        unreachable!("{partition} is read under {}, which does not have its source", plan.index)
+    };
+    source
 }
 
-/// The event id: text, or a number verbatim. `max_before` is the partition's maximum event time before the record.
-fn event_id(field: Option<&DecodedField<'_>>, max_before: Timestamp) -> Result<Option<EventId>, WrongType> {
+/// Builds the extractor and the view projectors of the partition's source.
+fn compile(plan: &Plan, partition: PartitionId) -> (FieldExtractor, Vec<ViewProjector>) {
+    (FieldExtractor::new(source_of(plan, partition), partition), ViewProjector::all(plan, partition.source()))
+}
+
+/// The id of an event. `max_before` is the partition's maximum event time before the record.
+fn event_id(
+    source: &SourcePlan,
+    fields: &[DecodedField<'_>],
+    max_before: Timestamp,
+    faults: &mut FieldFaults,
+) -> Result<Option<EventId>, WrongType> {
+    let slot = source.fields.len() + 1;
+    let Some((plan, field)) = source.event_id.as_ref().zip(fields.get(slot)) else { return Ok(None) };
     match field {
-        None | Some(DecodedField::Missing | DecodedField::Null) => Ok(None),
-        Some(DecodedField::Text(text)) => Ok(Some(EventId::of(text, max_before))),
-        Some(DecodedField::Number(text)) => Ok(Some(EventId::of(text, max_before))),
-        Some(DecodedField::Bool(_) | DecodedField::Composite) => Err(WrongType),
+        _ if field.is_null(&plan.rules) => return Ok(None),
+        DecodedField::Text(text) => return Ok(Some(EventId::of(text, max_before))),
+        _ => {}
     }
+    if let Some(text) = field.key(plan) {
+        return Ok(Some(EventId::of(&text, max_before)));
+    }
+    faults.add(slot, FaultKind::EventId, fields);
+    WrongType(plan.rules.on_error).ignore_if_allowed().map(|()| None)
 }
 
 #[cfg(test)]

@@ -4,12 +4,14 @@
 //! before it runs.
 
 use featuregrid_protocol::expression::{Expression, ValueType};
-use featuregrid_protocol::number::{NumericDomain, ParsedNumber};
+use featuregrid_protocol::number::{self, DEFAULT_DOMAIN, NumericDomain, ParsedNumber};
+use featuregrid_protocol::plan::{FieldRules, FieldSlot, ReadingVersion};
 use featuregrid_protocol::time::Timestamp;
 use smallvec::SmallVec;
 
-use super::json::DecodedField;
-use super::project::WrongType;
+use super::fault::{FaultKind, FieldFaults};
+use super::field::DecodedField;
+use super::project::{ProjectionInput, WrongType};
 use crate::expression::{ExpressionCell, ExpressionInputs, ExpressionRow};
 
 /// Which cells an expression reads.
@@ -28,6 +30,7 @@ pub(super) struct RecordCells<'r> {
     cells: SmallVec<[ExpressionCell<'r>; INLINE_CELLS]>,
     /// Whether a cell was read.
     read: SmallVec<[bool; INLINE_CELLS]>,
+    pub(super) faults: &'r mut FieldFaults,
 }
 
 /// The number of cells stored without allocation; most views use fewer distinct fields.
@@ -35,30 +38,83 @@ const INLINE_CELLS: usize = 16;
 
 impl<'r> RecordCells<'r> {
     #[inline]
-    pub(super) fn new(inputs: &ExpressionInputs) -> Self {
+    pub(super) fn new(inputs: &ExpressionInputs, faults: &'r mut FieldFaults) -> Self {
         let count = inputs.cells().len();
         // Resize in place: moving finished vectors here would also copy their unused capacity.
-        let mut cells = Self { cells: SmallVec::new(), read: SmallVec::new() };
+        let mut cells = Self { cells: SmallVec::new(), read: SmallVec::new(), faults };
         cells.cells.resize(count, ExpressionCell::Null);
         cells.read.resize(count, false);
         cells
     }
 
-    /// Converts the required cells that are not loaded yet.
+    /// Converts the required cells that are not loaded yet. A value of the wrong type becomes a bad cell.
     pub(super) fn load(
         &mut self,
         needs: &RequiredCells,
         inputs: &ExpressionInputs,
-        fields: &'r [DecodedField<'_>],
+        event: &ProjectionInput<'r>,
     ) -> Result<(), WrongType> {
+        let mut result = Ok(());
         for cell in &needs.0 {
-            if !self.read[*cell] {
-                let (slot, of) = inputs.cells()[*cell];
-                self.cells[*cell] = typed(&fields[slot], of)?;
+            if self.read[*cell] {
+                continue;
+            }
+            let (slot, of) = inputs.cells()[*cell];
+            let converted = match (of, &event.fields[slot]) {
+                (_, DecodedField::Missing | DecodedField::Null) => Some(ExpressionCell::Null),
+                (ValueType::Text, DecodedField::Text(text)) => Some(ExpressionCell::Text(text)),
+                (ValueType::Bool, DecodedField::Bool(truth)) => Some(ExpressionCell::Bool(*truth)),
+                (ValueType::Int, _) => self.number(slot, NumericDomain::Int, event),
+                (ValueType::Decimal(scale), _) => self.number(slot, NumericDomain::Decimal(scale), event),
+                (_, field) => by_rules(field, of, &event.source.fields[slot].rules),
+            };
+            if let Some(converted) = converted {
+                self.cells[*cell] = converted;
                 self.read[*cell] = true;
+            } else {
+                // The cell stays unread, so that every expression that needs it gets the error.
+                self.cells[*cell] = ExpressionCell::Bad;
+                self.faults.add(slot, FaultKind::WrongType(of), event.fields);
+                if result != Err(WrongType::REJECTS) {
+                    result = Err(WrongType(event.source.fields[slot].rules.on_error));
+                }
             }
         }
-        Ok(())
+        result
+    }
+
+    #[inline]
+    fn number(
+        &mut self,
+        slot: FieldSlot,
+        domain: NumericDomain,
+        event: &ProjectionInput<'r>,
+    ) -> Option<ExpressionCell<'r>> {
+        let field = &event.fields[slot];
+        let parsed = match field {
+            DecodedField::Number(text) | DecodedField::Text(text) => domain.parse(text),
+            typed => typed.number(domain),
+        };
+        match parsed {
+            ParsedNumber::Unscaled(unscaled) => {
+                if domain == DEFAULT_DOMAIN && event.source.fields[slot].kind.is_none() && loses_digits(field) {
+                    self.faults.add(slot, FaultKind::Rounded, event.fields);
+                }
+                Some(ExpressionCell::Number(unscaled.into()))
+            }
+            ParsedNumber::Bad => {
+                self.faults.add(slot, FaultKind::OutOfRange(domain.into()), event.fields);
+                Some(ExpressionCell::Bad)
+            }
+            ParsedNumber::NotANumber => field.is_null(&event.source.fields[slot].rules).then_some(ExpressionCell::Null),
+        }
+    }
+
+    /// Notes the inputs of a computed key that has no usable value.
+    pub(super) fn blame_key(&mut self, needs: &RequiredCells, inputs: &ExpressionInputs, event: &ProjectionInput<'_>) {
+        for cell in &needs.0 {
+            self.faults.add(inputs.cells()[*cell].0, FaultKind::ComputedKey, event.fields);
+        }
     }
 
     /// The row that expressions run over.
@@ -67,35 +123,30 @@ impl<'r> RecordCells<'r> {
     }
 }
 
-/// Converts a field to the type `of`.
-fn typed<'r>(field: &'r DecodedField<'_>, of: ValueType) -> Result<ExpressionCell<'r>, WrongType> {
-    Ok(match (of, field) {
-        (_, DecodedField::Missing | DecodedField::Null) => ExpressionCell::Null,
-        (ValueType::Bool, DecodedField::Bool(value)) => ExpressionCell::Bool(*value),
-        (ValueType::Text, DecodedField::Text(text)) => ExpressionCell::Text(text),
-        (ValueType::Int, DecodedField::Number(text)) => number(text, NumericDomain::Int)?,
-        (ValueType::Int, DecodedField::Text(text)) => number(text, NumericDomain::Int)?,
-        (ValueType::Decimal(scale), DecodedField::Number(text)) => number(text, NumericDomain::Decimal(scale))?,
-        (ValueType::Decimal(scale), DecodedField::Text(text)) => number(text, NumericDomain::Decimal(scale))?,
-        (ValueType::Timestamp, field) => ExpressionCell::Timestamp(parse_timestamp(field).ok_or(WrongType)?),
-        _ => return Err(WrongType),
+/// The conversions that depend on the rules of a field.
+fn by_rules<'r>(field: &'r DecodedField<'_>, of: ValueType, rules: &FieldRules) -> Option<ExpressionCell<'r>> {
+    let is_lenient = rules.reading == ReadingVersion::Two;
+    Some(match (of, field) {
+        (ValueType::Text, DecodedField::Bytes(bytes)) => ExpressionCell::Text(std::str::from_utf8(bytes).ok()?),
+        (ValueType::Text, DecodedField::Number(text)) if is_lenient => ExpressionCell::Text(text),
+        (ValueType::Text, DecodedField::Bool(truth)) if is_lenient => {
+            ExpressionCell::Text(if *truth { "true" } else { "false" })
+        }
+        _ if field.is_null(rules) => ExpressionCell::Null,
+        (ValueType::Bool, _) => ExpressionCell::Bool(field.truth(rules)?),
+        (ValueType::Timestamp, _) => ExpressionCell::Timestamp(field.timestamp(rules)?),
+        _ => return None,
     })
 }
 
-fn number(text: &str, domain: NumericDomain) -> Result<ExpressionCell<'static>, WrongType> {
-    match domain.parse(text) {
-        ParsedNumber::Unscaled(unscaled) => Ok(ExpressionCell::Number(unscaled.into())),
-        ParsedNumber::Bad => Ok(ExpressionCell::Bad),
-        ParsedNumber::NotANumber => Err(WrongType),
+/// Whether a number has more digits after the point than the type of undeclared numbers.
+fn loses_digits(field: &DecodedField<'_>) -> bool {
+    let scale = usize::from(DEFAULT_DOMAIN.scale());
+    let Some(text) = field.text() else { return false };
+    // Most numbers are decided by their last digits and the byte before those.
+    let Some(mark) = text.bytes().rposition(|byte| !byte.is_ascii_digit()) else { return false };
+    if text.as_bytes()[mark] == b'.' {
+        return text.bytes().skip(mark + 1 + scale).any(|digit| digit != b'0');
     }
-}
-
-/// Parses RFC 3339 text or whole milliseconds since 1970, within the range of printable years.
-#[must_use]
-pub fn parse_timestamp(field: &DecodedField<'_>) -> Option<Timestamp> {
-    match field {
-        DecodedField::Text(text) => Timestamp::parse(text).ok(),
-        DecodedField::Number(text) => Timestamp::from_millis(text.parse().ok()?),
-        DecodedField::Missing | DecodedField::Null | DecodedField::Bool(_) | DecodedField::Composite => None,
-    }
+    number::shortest(&text).is_some_and(|text| text.split_once('.').is_some_and(|(_, fraction)| fraction.len() > scale))
 }

@@ -64,7 +64,13 @@ pub fn write_history(run: &ServingRun, history: &HistoryReader) -> anyhow::Resul
             for _ in 0..FILE_RECORDS {
                 let Some(AppliedRecord { record, applied_at, .. }) = own.peek() else { break };
                 let ReferenceRecord { offset, log_timestamp, admit, ref payload } = *record;
-                let record = decode::RawRecord { offset, log_timestamp, admit, payload: payload.as_deref() };
+                let record = decode::RawRecord {
+                    offset,
+                    log_timestamp,
+                    admit,
+                    payload: payload.as_deref(),
+                    ..decode::RawRecord::default()
+                };
                 // The first record of a new day goes into the next file.
                 if !draft.record(&record, *applied_at) {
                     break;

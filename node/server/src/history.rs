@@ -13,6 +13,7 @@ mod file_builder;
 mod writer;
 mod reader;
 mod encoder;
+mod raw_columns;
 #[cfg(test)]
 mod tests;
 

@@ -30,6 +30,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use featuregrid_actors::decode::RawRecord;
+pub use featuregrid_actors::decode::RecordHeader;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
 use featuregrid_protocol::partitioner;
 use featuregrid_protocol::plan::Plan;
@@ -121,55 +122,16 @@ impl LogError {
     }
 }
 
-/// A record's key and headers, needed only for dead letters.
-#[derive(Clone, Copy)]
-pub struct RecordMetadata<'a> {
-    key: Option<&'a [u8]>,
-    headers: Option<&'a dyn LazyHeaders>,
-}
-
-/// A header of a record: its name, and its value if it has one.
-pub type RecordHeader = (String, Option<Vec<u8>>);
-
-/// Headers that the client has not decoded yet.
-pub trait LazyHeaders {
-    /// All of them, in order.
-    fn list(&self) -> Vec<RecordHeader>;
-}
-
-impl<'a> RecordMetadata<'a> {
-    #[must_use]
-    pub fn new(key: Option<&'a [u8]>, headers: Option<&'a dyn LazyHeaders>) -> Self {
-        Self { key, headers }
-    }
-
-    #[must_use]
-    pub fn key(&self) -> Option<&'a [u8]> {
-        self.key
-    }
-
-    #[must_use]
-    pub fn headers(&self) -> Vec<RecordHeader> {
-        self.headers.map(LazyHeaders::list).unwrap_or_default()
-    }
-}
-
-impl std::fmt::Debug for RecordMetadata<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Origin").field("key", &self.key).field("headers", &self.headers()).finish()
-    }
-}
-
 #[derive(Debug)]
 pub enum LogEvent<'a> {
     /// The next record of a partition, borrowed from the client's memory.
-    Record(PartitionId, RawRecord<'a>, RecordMetadata<'a>),
+    Record(PartitionId, RawRecord<'a>),
     /// All records before this offset were delivered.
     End(PartitionId, Offset),
 }
 
 /// A record to append.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewRecord {
     pub source: SourceId,
     /// Decides the partition, as Kafka's own producers do (murmur2); without a key, the payload does.
@@ -180,6 +142,9 @@ pub struct NewRecord {
     pub admit: bool,
     /// `None` is a tombstone.
     pub payload: Option<Vec<u8>>,
+    pub headers: Vec<RecordHeader>,
+    /// Takes precedence over the key, if the topic has this partition.
+    pub partition: Option<u32>,
 }
 
 impl NewRecord {
@@ -187,7 +152,8 @@ impl NewRecord {
     #[must_use]
     pub fn partition(&self, partitions: u32) -> u32 {
         let decides = self.key.as_deref().or(self.payload.as_deref());
-        partitioner::partition(decides.unwrap_or_default(), partitions)
+        let fixed = self.partition.filter(|number| *number < partitions);
+        fixed.unwrap_or_else(|| partitioner::partition(decides.unwrap_or_default(), partitions))
     }
 }
 

@@ -167,7 +167,8 @@ fn read_events(
     for line in lines(path)? {
         let (line, text) = line?;
         let payload = Some(text.as_bytes()).filter(|text| *text != b"null");
-        let record = RawRecord { offset: line as u64, log_timestamp: Timestamp::MAX, admit, payload };
+        let record =
+            RawRecord { offset: line as u64, log_timestamp: Timestamp::MAX, admit, payload, ..RawRecord::default() };
         interpreter.record(&record);
         let Some(chunk) = interpreter.cut() else { continue };
         // Deduplicate in arrival order: the first line with an id counts, regardless of its event time.

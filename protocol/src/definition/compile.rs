@@ -21,7 +21,7 @@ use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::ids::{ControlIndex, SourceId};
 use crate::limits;
-use crate::plan::{FieldKind, FieldPlan, Plan, SourcePlan};
+use crate::plan::{Plan, SourcePlan};
 
 /// Returns `None` if a required part is missing. Errors are added to `errors`.
 pub(super) fn plan(
@@ -119,28 +119,20 @@ fn find_source(view: &ViewDraft, sources: &[Option<&SourceDraft>], errors: &mut 
 
 fn source_plan(draft: &SourceDraft) -> Option<SourcePlan> {
     let declared = |field: &super::draft::FieldDraft| match &field.origin {
-        super::draft::FieldOrigin::Path(path) => {
-            Some(FieldPlan { name: field.name.value.clone(), path: path.clone(), kind: declared_kind(field) })
-        }
+        super::draft::FieldOrigin::Path(field) => Some(field.clone()),
         super::draft::FieldOrigin::Computed(_) => None,
     };
     Some(SourcePlan {
         name: draft.name.value.clone(),
         topic: draft.topic.as_ref().map(|word: &LocatedText| word.value.clone())?,
         fields: draft.fields.iter().flatten().filter_map(declared).collect(),
+        reading: draft.reading.value,
         event_timestamp: draft.event_timestamp.as_ref()?.value.clone(),
-        event_id: draft.event_id.as_ref().map(|path| path.value.clone()),
+        event_id: draft.event_id.as_ref().map(|id| id.value.clone()),
         allowed_lateness: draft.allowed_lateness.value,
         max_skew: draft.max_skew.value,
         slack: draft.slack.value,
         lateness_clock: draft.lateness_clock.value,
         late_policy: draft.late_policy,
     })
-}
-
-fn declared_kind(field: &super::draft::FieldDraft) -> Option<FieldKind> {
-    match field.declared {
-        super::draft::DeclaredType::Kind(kind) => Some(kind),
-        super::draft::DeclaredType::Undeclared | super::draft::DeclaredType::Invalid => None,
-    }
 }

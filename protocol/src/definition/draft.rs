@@ -1,6 +1,7 @@
 //! The draft: a syntax-checked definitions file with locations and unresolved names. Invalid parts are reported and
-//! omitted. `source`, `view` and `window` parse their sections.
+//! omitted. `source`, `field`, `view` and `window` parse their sections.
 
+mod field;
 mod source;
 mod view;
 mod window;
@@ -11,7 +12,7 @@ use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText, TextLocation};
 use crate::expression::{self, ExpressionText, SyntaxTree};
 use crate::limits;
-use crate::plan::{FieldKind, LatePolicy, LatenessClock, Operator, Window, WindowShift};
+use crate::plan::{FieldKind, FieldPlan, LatePolicy, LatenessClock, Operator, ReadingVersion, Window, WindowShift};
 use crate::time::Span;
 
 /// The whole file.
@@ -37,8 +38,9 @@ pub(super) struct SourceDraft {
     pub(super) topic: Option<LocatedText>,
     /// `None` where the section could not be read.
     pub(super) fields: Option<Vec<FieldDraft>>,
-    pub(super) event_timestamp: Option<LocatedValue<Vec<String>>>,
-    pub(super) event_id: Option<LocatedValue<Vec<String>>>,
+    pub(super) reading: LocatedValue<ReadingVersion>,
+    pub(super) event_timestamp: Option<LocatedValue<FieldPlan>>,
+    pub(super) event_id: Option<LocatedValue<FieldPlan>>,
     /// If omitted: the default, located at the source's name.
     pub(super) allowed_lateness: LocatedValue<Span>,
     pub(super) max_skew: LocatedValue<Span>,
@@ -56,8 +58,8 @@ pub(super) struct FieldDraft {
 
 #[derive(Debug)]
 pub(super) enum FieldOrigin {
-    /// A path in the payload.
-    Path(Vec<String>),
+    /// A path in the record.
+    Path(FieldPlan),
     /// An expression over other fields; `None` if it is invalid.
     Computed(Option<SyntaxTree>),
 }
@@ -154,12 +156,14 @@ const ENTITY: SectionKeys = SectionKeys { known: &["join_keys"], unsupported: &[
 
 /// All sections with fixed keys, by their name in the schema.
 #[cfg(test)]
-pub(super) const SECTIONS: [(&str, &SectionKeys); 15] = [
+pub(super) const SECTIONS: [(&str, &SectionKeys); 17] = [
     ("file", &FILE),
     ("entity", &ENTITY),
     ("source", &source::SOURCE),
     ("kafka", &source::KAFKA),
-    ("field", &source::FIELD),
+    ("field", &field::FIELD),
+    ("event_timestamp", &field::EVENT_TIMESTAMP),
+    ("event_id", &field::EVENT_ID),
     ("view", &view::VIEW),
     ("derived", &view::DERIVED),
     ("feature", &view::FEATURE),

@@ -7,7 +7,7 @@ use super::v1::{
     DataType, Description, ServiceDescription, SourceDescription, SourceField, TypedName, ViewDescription,
 };
 use crate::expression::ValueType;
-use crate::plan::{Plan, ResultType, ServicePlan, ServiceResult, SourcePlan, ViewPlan};
+use crate::plan::{FieldPlan, Plan, RecordPart, ResultType, ServicePlan, ServiceResult, SourcePlan, ViewPlan};
 
 impl From<&Plan> for Description {
     fn from(plan: &Plan) -> Self {
@@ -21,14 +21,20 @@ impl From<&Plan> for Description {
 }
 
 fn describe_source(id: u32, source: &SourcePlan) -> SourceDescription {
-    let fields = source.fields.iter().map(|field| SourceField { name: field.name.clone(), path: field.path.clone() });
     SourceDescription {
         id,
         name: source.name.clone(),
-        fields: fields.collect(),
-        event_timestamp: Some(SourceField { name: "event_timestamp".to_owned(), path: source.event_timestamp.clone() }),
-        event_id: source.event_id.clone().map(|path| SourceField { name: "event_id".to_owned(), path }),
+        fields: source.fields.iter().map(describe_field).collect(),
+        event_timestamp: Some(describe_field(&source.event_timestamp)),
+        event_id: source.event_id.as_ref().map(describe_field),
     }
+}
+
+/// The path is empty unless it consists of names in the payload.
+fn describe_field(field: &FieldPlan) -> SourceField {
+    let names: Option<Vec<String>> = field.path.iter().map(|step| step.name().map(str::to_owned)).collect();
+    let path = names.filter(|_| field.from == RecordPart::Payload).unwrap_or_default();
+    SourceField { name: field.name.clone(), path }
 }
 
 fn describe_view(plan: &Plan, view: &ViewPlan) -> ViewDescription {

@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use featuregrid_protocol::plan::PathStep;
 use serde_json::value::RawValue;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,10 +32,10 @@ impl<'a> ReferenceJson<'a> {
     }
 
     /// The value at a path, or null if it is missing. The last of duplicate names wins.
-    pub(crate) fn at(&self, path: &[String]) -> ReferenceJson<'a> {
-        let Some((name, rest)) = path.split_first() else { return self.clone() };
+    pub(crate) fn at(&self, path: &[PathStep]) -> ReferenceJson<'a> {
+        let Some((step, rest)) = path.split_first() else { return self.clone() };
         let ReferenceJson::Object(members) = self else { return ReferenceJson::Null };
-        match members.iter().rev().find(|(member, _)| member == name) {
+        match members.iter().rev().find(|(member, _)| step.name() == Some(member)) {
             Some((_, text)) => ReferenceJson::value(text).at(rest),
             None => ReferenceJson::Null,
         }

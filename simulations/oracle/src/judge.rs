@@ -115,7 +115,7 @@ pub(crate) fn classify(
         return refused(ReferenceVerdict::DeadLettered);
     }
     let Some(json) = ReferenceJson::object(payload) else { return refused(ReferenceVerdict::DeadLettered) };
-    let Some(ts) = timestamp::read(&json.at(&source.event_timestamp)) else {
+    let Some(ts) = timestamp::read(&json.at(&source.event_timestamp.path)) else {
         return refused(ReferenceVerdict::DeadLettered);
     };
     let ahead = i128::from(ts.0) - i128::from(record.log_timestamp.0);
@@ -132,7 +132,7 @@ pub(crate) fn classify(
     }
     let fields = ReferenceFields::new(source, &json);
     let at = Position { partition, offset: record.offset };
-    let id = source.event_id.as_ref().map_or(Ok(None), |path| field::id(&json.at(path)));
+    let id = source.event_id.as_ref().map_or(Ok(None), |id| field::id(&json.at(&id.path)));
     let mut views = Vec::new();
     for view in plan.views.iter().filter(|view| view.source == partition.source()) {
         match row(view, &fields, ts, at, &id) {

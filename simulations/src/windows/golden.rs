@@ -257,7 +257,13 @@ impl GoldenNode {
             let interpreter = interpreters.get_mut(&partition).ok_or_else(unknown)?;
             let payload = payload.as_ref().map(String::as_bytes);
             let log_timestamp = Timestamp(*log_timestamp);
-            interpreter.record(&RawRecord { offset: *offset, log_timestamp, admit: false, payload });
+            interpreter.record(&RawRecord {
+                offset: *offset,
+                log_timestamp,
+                admit: false,
+                payload,
+                ..RawRecord::default()
+            });
             if let Some(chunk) = interpreter.cut() {
                 shard.apply(&chunk.into_local_frame(partition), &ranges);
             }

@@ -8,8 +8,8 @@ use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{
     AccumulatorSet, CalendarUnit, CalendarWindow, ColumnPlan, ConstantValue, DerivedFeature, ExponentialDecay,
     FeaturePlan, FieldKind, FieldPlan, JoinKey, LadderLevel, LadderPlan, LatePolicy, LatenessClock, Measure,
-    MeasureType, Operator, OperatorArgument, Plan, RequestValue, ResultType, SessionWindow, SourcePlan, ViewPlan,
-    Window, WindowShift,
+    MeasureType, Operator, OperatorArgument, Plan, ReadingVersion, RequestValue, ResultType, SessionWindow, SourcePlan,
+    ViewPlan, Window, WindowShift,
 };
 use featuregrid_protocol::request::TypedRequestValue;
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -100,7 +100,7 @@ pub fn draw(random: &mut RandomStream, extent: &CaseParameters) -> Vec<Arc<Plan>
         if index > 0 && random.chance(200) {
             // A definitions change may enable or disable event ids.
             let id = &mut plan.sources[0].event_id;
-            *id = if id.is_some() { None } else { Some(vec!["id".into()]) };
+            *id = if id.is_some() { None } else { Some(FieldPlan::plain("event_id", &["id"], None)) };
         }
         for view in &mut plan.views {
             if index > 0 && random.chance(300) {
@@ -130,14 +130,15 @@ fn source(at: u64, extent: &CaseParameters, random: &mut RandomStream) -> Source
         name: format!("source_{at}"),
         topic: format!("topic_{at}"),
         fields: vec![
-            field("user", &["payload", "user"], None),
-            field("amount", &["payload", "amount"], Some(FieldKind::Number(NumericDomain::Decimal(2)))),
-            field("kind", &["kind"], None),
-            field("vip", &["payload", "vip"], Some(FieldKind::Bool)),
-            field("shop", &["payload", "shop"], None),
+            FieldPlan::plain("user", &["payload", "user"], None),
+            FieldPlan::plain("amount", &["payload", "amount"], Some(FieldKind::Number(NumericDomain::Decimal(2)))),
+            FieldPlan::plain("kind", &["kind"], None),
+            FieldPlan::plain("vip", &["payload", "vip"], Some(FieldKind::Bool)),
+            FieldPlan::plain("shop", &["payload", "shop"], None),
         ],
-        event_timestamp: vec!["ts".into()],
-        event_id: random.chance(800).then(|| vec!["id".into()]),
+        reading: ReadingVersion::One,
+        event_timestamp: FieldPlan::plain("event_timestamp", &["ts"], None),
+        event_id: random.chance(800).then(|| FieldPlan::plain("event_id", &["id"], None)),
         allowed_lateness,
         max_skew: Span::seconds(5),
         slack: allowed_lateness + Span::seconds(random.between(0, 10)),
@@ -154,10 +155,6 @@ fn lateness(least: Span, extent: &CaseParameters, random: &mut RandomStream) -> 
         1 => Span(random.between(least.0, extent.behind.0)),
         _ => Span(extent.longest.0.saturating_mul(2).max(least.0)),
     }
-}
-
-fn field(name: &str, path: &[&str], kind: Option<FieldKind>) -> FieldPlan {
-    FieldPlan { name: name.into(), path: path.iter().map(|step| (*step).to_owned()).collect(), kind }
 }
 
 /// One of the filters, or none.

@@ -60,7 +60,13 @@ impl ProductPipeline {
     /// Decodes a record; its rows are applied at the next cut.
     pub fn record(&mut self, partition: PartitionId, record: &ReferenceRecord) {
         let ReferenceRecord { offset, log_timestamp, admit, ref payload } = *record;
-        let record = decode::RawRecord { offset, log_timestamp, admit, payload: payload.as_deref() };
+        let record = decode::RawRecord {
+            offset,
+            log_timestamp,
+            admit,
+            payload: payload.as_deref(),
+            ..decode::RawRecord::default()
+        };
         let outcome = self.interpreter(partition).record(&record);
         self.outcomes.records += 1;
         *match outcome {

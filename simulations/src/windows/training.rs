@@ -99,7 +99,13 @@ fn history(
     sorted.sort_by_key(|(step, _)| step.partition);
     for (LogStep { partition, record, .. }, applied_at) in sorted {
         let ReferenceRecord { offset, log_timestamp, admit, ref payload } = *record;
-        let record = decode::RawRecord { offset, log_timestamp, admit, payload: payload.as_deref() };
+        let record = decode::RawRecord {
+            offset,
+            log_timestamp,
+            admit,
+            payload: payload.as_deref(),
+            ..decode::RawRecord::default()
+        };
         history.record(*partition, &record, Some(*applied_at)).map_err(|error| error.to_string())?;
     }
     Ok(history)

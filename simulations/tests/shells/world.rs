@@ -224,7 +224,13 @@ impl ActorWorld {
                 let offset = record.offset;
                 let log_timestamp = record.timestamp;
                 let admit = record.admit;
-                reading.record(&decode::RawRecord { offset, log_timestamp, admit, payload });
+                reading.record(&decode::RawRecord {
+                    offset,
+                    log_timestamp,
+                    admit,
+                    payload,
+                    ..decode::RawRecord::default()
+                });
             }
             reading.advance_to(next);
             frames.extend(reading.cut().map(|chunk| chunk.into_local_frame(*partition)));

@@ -5,13 +5,16 @@ use serde_json::Value;
 
 use super::*;
 
-fn paths() -> Vec<Vec<String>> {
-    ["a", "b.c", "b.d.e", "a.b", "f"].iter().map(|path| path.split('.').map(str::to_owned).collect()).collect()
+fn paths() -> Vec<Vec<PathStep>> {
+    ["a", "b.c", "b.d.e", "a.b", "f"]
+        .iter()
+        .map(|path| path.split('.').map(|name| PathStep::Name(name.into())).collect())
+        .collect()
 }
 
 fn decode(payload: &str) -> Option<Vec<DecodedField<'_>>> {
     let paths = paths();
-    let decoder = JsonDecoder::new(paths.iter().map(Vec::as_slice));
+    let decoder = JsonDecoder::new(paths.iter().map(|path| Some(path.as_slice())), ReadingVersion::One);
     let mut fields = Vec::new();
     decoder.decode(payload.as_bytes(), &mut fields).then_some(fields)
 }
@@ -19,17 +22,17 @@ fn decode(payload: &str) -> Option<Vec<DecodedField<'_>>> {
 #[test]
 fn numbers_stay_text_and_escapes_are_read() {
     let fields = decode(r#"{"a":0.10,"b":{"c":"x\"y","d":{"e":null}},"f":[1,{"a":2}],"z":{"a":1}}"#).unwrap();
-    assert_eq!(fields[0], DecodedField::Number("0.10"));
+    assert_eq!(fields[0], DecodedField::Number("0.10".into()));
     assert_eq!(fields[1], DecodedField::Text("x\"y".into()));
     assert_eq!(fields[2], DecodedField::Null);
     assert_eq!(fields[3], DecodedField::Missing);
-    assert_eq!(fields[4], DecodedField::Composite);
+    assert_eq!(fields[4], DecodedField::Composite(r#"[1,{"a":2}]"#.into()));
 }
 
 #[test]
 fn last_repeated_key_replaces_the_whole_subtree() {
     let fields = decode(r#"{"b":{"c":1,"d":{"e":2}},"b":{"c":3}}"#).unwrap();
-    assert_eq!(fields[1], DecodedField::Number("3"));
+    assert_eq!(fields[1], DecodedField::Number("3".into()));
     assert_eq!(fields[2], DecodedField::Missing);
     let fields = decode(r#"{"a":{"b":1},"a":true}"#).unwrap();
     assert_eq!((&fields[0], &fields[3]), (&DecodedField::Bool(true), &DecodedField::Missing));
@@ -54,7 +57,7 @@ fn undeclared_fields_are_validated_too() {
     ] {
         assert_eq!(decode(payload), None, "{payload}");
     }
-    let decoder = JsonDecoder::new([]);
+    let decoder = JsonDecoder::new([], ReadingVersion::One);
     assert!(!decoder.decode(b"{\"z\":\"\xff\"}", &mut Vec::new()));
     for payload in [r#"{"z":"\ud83d\ude00\\ud800"}"#, r#"{"z":1e999,"a":1e999,"b":1e999}"#, r#"{"b":{"d":-1e400}}"#] {
         assert!(decode(payload).is_some(), "{payload}");
@@ -85,13 +88,13 @@ proptest! {
         let fields = decode(&text);
         prop_assert_eq!(fields.is_some(), tree.is_object());
         for (path, field) in paths().iter().zip(fields.unwrap_or_default()) {
-            let found = path.iter().try_fold(&tree, |node, name| node.as_object()?.get(name));
+            let found = path.iter().try_fold(&tree, |node, step| node.as_object()?.get(step.name()?));
             match (found, field) {
                 (None, DecodedField::Missing) | (Some(Value::Null), DecodedField::Null) => {}
                 (Some(Value::Bool(want)), DecodedField::Bool(got)) => prop_assert_eq!(*want, got),
                 (Some(Value::Number(want)), DecodedField::Number(got)) => prop_assert_eq!(want.to_string(), got),
                 (Some(Value::String(want)), DecodedField::Text(got)) => prop_assert_eq!(want, &got),
-                (Some(Value::Array(_) | Value::Object(_)), DecodedField::Composite) => {}
+                (Some(Value::Array(_) | Value::Object(_)), DecodedField::Composite(_)) => {}
                 (want, got) => prop_assert!(false, "{want:?} {got:?}"),
             }
         }

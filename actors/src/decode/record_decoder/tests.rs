@@ -7,7 +7,7 @@ use featuregrid_protocol::ids::{ColumnId, ControlIndex, SourceId, ViewId};
 use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{
     AccumulatorSet, ColumnPlan, FieldPlan, JoinKey, LadderLevel, LadderPlan, LatePolicy, LatenessClock, Measure,
-    MeasureType, SourcePlan, ViewPlan,
+    MeasureType, ReadingVersion, SourcePlan, ViewPlan,
 };
 use featuregrid_protocol::time::Span;
 
@@ -48,7 +48,7 @@ fn view(name: &str, id: u64, filter: Option<Expression>, key: usize) -> ViewPlan
 
 /// Views `user` (all) and `shop` (where kind == "buy"), timestamps in `t`.
 fn plan() -> Arc<Plan> {
-    let field = |name: &str| FieldPlan { name: name.to_owned(), path: vec![name.to_owned()], kind: None };
+    let field = |name: &str| FieldPlan::plain(name, &[name], None);
     let fields =
         [("user", ValueType::Text), ("shop", ValueType::Text), ("amount", ValueType::Int), ("kind", ValueType::Text)];
     let buys = read("kind == 'buy'", &fields, true).unwrap();
@@ -59,7 +59,8 @@ fn plan() -> Arc<Plan> {
             name: "s".to_owned(),
             topic: "s".to_owned(),
             fields: ["user", "shop", "amount", "kind"].map(field).to_vec(),
-            event_timestamp: vec!["t".to_owned()],
+            reading: ReadingVersion::One,
+            event_timestamp: FieldPlan::plain("event_timestamp", &["t"], None),
             event_id: None,
             allowed_lateness: Span::seconds(10),
             max_skew: Span::seconds(60),
@@ -77,8 +78,13 @@ fn start() -> RecordDecoder {
 }
 
 fn classify(decoder: &mut RecordDecoder, offset: Offset, payload: &str) -> RecordOutcome {
-    let record =
-        RawRecord { offset, log_timestamp: Timestamp(100_000_000), admit: false, payload: Some(payload.as_bytes()) };
+    let record = RawRecord {
+        offset,
+        log_timestamp: Timestamp(100_000_000),
+        admit: false,
+        payload: Some(payload.as_bytes()),
+        ..RawRecord::default()
+    };
     decoder.record(&record).unwrap()
 }
 
@@ -118,7 +124,8 @@ fn each_record_has_exactly_one_outcome() {
 #[test]
 fn tombstones_and_repeats_count_once() {
     let mut decoder = start();
-    let tombstone = RawRecord { offset: 4, log_timestamp: Timestamp(0), admit: false, payload: None };
+    let tombstone =
+        RawRecord { offset: 4, log_timestamp: Timestamp(0), admit: false, payload: None, ..RawRecord::default() };
     assert_eq!(decoder.record(&tombstone), Some(RecordOutcome::Tombstone));
     assert_eq!(decoder.record(&tombstone), None);
     decoder.advance_to(9);

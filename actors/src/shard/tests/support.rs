@@ -12,9 +12,9 @@ use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::limits::ID_OFFSETS_MAX;
 use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{
-    AccumulatorSet, CalendarUnit, CalendarWindow, ColumnPlan, ExponentialDecay, FeaturePlan, JoinKey, LadderLevel,
-    LadderPlan, LatePolicy, LatenessClock, Measure, MeasureType, Operator, OperatorArgument, Plan, SessionWindow,
-    SourcePlan, VarianceKind, ViewPlan, Window, WindowShift,
+    AccumulatorSet, CalendarUnit, CalendarWindow, ColumnPlan, ExponentialDecay, FeaturePlan, FieldPlan, JoinKey,
+    LadderLevel, LadderPlan, LatePolicy, LatenessClock, Measure, MeasureType, Operator, OperatorArgument, Plan,
+    ReadingVersion, SessionWindow, SourcePlan, VarianceKind, ViewPlan, Window, WindowShift,
 };
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition, PartitionPositions, ViewCounters};
 use featuregrid_protocol::range::{RangeId, RangeSet};
@@ -64,7 +64,8 @@ pub(super) fn source(slack: Span, max_skew: Span) -> SourcePlan {
         name: "events".into(),
         topic: "events".into(),
         fields: Vec::new(),
-        event_timestamp: vec!["ts".into()],
+        reading: ReadingVersion::One,
+        event_timestamp: FieldPlan::plain("event_timestamp", &["ts"], None),
         event_id: None,
         allowed_lateness: ALLOWED_LATENESS,
         max_skew,

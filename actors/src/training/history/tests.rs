@@ -47,7 +47,7 @@ fn event(
 ) -> Result<RecordOutcome, TrainingHistoryError> {
     let payload = format!(r#"{{"user_id":"{user}","ts":{offset},"id":{}}}"#, offset / 2);
     let payload = Some(payload.as_bytes());
-    let record = RawRecord { offset, log_timestamp: Timestamp(0), admit: false, payload };
+    let record = RawRecord { offset, log_timestamp: Timestamp(0), admit: false, payload, ..RawRecord::default() };
     history.record(P0, &record, applied_at.map(Timestamp))
 }
 
@@ -80,7 +80,7 @@ fn incomparable_tokens_are_evaluated_correctly() {
     for offset in [0, 2, 4] {
         event(&mut history, "u1", offset, None).unwrap();
         let payload = Some(&br#"{"user_id":"u1","ts":0}"#[..]);
-        let record = RawRecord { offset, log_timestamp: Timestamp(0), admit: false, payload };
+        let record = RawRecord { offset, log_timestamp: Timestamp(0), admit: false, payload, ..RawRecord::default() };
         history.record(other, &record, None).unwrap();
     }
     assert_eq!(counts(history), [3, 2, 5, 0, 2].map(|count| if count == 0 { Value::Null } else { Value::Int(count) }));
@@ -100,7 +100,8 @@ fn invalid_input_and_exceeded_budget_are_rejected() {
     let early = event(&mut history, "u1", 4, Some(8)).unwrap_err();
     assert!(matches!(early, TrainingHistoryError::AppliedOutOfOrder { offset: 4, .. }), "{early}");
     let foreign = PartitionId::of(SourceId(7), 0).unwrap();
-    let record = RawRecord { offset: 0, log_timestamp: Timestamp(0), admit: false, payload: None };
+    let record =
+        RawRecord { offset: 0, log_timestamp: Timestamp(0), admit: false, payload: None, ..RawRecord::default() };
     assert_eq!(history.record(foreign, &record, None), Err(TrainingHistoryError::UnknownSource(foreign)));
     let queries = history_with_queries(TrainingMode::AsHappened, &at).queries;
     let budget = queries.bytes() + 100;

@@ -40,6 +40,7 @@ pub fn history(plan: &Arc<Plan>, events: u64) -> Result<HistoryBenchReport, Even
             log_timestamp: *log_timestamp,
             admit: false,
             payload: payload.as_deref(),
+            ..RawRecord::default()
         })
     };
     let begin = cpu::used();

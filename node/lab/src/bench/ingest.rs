@@ -141,7 +141,7 @@ pub fn read(brokers: &str, topic: &str, stage: IngestBenchStage) -> anyhow::Resu
     let mut rows = 0;
     while partitions.iter().any(|(partition, state)| state.next < ends.get(*partition)) {
         reader.poll(Duration::from_millis(100), &mut |event| match event {
-            LogEvent::Record(partition, record, _) => {
+            LogEvent::Record(partition, record) => {
                 events += 1;
                 let Some(state) = partitions.get_mut(&partition) else { return };
                 state.next = record.offset + 1;

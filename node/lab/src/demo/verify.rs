@@ -94,7 +94,7 @@ pub fn read_log(log: &dyn EventLog, history: &ActivationHistory, v: &OffsetVecto
     let mut wrong = None;
     while from.iter().any(|(partition, next)| *next < v.get(*partition)) {
         reader.poll(Duration::from_millis(100), &mut |event| match event {
-            LogEvent::Record(partition, record, _) => {
+            LogEvent::Record(partition, record) => {
                 from.insert(partition, record.offset + 1);
                 let payload = record.payload.map(<[u8]>::to_vec);
                 let offset = record.offset;

@@ -34,7 +34,13 @@ fn records() -> Vec<GeneratedRecord> {
 fn read(decoder: &mut PartitionDecoder, records: &[GeneratedRecord], until: Offset) {
     for offset in decoder.next()..until {
         let GeneratedRecord { log_timestamp, payload, .. } = &records[offset as usize];
-        let record = RawRecord { offset, log_timestamp: *log_timestamp, admit: false, payload: payload.as_deref() };
+        let record = RawRecord {
+            offset,
+            log_timestamp: *log_timestamp,
+            admit: false,
+            payload: payload.as_deref(),
+            ..RawRecord::default()
+        };
         decoder.record(&record);
     }
     decoder.cut();

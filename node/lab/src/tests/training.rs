@@ -214,7 +214,13 @@ fn days_that_cannot_count_are_not_read() {
         let mut draft = HistoryFileBuilder::new(&plan, partition, chain.end(), usize::MAX).unwrap();
         for (offset, (at, id)) in (0..).zip(&events).skip(chain.end().next as usize) {
             let payload = format!(r#"{{"user_id":"u1","amount":1,"ts":"{at}","id":"{id}"}}"#);
-            let record = RawRecord { offset, log_timestamp: *at, admit: false, payload: Some(payload.as_bytes()) };
+            let record = RawRecord {
+                offset,
+                log_timestamp: *at,
+                admit: false,
+                payload: Some(payload.as_bytes()),
+                ..RawRecord::default()
+            };
             if !draft.record(&record, *at) {
                 break;
             }

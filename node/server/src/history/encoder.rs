@@ -10,11 +10,11 @@ use arrow_array::builder::{
 };
 use arrow_array::{ArrayRef, RecordBatch};
 use arrow_schema::{ArrowError, DataType, Field as Column, Schema, SchemaRef, TimeUnit};
-use featuregrid_actors::decode::{DecodedField, ParsedRecord, parse_timestamp};
+use featuregrid_actors::decode::{DecodedField, ParsedRecord, RawRecord};
 use featuregrid_protocol::history::{HistoryFileMetadata, METADATA_KEY};
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::number::{NumericDomain, ParsedNumber};
-use featuregrid_protocol::plan::{FieldKind, SourcePlan};
+use featuregrid_protocol::plan::{FieldKind, FieldPlan, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
 use parquet::arrow::ArrowWriter;
 use parquet::basic::{Compression, Encoding, ZstdLevel};
@@ -22,6 +22,8 @@ use parquet::errors::ParquetError;
 use parquet::file::metadata::KeyValue;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::ColumnPath;
+
+use super::raw_columns::RawColumns;
 
 /// Rows handed to the writer at a time.
 const BATCH_ROWS: usize = 8192;
@@ -65,7 +67,8 @@ pub(super) struct EventEncoder {
     log_timestamp: TimestampMicrosecondBuilder,
     applied_at: TimestampMicrosecondBuilder,
     admit: BooleanBuilder,
-    payload: StringBuilder,
+    raw: RawColumns,
+    declared: Vec<FieldPlan>,
     rows: usize,
     payload_bytes: usize,
     /// The approximate encoded size of the flushed batches.
@@ -107,8 +110,8 @@ impl EventEncoder {
             Column::new("log_timestamp", timestamp_type(), true),
             Column::new("applied_at", timestamp_type(), false),
             Column::new("admit", DataType::Boolean, false),
-            Column::new("payload", DataType::Utf8, false),
         ]);
+        columns.extend(RawColumns::schema(source));
         let schema = Arc::new(Schema::new(columns));
         Ok(Self {
             writer: ArrowWriter::try_new(Vec::new(), Arc::clone(&schema), Some(properties()?))?,
@@ -123,7 +126,8 @@ impl EventEncoder {
             log_timestamp: timestamp_builder(),
             applied_at: timestamp_builder(),
             admit: BooleanBuilder::new(),
-            payload: StringBuilder::new(),
+            raw: RawColumns::new(),
+            declared: source.fields.clone(),
             rows: 0,
             payload_bytes: 0,
             bytes: 0,
@@ -135,22 +139,21 @@ impl EventEncoder {
         &mut self,
         event: &ParsedRecord<'_>,
         applied_at: Timestamp,
-        payload: &[u8],
+        record: &RawRecord<'_>,
     ) -> Result<(), ParquetError> {
         for (slot, builder) in &mut self.fields {
-            builder.push(&event.fields[*slot]);
+            builder.push(&event.fields[*slot], &self.declared[*slot]);
         }
-        // An accepted event has an event time and is valid UTF-8.
+        // An accepted event has an event time.
         self.event_timestamp.append_value(event.event_time.unwrap_or(Timestamp::MIN).0);
-        self.payload.append_value(String::from_utf8_lossy(payload));
-        self.event_id.append_option(self.id_slot.and_then(|slot| text(&event.fields[slot])));
+        self.event_id.append_option(self.id_slot.and_then(|slot| event.fields[slot].text()));
         self.partitions.append_value(self.partition);
         self.offset.append_value(event.offset as i64);
         self.log_timestamp.append_option(Some(event.log_timestamp.0).filter(|at| *at < Timestamp::MAX.0));
         self.applied_at.append_value(applied_at.0);
         self.admit.append_value(event.admit);
         self.rows += 1;
-        self.payload_bytes += payload.len();
+        self.payload_bytes += self.raw.push(record);
         if self.rows == BATCH_ROWS || self.payload_bytes >= BATCH_BYTES { self.flush_batch() } else { Ok(()) }
     }
 
@@ -169,8 +172,8 @@ impl EventEncoder {
             Arc::new(self.log_timestamp.finish()),
             Arc::new(self.applied_at.finish()),
             Arc::new(self.admit.finish()),
-            Arc::new(self.payload.finish()),
         ]);
+        columns.extend(self.raw.finish());
         (self.rows, self.payload_bytes) = (0, 0);
         self.writer.write(&RecordBatch::try_new(Arc::clone(&self.schema), columns)?)?;
         self.bytes = self.writer.bytes_written() + self.writer.in_progress_size();
@@ -212,15 +215,13 @@ impl ColumnBuilder {
         }
     }
 
-    fn push(&mut self, field: &DecodedField<'_>) {
+    fn push(&mut self, field: &DecodedField<'_>, plan: &FieldPlan) {
         match self {
-            Self::Text(builder) => builder.append_option(text(field)),
-            Self::Bool(builder) => {
-                builder.append_option(if let DecodedField::Bool(truth) = field { Some(*truth) } else { None })
-            }
+            Self::Text(builder) => builder.append_option(field.text().or_else(|| field.key(plan))),
+            Self::Bool(builder) => builder.append_option(field.truth(&plan.rules)),
             Self::Int(builder) => builder.append_option(number(field, NumericDomain::Int)),
             Self::Decimal(domain, builder) => builder.append_option(number(field, *domain).map(i128::from)),
-            Self::Timestamp(builder) => builder.append_option(parse_timestamp(field).map(|time| time.0)),
+            Self::Timestamp(builder) => builder.append_option(field.timestamp(&plan.rules).map(|time| time.0)),
         }
     }
 
@@ -235,17 +236,8 @@ impl ColumnBuilder {
     }
 }
 
-/// Text, and numbers as they are written: a key may be either.
-fn text<'a>(field: &'a DecodedField<'_>) -> Option<&'a str> {
-    match field {
-        DecodedField::Text(text) => Some(text),
-        DecodedField::Number(text) => Some(text),
-        DecodedField::Missing | DecodedField::Null | DecodedField::Bool(_) | DecodedField::Composite => None,
-    }
-}
-
 fn number(field: &DecodedField<'_>, domain: NumericDomain) -> Option<i64> {
-    match domain.parse(text(field)?) {
+    match field.number(domain) {
         ParsedNumber::Unscaled(unscaled) => Some(unscaled),
         ParsedNumber::Bad | ParsedNumber::NotANumber => None,
     }
@@ -264,9 +256,10 @@ fn properties() -> Result<WriterProperties, ParquetError> {
             .set_column_encoding(column, Encoding::DELTA_BINARY_PACKED);
     }
     // Payloads are unique, so neither a dictionary nor min/max statistics help.
-    let payload = ColumnPath::from("payload");
-    properties = properties
-        .set_column_dictionary_enabled(payload.clone(), false)
-        .set_column_statistics_enabled(payload, EnabledStatistics::None);
+    for column in ["payload", "payload_bytes"].map(ColumnPath::from) {
+        properties = properties
+            .set_column_dictionary_enabled(column.clone(), false)
+            .set_column_statistics_enabled(column, EnabledStatistics::None);
+    }
     Ok(properties.build())
 }

@@ -53,7 +53,7 @@ impl HistoryFileBuilder {
         let encoder = &mut self.encoder;
         let failed = &mut self.failed;
         let step = self.passage.record(record, applied_at, |event, applied| {
-            *failed = encoder.push(event, applied, record.payload.unwrap_or_default()).err();
+            *failed = encoder.push(event, applied, record).err();
         });
         self.is_open = step != SegmentStep::NextDay && self.failed.is_none() && self.encoder.bytes() < self.bytes_max;
         self.is_open

@@ -201,7 +201,13 @@ async fn write(
         } else {
             for record in log.from(from.next).take_while(|record| record.offset < until) {
                 let payload = record.payload.as_deref().map(str::as_bytes);
-                let known = RawRecord { offset: record.offset, log_timestamp: record.at, admit: false, payload };
+                let known = RawRecord {
+                    offset: record.offset,
+                    log_timestamp: record.at,
+                    admit: false,
+                    payload,
+                    ..RawRecord::default()
+                };
                 if !draft.record(&known, record.at + Span::seconds(1)) {
                     break;
                 }
@@ -319,9 +325,10 @@ fn columns_are_typed_and_the_payload_is_whole() {
     ];
     for (offset, payload) in (0..).zip(payloads) {
         let payload = Some(payload.as_bytes());
-        assert!(
-            draft.record(&RawRecord { offset, log_timestamp: Timestamp::MAX, admit: false, payload }, Timestamp(5))
-        );
+        assert!(draft.record(
+            &RawRecord { offset, log_timestamp: Timestamp::MAX, admit: false, payload, ..RawRecord::default() },
+            Timestamp(5)
+        ));
     }
     let file = draft.finish().unwrap();
     let [batch] = &rows(&file.bytes)[..] else { panic!("one batch") };

@@ -422,7 +422,7 @@ impl WriterThread {
                     return;
                 }
                 wants_more = match event {
-                    LogEvent::Record(_, record, _) if record.offset < until => {
+                    LogEvent::Record(_, record) if record.offset < until => {
                         next = record.offset + 1;
                         take(ScanItem::Record(&record))
                     }

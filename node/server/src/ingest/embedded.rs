@@ -1,36 +1,32 @@
 //! An event log in a redb file, for the demo, tests and installations without Kafka.
 //!
-//! Layout (version 1): table `meta` holds `version`, `partitions` (of each source) and `topic` (16 random bytes); table
-//! `p<N>` of the first source, `s<M>p<N>` of others, maps an offset to a record: log timestamp (i64 little-endian,
-//! microseconds), flags (bit 0 payload present, bit 1 admitted, bit 2 key present), length of the key (u32), key,
-//! payload. Offsets of a partition are dense here; nothing relies on it.
+//! Table `meta` holds `version`, `partitions` (of each source) and `topic` (16 random bytes); table `p<N>` of the first
+//! source, `s<M>p<N>` of others, maps an offset to a record (see `layout`). Offsets of a partition are dense here;
+//! nothing relies on it.
+
+mod layout;
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use featuregrid_actors::decode::RawRecord;
+use featuregrid_actors::decode::{RawRecord, RecordHeaders};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::row::Position;
-use featuregrid_protocol::time::Timestamp;
 use parking_lot::{Condvar, Mutex};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 
-use super::{
-    EventLog, LogConsumer, LogError, LogEvent, NewRecord, OpenLog, POLL_RECORDS_MAX, PartitionBounds, RecordMetadata,
-};
+use super::{EventLog, LogConsumer, LogError, LogEvent, NewRecord, OpenLog, POLL_RECORDS_MAX, PartitionBounds};
 
 /// Partitions of a new log: as many as the reference workload, and enough readers for a small machine.
 pub const PARTITIONS: u32 = 4;
 const VERSION: u64 = 1;
+/// Set by the first record with headers, which a release that reads only [`VERSION`] would take for payload.
+const VERSION_WITH_HEADERS: u64 = 2;
 /// Page cache size. Access is sequential, so a small cache suffices.
 const CACHE_BYTES: usize = 64 << 20;
-const HEADER: usize = 13;
-const HAS_PAYLOAD: u8 = 1;
-const ADMITTED: u8 = 2;
-const HAS_KEY: u8 = 4;
 
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 
@@ -137,23 +133,17 @@ impl LogFile {
             by_partition.entry(partition).or_default().push(record);
         }
         let transaction = self.database.begin_write()?;
+        if records.iter().any(|record| !record.headers.is_empty()) {
+            transaction.open_table(META)?.insert("version", VERSION_WITH_HEADERS.to_le_bytes().as_slice())?;
+        }
+        let mut bytes = Vec::new();
         for (partition, records) in by_partition {
             let name = table_name(partition);
             let mut rows = transaction.open_table(table(&name))?;
             let first = ends.get(&partition).copied().unwrap_or(0);
             for (offset, record) in (first..).zip(records) {
-                let key = record.key.as_deref();
-                let payload = record.payload.as_deref();
-                let length = HEADER + key.map_or(0, <[u8]>::len) + payload.map_or(0, <[u8]>::len);
-                let mut value = rows.insert_reserve(offset, length)?;
-                let (head, body) = value.as_mut().split_at_mut(HEADER);
-                let (own_key, own_payload) = body.split_at_mut(key.map_or(0, <[u8]>::len));
-                head[..8].copy_from_slice(&record.timestamp.0.to_le_bytes());
-                let flags = [(payload.is_some(), HAS_PAYLOAD), (record.admit, ADMITTED), (key.is_some(), HAS_KEY)];
-                head[8] = flags.iter().filter(|(holds, _)| *holds).fold(0, |all, (_, flag)| all | flag);
-                head[9..].copy_from_slice(&(own_key.len() as u32).to_le_bytes());
-                own_key.copy_from_slice(key.unwrap_or_default());
-                own_payload.copy_from_slice(payload.unwrap_or_default());
+                layout::encode(record, &mut bytes);
+                rows.insert(offset, bytes.as_slice())?;
             }
         }
         transaction.commit()?;
@@ -182,7 +172,7 @@ fn genesis(database: &Database) -> Result<(TopicId, u32), redb::Error> {
         };
         let version = fixed("version")?;
         let damaged = |what: &str| redb::Error::Corrupted(what.to_owned());
-        if version != VERSION.to_le_bytes() {
+        if version != VERSION.to_le_bytes() && version != VERSION_WITH_HEADERS.to_le_bytes() {
             return Err(damaged("the log was written by a newer release; upgrade first"));
         }
         let topic = fixed("topic")?.try_into().map_err(|_| damaged("topic id"))?;
@@ -264,28 +254,14 @@ impl EmbeddedConsumer {
         for row in rows.range(from..)?.take(POLL_RECORDS_MAX) {
             let (offset, value) = row?;
             let offset = offset.value();
-            let (record, key) = decode(offset, value.value()).ok_or_else(|| {
+            let (record, headers) = layout::decode(offset, value.value()).ok_or_else(|| {
                 redb::Error::Corrupted(format!("record {offset} of {partition} is shorter than its header"))
             })?;
-            sink(LogEvent::Record(partition, record, RecordMetadata::new(key, None)));
+            sink(LogEvent::Record(partition, RawRecord { headers: RecordHeaders::new(&headers), ..record }));
             next = offset + 1;
         }
         Ok(next)
     }
-}
-
-fn decode(offset: Offset, value: &[u8]) -> Option<(RawRecord<'_>, Option<&[u8]>)> {
-    let (timestamp, rest) = value.split_first_chunk::<8>()?;
-    let (flags, rest) = rest.split_first()?;
-    let (length, rest) = rest.split_first_chunk::<4>()?;
-    let (key, payload) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
-    let record = RawRecord {
-        offset,
-        log_timestamp: Timestamp(i64::from_le_bytes(*timestamp)),
-        admit: flags & ADMITTED != 0,
-        payload: (flags & HAS_PAYLOAD != 0).then_some(payload),
-    };
-    Some((record, (flags & HAS_KEY != 0).then_some(key)))
 }
 
 impl LogConsumer for EmbeddedConsumer {

@@ -56,8 +56,8 @@ const PARTITIONS_AGE_MAX: Duration = Duration::from_secs(2);
 pub const ADMIT_HEADER: &str = "featuregrid-admit";
 const ADMIT_HEADER_C: &CStr = c"featuregrid-admit";
 
-/// The headers of an admitted record.
-const ADMITTED: [HeaderRef<'static>; 1] = [(ADMIT_HEADER, Some(b"1"))];
+/// The header of an admitted record.
+const ADMITTED: HeaderRef<'static> = (ADMIT_HEADER, Some(b"1"));
 
 /// The topics of a project's sources.
 pub struct KafkaLog {
@@ -272,17 +272,19 @@ impl EventLog for KafkaLog {
             let all = self.recent_partitions_of(*source, name)?;
             let partitions: Vec<PartitionId> =
                 own.iter().map(|at| all[records[*at].partition(all.len() as u32) as usize]).collect();
+            let headers: Vec<_> = own.iter().map(|at| outgoing_headers(&records[*at])).collect();
             let outgoing: Vec<OutgoingRecord<'_>> = own
                 .iter()
                 .zip(&partitions)
-                .map(|(at, partition)| {
-                    let NewRecord { key, timestamp, admit, payload, .. } = &records[*at];
+                .zip(&headers)
+                .map(|((at, partition), headers)| {
+                    let NewRecord { key, timestamp, payload, .. } = &records[*at];
                     OutgoingRecord {
                         partition: partition.number() as i32,
                         key: key.as_deref(),
                         timestamp: timestamp.0.div_euclid(1000),
                         payload: payload.as_deref(),
-                        headers: if *admit { &ADMITTED } else { &[] },
+                        headers,
                     }
                 })
                 .collect();
@@ -293,6 +295,11 @@ impl EventLog for KafkaLog {
         }
         Ok(positions)
     }
+}
+
+fn outgoing_headers(record: &NewRecord) -> Vec<HeaderRef<'_>> {
+    let own = record.headers.iter().map(|(name, value)| (name.as_str(), value.as_deref()));
+    own.filter(|(name, _)| *name != ADMIT_HEADER).chain(record.admit.then_some(ADMITTED)).collect()
 }
 
 fn refused(topic: &str) -> impl FnOnce(KafkaError) -> LogError + use<'_> {

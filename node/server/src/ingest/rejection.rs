@@ -4,8 +4,8 @@ use featuregrid_actors::decode::{RawRecord, RecordOutcome};
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::LatePolicy;
 
+use super::RecordHeader;
 use super::dead_letters::DeadLetter;
-use super::{RecordHeader, RecordMetadata};
 
 /// Bytes of a key, and of all headers, that a dead letter keeps; larger ones are left in the log.
 const METADATA_BYTES_MAX: usize = 1 << 20;
@@ -14,7 +14,6 @@ const METADATA_BYTES_MAX: usize = 1 << 20;
 pub(super) fn dead_letter(
     partition: PartitionId,
     record: &RawRecord<'_>,
-    origin: RecordMetadata<'_>,
     outcome: RecordOutcome,
     late: LatePolicy,
 ) -> Option<DeadLetter> {
@@ -27,7 +26,7 @@ pub(super) fn dead_letter(
         }
     };
     let header_bytes = |header: &RecordHeader| header.0.len() + header.1.as_ref().map_or(0, Vec::len);
-    let mut headers = origin.headers();
+    let mut headers = record.headers.to_vec();
     if headers.iter().map(header_bytes).sum::<usize>() > METADATA_BYTES_MAX {
         headers.clear();
     }
@@ -36,7 +35,7 @@ pub(super) fn dead_letter(
         offset: record.offset,
         reason: reason.into(),
         timestamp: record.log_timestamp,
-        key: origin.key().filter(|key| key.len() <= METADATA_BYTES_MAX).map(<[u8]>::to_vec),
+        key: record.key.filter(|key| key.len() <= METADATA_BYTES_MAX).map(<[u8]>::to_vec),
         headers,
         payload: record.payload.map(<[u8]>::to_vec),
     })
@@ -51,9 +50,15 @@ mod tests {
 
     #[test]
     fn only_late_records_follow_the_policy() {
-        let record = RawRecord { offset: 7, log_timestamp: Timestamp(0), admit: false, payload: Some(b"{}") };
+        let record = RawRecord {
+            offset: 7,
+            log_timestamp: Timestamp(0),
+            admit: false,
+            payload: Some(b"{}"),
+            ..RawRecord::default()
+        };
         let reason = |outcome, late| {
-            let dead_letter = dead_letter(PartitionId(0), &record, RecordMetadata::new(None, None), outcome, late);
+            let dead_letter = dead_letter(PartitionId(0), &record, outcome, late);
             dead_letter.map(|dead_letter| dead_letter.reason.to_string())
         };
         let late = Some("late".to_owned());

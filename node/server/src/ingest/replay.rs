@@ -113,7 +113,7 @@ impl Replay {
         let Self { consumer, decoder, until, ready, .. } = self;
         let until = *until;
         consumer.poll(POLL_WAIT, &mut |event| match event {
-            LogEvent::Record(_, record, _) if record.offset < until => {
+            LogEvent::Record(_, record) if record.offset < until => {
                 decoder.record(&record);
             }
             // There are no records between the last one and `until`.

@@ -341,14 +341,14 @@ impl IngestWorker {
         let mut newest = Timestamp::MAX;
         let mut replayed = 0;
         let polled = self.consumer.poll(wait, &mut |event| match event {
-            LogEvent::Record(partition, record, origin) => {
+            LogEvent::Record(partition, record) => {
                 let Some(state) = feeds.get_mut(&partition).filter(|state| !state.halted) else { return };
                 let Some(decoder) = state.feed.decoder() else { return };
                 begun.get_or_insert_with(|| (clock::monotonic(), clock::wall()));
                 newest = record.log_timestamp;
                 replayed += u64::from(record.offset < state.rebuild_end);
                 if let Some(traced) = traced {
-                    traced.read(partition, record.offset, record.log_timestamp, &origin.headers());
+                    traced.read(partition, record.offset, record.log_timestamp, &record.headers.to_vec());
                 }
                 let outcome = decoder.record(&record);
                 let late = decoder.late_policy();
@@ -356,7 +356,7 @@ impl IngestWorker {
                     state.tally.add(outcome, late);
                 }
                 dead_letters.extend(
-                    outcome.filter(|_| keep).and_then(|outcome| dead_letter(partition, &record, origin, outcome, late)),
+                    outcome.filter(|_| keep).and_then(|outcome| dead_letter(partition, &record, outcome, late)),
                 );
             }
             LogEvent::End(partition, end) => {

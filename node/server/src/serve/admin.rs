@@ -308,6 +308,7 @@ fn replay(
             timestamp: dead_letter.timestamp,
             admit: true,
             payload: dead_letter.payload,
+            ..NewRecord::default()
         };
         let records: Vec<NewRecord> = batch.drain(..).map(record).collect();
         node.log.append(&records)?;

@@ -61,7 +61,8 @@ pub(super) async fn push(
     let now = clock::wall();
     let decoded = decode_event(&plan, source, now, &request.payload)?;
     let key = request.key.or_else(|| producer_key(&decoded));
-    let record = NewRecord { source, key, timestamp: now, admit: false, payload: Some(request.payload) };
+    let record =
+        NewRecord { source, key, timestamp: now, admit: false, payload: Some(request.payload), ..NewRecord::default() };
     let at = append(node, record).await?;
 
     let token = OffsetVector([(at.partition, at.offset + 1)].into());
@@ -86,7 +87,8 @@ fn find_source(plan: &Plan, name: &str) -> Result<SourceId, Status> {
 fn decode_event(plan: &Arc<Plan>, source: SourceId, now: Timestamp, payload: &[u8]) -> Result<DecodedEvent, Status> {
     let partition = PartitionId::of(source, 0).unwrap_or_default();
     let mut reader = RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0));
-    let record = RawRecord { offset: 0, log_timestamp: now, admit: true, payload: Some(payload) };
+    let record =
+        RawRecord { offset: 0, log_timestamp: now, admit: true, payload: Some(payload), ..RawRecord::default() };
     let outcome = reader.record(&record);
     if let Some(RecordOutcome::Dead(reason)) = outcome {
         return Err(dead_letter_status(reason));

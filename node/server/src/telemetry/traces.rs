@@ -98,7 +98,6 @@ mod tests {
     use opentelemetry_sdk::trace::{SdkTracerProvider, SpanData, SpanExporter};
 
     use super::*;
-    use crate::ingest::{LazyHeaders, RecordHeader, RecordMetadata};
 
     #[derive(Clone, Debug, Default)]
     struct RecordingExporter(Arc<Mutex<Vec<SpanData>>>);
@@ -110,14 +109,6 @@ mod tests {
         }
     }
 
-    struct TraceparentHeader(&'static str);
-
-    impl LazyHeaders for TraceparentHeader {
-        fn list(&self) -> Vec<RecordHeader> {
-            vec![("other".to_owned(), None), (HEADER.to_owned(), Some(self.0.as_bytes().to_vec()))]
-        }
-    }
-
     #[test]
     fn a_record_and_a_read_are_in_one_trace() {
         const SAMPLED: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
@@ -126,10 +117,9 @@ mod tests {
         global::set_tracer_provider(SdkTracerProvider::builder().with_simple_exporter(exporter.clone()).build());
         let records = TracedRecords::default();
         let partition = PartitionId::of(SourceId(0), 3).unwrap();
-        for (offset, header) in
-            [(7, TraceparentHeader(SAMPLED)), (8, TraceparentHeader(OTHER)), (9, TraceparentHeader(SAMPLED))]
-        {
-            records.read(partition, offset, Timestamp(1_000_000), &RecordMetadata::new(None, Some(&header)).headers());
+        for (offset, header) in [(7, SAMPLED), (8, OTHER), (9, SAMPLED)] {
+            let headers = [("other".to_owned(), None), (HEADER.to_owned(), Some(header.as_bytes().to_vec()))];
+            records.read(partition, offset, Timestamp(1_000_000), &headers);
         }
         records.visible(partition, 5, 9, Timestamp(2_000_000), Timestamp(3_000_000));
         drop(span("read", Some(SAMPLED.as_bytes())));

@@ -1,6 +1,6 @@
 //! Builds a valid test record, and the key of its entity, from the definition of a source.
 
-use featuregrid_protocol::plan::{FieldKind, FieldPlan, JoinKey, SourcePlan, ViewPlan};
+use featuregrid_protocol::plan::{FieldKind, FieldPlan, JoinKey, PathStep, SourcePlan, ViewPlan};
 use featuregrid_protocol::time::Timestamp;
 use serde_json::{Map, Value, json};
 
@@ -13,10 +13,10 @@ pub(super) fn record(source: &SourcePlan, now: Timestamp) -> Value {
     for field in &source.fields {
         put(&mut record, &field.path, value(field, now));
     }
-    if let Some(path) = &source.event_id {
-        put(&mut record, path, json!(format!("{NAME}-{}", now.0)));
+    if let Some(id) = &source.event_id {
+        put(&mut record, &id.path, json!(format!("{NAME}-{}", now.0)));
     }
-    put(&mut record, &source.event_timestamp, json!(now.to_string()));
+    put(&mut record, &source.event_timestamp.path, json!(now.to_string()));
     record
 }
 
@@ -43,13 +43,13 @@ fn value(field: &FieldPlan, now: Timestamp) -> Value {
 }
 
 /// Sets the value at a path (outermost name first), creating objects as needed.
-fn put(record: &mut Value, path: &[String], value: Value) {
+fn put(record: &mut Value, path: &[PathStep], value: Value) {
     let mut place = record;
-    for name in path {
+    for name in path.iter().filter_map(PathStep::name) {
         if !place.is_object() {
             *place = Value::Object(Map::new());
         }
-        place = &mut place[name.as_str()];
+        place = &mut place[name];
     }
     *place = value;
 }

@@ -10,7 +10,7 @@ use super::fields::FieldResolver;
 use crate::expression::{Expression, canonical};
 use crate::ids::{ColumnId, ViewId};
 use crate::number::NumericDomain;
-use crate::plan::{FieldSlot, JoinKey, MeasureType};
+use crate::plan::{FieldPlan, FieldRules, FieldSlot, JoinKey, MeasureType, PathStep, ReadingVersion, RecordPart};
 
 pub(super) fn view_id(project: &str, view: &str, entity: &str) -> ViewId {
     ViewId(xxh3_64([text("view"), text(project), text(view), text(entity)].concat().as_bytes()))
@@ -24,7 +24,7 @@ pub(super) fn rows(
     fields: &FieldResolver<'_>,
 ) -> String {
     let part = |key: &JoinKey| match key {
-        JoinKey::Field(slot) => path(*slot, fields),
+        JoinKey::Field(slot) => path(*slot, fields) + &fields.field(*slot).map(key_type).unwrap_or_default(),
         JoinKey::Computed(expression) => expression_text(expression, fields),
     };
     let keys: String = keys.iter().map(|(name, key)| text(name) + &part(key)).collect();
@@ -48,9 +48,33 @@ fn text(text: &str) -> String {
     format!("{}:{text}", text.len())
 }
 
+/// Rules appear only if they are not the defaults, so columns that were stored before there were rules keep their ids.
 fn path(slot: FieldSlot, fields: &FieldResolver<'_>) -> String {
-    let steps: String = fields.path(slot).iter().map(|step| text(step)).collect();
-    format!("[{steps}]")
+    let Some(field) = fields.field(slot) else { return String::new() };
+    let steps = field.path.iter().map(|step| match step {
+        PathStep::Name(name) => text(name),
+        PathStep::Index(index) => format!("#{index};"),
+    });
+    let steps: String = steps.collect();
+    if field.from == RecordPart::Payload && field.rules == FieldRules::default() {
+        return format!("[{steps}]");
+    }
+    format!(
+        "[{steps}] of {} reading {} {}",
+        field.from.name(),
+        field.rules.reading.name(),
+        text(&field.rules.settings())
+    )
+}
+
+/// The type of a key field, where it affects the key.
+fn key_type(field: &FieldPlan) -> String {
+    match field.scale() {
+        Some(scale) if field.rules.encoding.is_some() => format!(" scale {scale};"),
+        _ if field.rules.reading == ReadingVersion::One || field.kind.is_none() => String::new(),
+        Some(_) => " number".to_owned(),
+        None => " text".to_owned(),
+    }
 }
 
 fn items(items: MeasureType) -> String {

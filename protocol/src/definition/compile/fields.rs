@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 
 use crate::definition::draft::{DeclaredType, FieldDraft, FieldOrigin};
 use crate::definition::shape::reject;
+use crate::definition::warnings::typed_declaration;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::expression::{self, Expression, NameResolver, SyntaxTree, TypeClass, ValueType};
 use crate::number::DEFAULT_DOMAIN;
-use crate::plan::{FieldKind, FieldSlot, JoinKey};
+use crate::plan::{FieldKind, FieldPlan, FieldSlot, JoinKey, ReadingVersion};
 
 pub(super) struct FieldResolver<'d> {
     /// Fields with a path, by slot. `None` if the section is invalid; unknown names are then not reported.
-    list: Option<Vec<(&'d FieldDraft, &'d [String])>>,
+    list: Option<Vec<(&'d FieldDraft, &'d FieldPlan)>>,
     by_name: BTreeMap<&'d str, FieldSlot>,
     /// `None` for a computed field with a reported error.
     computed: BTreeMap<&'d str, Option<Expression>>,
@@ -26,7 +27,7 @@ impl<'d> FieldResolver<'d> {
         let mut computed = Vec::new();
         for field in all.unwrap_or_default() {
             match &field.origin {
-                FieldOrigin::Path(path) => list.push((field, path.as_slice())),
+                FieldOrigin::Path(plan) => list.push((field, plan)),
                 FieldOrigin::Computed(tree) => computed.push((field.name.value.as_str(), tree)),
             }
         }
@@ -70,8 +71,8 @@ impl<'d> FieldResolver<'d> {
         }
     }
 
-    pub(super) fn path(&self, slot: FieldSlot) -> &'d [String] {
-        self.list.as_ref().and_then(|list| list.get(slot)).map_or(&[], |(_, path)| path)
+    pub(super) fn field(&self, slot: FieldSlot) -> Option<&'d FieldPlan> {
+        self.list.as_ref()?.get(slot).map(|(_, field)| *field)
     }
 
     fn declared(&self, slot: FieldSlot) -> DeclaredType {
@@ -161,6 +162,14 @@ impl NameResolver for FieldResolver<'_> {
                         "{name} is used as {class} here and as {first} in line {line}; declare the field with a `type`"
                     );
                     return reject(errors, word.at, message);
+                }
+                if let Some(field) = self.field(slot).filter(|field| field.rules.reading == ReadingVersion::Two)
+                    && first == TypeClass::Number
+                    && known.is_none()
+                {
+                    let line = typed_declaration(field, "decimal(2)");
+                    let advice = format!("write {line} with the digits that it has after the point, or `type: int`");
+                    errors.add(word.at, format!("{name} is used as a number and has no type; {advice}"));
                 }
                 inferred_type(first)
             }

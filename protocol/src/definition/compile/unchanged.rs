@@ -29,9 +29,11 @@ fn check_source(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorColl
     if let Some(topic) = &draft.topic {
         require_unchanged(topic.at, "topic", &quoted(&before.topic), topic.value == before.topic, errors);
     }
-    if let Some(path) = &draft.event_timestamp {
-        let was = quoted(&before.event_timestamp.join("."));
-        require_unchanged(path.at, "event_timestamp", &was, path.value == before.event_timestamp, errors);
+    let is_same_reading = draft.reading.value == before.reading;
+    require_unchanged(draft.reading.at, "reading", &before.reading.name(), is_same_reading, errors);
+    if let Some(time) = draft.event_timestamp.as_ref().filter(|_| is_same_reading) {
+        let was = quoted(&before.event_timestamp.location()) + &before.event_timestamp.rules.settings();
+        require_unchanged(time.at, "event_timestamp", &was, time.value == before.event_timestamp, errors);
     }
     let spans = [
         ("allowed_lateness", &draft.allowed_lateness, before.allowed_lateness),

@@ -1,19 +1,22 @@
 //! Parses a source: topic, format, fields and time settings.
 
-use super::{DeclaredType, FieldDraft, FieldOrigin, SourceDraft, expression};
-use crate::definition::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, duration, path, reject};
-use crate::definition::yaml::{YamlNode, YamlValue};
+use super::field::{self, one_of};
+use super::{FieldDraft, SourceDraft};
+use crate::definition::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, duration, reject};
+use crate::definition::yaml::YamlNode;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
+use crate::format_level::FormatLevel;
 use crate::limits;
 use crate::number::{NumericDomain, SCALE_MAX};
-use crate::plan::{FieldKind, LatePolicy, LatenessClock};
+use crate::plan::{FieldKind, LatePolicy, LatenessClock, ReadingVersion};
 use crate::time::Span;
 
 pub(super) const SOURCE: SectionKeys = SectionKeys {
     known: &[
         "kafka",
         "format",
+        "reading",
         "fields",
         "event_timestamp",
         "event_id",
@@ -26,7 +29,6 @@ pub(super) const SOURCE: SectionKeys = SectionKeys {
     unsupported: &[("order_by", NOT_SUPPORTED), ("slack_exact", NOT_SUPPORTED), ("schema_registry", NOT_SUPPORTED)],
 };
 pub(super) const KAFKA: SectionKeys = SectionKeys { known: &["topic"], unsupported: &[] };
-pub(super) const FIELD: SectionKeys = SectionKeys { known: &["path", "type", "expr"], unsupported: &[] };
 const UNSUPPORTED_FORMATS: [&str; 4] = ["avro", "protobuf", "msgpack", "csv"];
 const TYPES: [&str; 5] = ["text", "bool", "int", "decimal(2)", "timestamp"];
 const UNSUPPORTED_TYPES: [&str; 4] = ["float", "bytes", "list", "map"];
@@ -52,11 +54,16 @@ pub(super) fn read(
     {
         check_format(&word, errors);
     }
+    let reading = one_of(&section, "reading", &ReadingVersion::ALL, ReadingVersion::name, errors);
+    if let Some(reading) = &reading {
+        errors.require_level(FormatLevel::TWO, reading.at, "`reading`");
+    }
+    let reading = reading.unwrap_or(LocatedValue { at: name.at, value: ReadingVersion::One });
     let fields = section.require("fields", "fields: { user_id: payload.user_id }", errors);
-    let fields = fields.and_then(|node| fields_of(node, &section.label("fields"), text, errors));
-    let event_timestamp = section.require("event_timestamp", "event_timestamp: metadata.timestamp", errors);
-    let event_timestamp = event_timestamp.and_then(|node| path_of(node, &section.label("event_timestamp"), errors));
-    let event_id = section.get("event_id").and_then(|node| path_of(node, &section.label("event_id"), errors));
+    let fields = fields.and_then(|node| fields_of(node, &section.label("fields"), reading.value, text, errors));
+    section.require("event_timestamp", "event_timestamp: metadata.timestamp", errors);
+    let event_timestamp = field::of_event(&section, "event_timestamp", reading.value, errors);
+    let event_id = field::of_event(&section, "event_id", reading.value, errors);
     let mut span = |key: &str, default: Span| {
         let word = section.text(key, errors);
         let read = word
@@ -75,16 +82,15 @@ pub(super) fn read(
         );
         errors.add(slack.at, message);
     }
-    let lateness_clock = section.text("lateness_clock", errors);
-    let lateness_clock = lateness_clock.and_then(|word| clock(&word, &section.label("lateness_clock"), errors));
+    let lateness_clock = one_of(&section, "lateness_clock", &LatenessClock::ALL, LatenessClock::name, errors);
     let lateness_clock = lateness_clock.unwrap_or(LocatedValue { at: name.at, value: LatenessClock::default() });
-    let late_policy = section.text("late_policy", errors);
-    let late_policy =
-        late_policy.and_then(|word| policy(&word, &section.label("late_policy"), errors)).unwrap_or_default();
+    let late_policy = one_of(&section, "late_policy", &LatePolicy::ALL, LatePolicy::name, errors);
+    let late_policy = late_policy.map(|policy| policy.value).unwrap_or_default();
     Some(SourceDraft {
         name,
         topic,
         fields,
+        reading,
         event_timestamp,
         event_id,
         allowed_lateness,
@@ -93,24 +99,6 @@ pub(super) fn read(
         lateness_clock,
         late_policy,
     })
-}
-
-fn clock(word: &LocatedText, what: &str, errors: &mut ErrorCollector) -> Option<LocatedValue<LatenessClock>> {
-    let found = LatenessClock::ALL.into_iter().find(|clock| clock.name() == word.value);
-    if found.is_none() {
-        let message = format!("{what}: {} is not valid", quoted(&word.value));
-        errors.add_unknown(word.at, message, &word.value, LatenessClock::ALL.map(LatenessClock::name));
-    }
-    Some(LocatedValue { at: word.at, value: found? })
-}
-
-fn policy(word: &LocatedText, what: &str, errors: &mut ErrorCollector) -> Option<LatePolicy> {
-    let found = LatePolicy::ALL.into_iter().find(|policy| policy.name() == word.value);
-    if found.is_none() {
-        let message = format!("{what}: {} is not valid", quoted(&word.value));
-        errors.add_unknown(word.at, message, &word.value, LatePolicy::ALL.map(LatePolicy::name));
-    }
-    found
 }
 
 fn check_format(word: &LocatedText, errors: &mut ErrorCollector) {
@@ -122,14 +110,10 @@ fn check_format(word: &LocatedText, errors: &mut ErrorCollector) {
     }
 }
 
-fn path_of(node: &YamlNode, what: &str, errors: &mut ErrorCollector) -> Option<LocatedValue<Vec<String>>> {
-    let word = node.word(what, errors)?;
-    Some(LocatedValue { at: word.at, value: path(&word, what, errors)? })
-}
-
 fn fields_of(
     node: &YamlNode,
     what: &str,
+    reading: ReadingVersion,
     text: &SourceText<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<Vec<FieldDraft>> {
@@ -139,43 +123,9 @@ fn fields_of(
     }
     let fields = section.entries.iter().map(|(name, node)| {
         check_name(name, "a field", errors);
-        field(name.clone(), node, text, errors)
+        field::declared(name.clone(), node, reading, text, errors)
     });
     Some(fields.collect())
-}
-
-/// Returns a field even if it is invalid, so that its uses cause no follow-up errors.
-fn field(name: LocatedText, node: &YamlNode, text: &SourceText<'_>, errors: &mut ErrorCollector) -> FieldDraft {
-    let owner = format!("field {}", quoted(&name.value));
-    if let YamlValue::Scalar(_) = node.value {
-        let path = path_of(node, &owner, errors).map(|path| path.value);
-        return FieldDraft {
-            name,
-            origin: FieldOrigin::Path(path.unwrap_or_default()),
-            declared: DeclaredType::Undeclared,
-        };
-    }
-    let Some(section) = YamlSection::with_keys(node, name.at, owner.clone(), &FIELD, errors) else {
-        return FieldDraft { name, origin: FieldOrigin::Path(Vec::new()), declared: DeclaredType::Undeclared };
-    };
-    if let Some(node) = section.get("expr") {
-        if let Some((key, _)) = section.entries.iter().find(|(key, _)| key.value != "expr") {
-            errors.add(
-                key.at,
-                format!("{owner} has `expr`, which gives its type and replaces its path; remove this key"),
-            );
-        }
-        let tree = expression(node, &section.label("expr"), text, errors);
-        return FieldDraft { name, origin: FieldOrigin::Computed(tree), declared: DeclaredType::Undeclared };
-    }
-    let path = section.require("path", "path: payload.amount", errors);
-    let path = path.and_then(|node| path_of(node, &section.label("path"), errors));
-    let declared = section.get("type").map_or(DeclaredType::Undeclared, |node| {
-        let what = section.label("type");
-        let kind = node.word(&what, errors).and_then(|word| kind(&word, &what, errors));
-        kind.map_or(DeclaredType::Invalid, DeclaredType::Kind)
-    });
-    FieldDraft { name, origin: FieldOrigin::Path(path.map(|path| path.value).unwrap_or_default()), declared }
 }
 
 /// Parses a type name.

@@ -612,5 +612,5 @@ fn times_have_defaults() {
         .replace("ts\n", "ts\n    allowed_lateness: 7m\n    max_skew: 0s\n    slack: 1h\n    event_id: x.id\n");
     let source = plan(&text).sources.remove(0);
     assert_eq!((minutes(source.allowed_lateness), minutes(source.max_skew), minutes(source.slack)), (7, 0, 60));
-    assert_eq!(source.event_id, Some(vec!["x".to_owned(), "id".to_owned()]));
+    assert_eq!(source.event_id, Some(crate::plan::FieldPlan::plain("event_id", &["x", "id"], None)));
 }

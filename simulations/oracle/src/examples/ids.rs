@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::limits::ID_OFFSETS_MAX;
-use featuregrid_protocol::plan::{LatenessClock, Operator, Plan};
+use featuregrid_protocol::plan::{FieldPlan, LatenessClock, Operator, Plan};
 use featuregrid_protocol::value::ValueStatus;
 
 use super::plans::{is, plan, rows};
@@ -12,7 +12,7 @@ use crate::ReferenceRecord;
 /// `count_5m` and `count_lifetime` over a source whose event id is `id`.
 fn counts() -> Plan {
     let mut plan = plan(&[(0, &[(Operator::Count, 0, 300), (Operator::Count, 0, 0)])], vec![rows()]);
-    plan.sources[0].event_id = Some(vec!["id".into()]);
+    plan.sources[0].event_id = Some(FieldPlan::plain("event_id", &["id"], None));
     plan
 }
 
@@ -196,7 +196,7 @@ fn deduplication_spans_ladders_and_activations() {
         let windows: Vec<_> = ladders.iter().map(|since| (*since, &[(Operator::Count, 0, 300)][..])).collect();
         let mut plan = plan(&windows, vec![rows()]);
         plan.index = ControlIndex(index);
-        plan.sources[0].event_id = ids.then(|| vec!["id".into()]);
+        plan.sources[0].event_id = ids.then(|| FieldPlan::plain("event_id", &["id"], None));
         plan
     };
     let mut log = TestLog::new(with(0, &[0], true));

@@ -5,7 +5,8 @@ use featuregrid_protocol::ids::{ColumnId, ControlIndex, SourceId, ViewId};
 use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{
     AccumulatorSet, ColumnPlan, FeaturePlan, FieldKind, FieldPlan, JoinKey, LadderLevel, LadderPlan, LatePolicy,
-    LatenessClock, Measure, MeasureType, Operator, Plan, SourcePlan, ViewPlan, Window, WindowShift, default_hop,
+    LatenessClock, Measure, MeasureType, Operator, Plan, ReadingVersion, SourcePlan, ViewPlan, Window, WindowShift,
+    default_hop,
 };
 use featuregrid_protocol::time::Span;
 
@@ -16,7 +17,7 @@ type Features<'a> = &'a [(Operator, usize, WindowSeconds)];
 
 /// One view `spend` by user with a rows measure, and one ladder per list of features.
 pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> Plan {
-    let field = |name: &str, kind| FieldPlan { name: name.into(), path: vec![name.into()], kind };
+    let field = |name: &str, kind| FieldPlan::plain(name, &[name], kind);
     let source = SourcePlan {
         name: "payments".into(),
         topic: "payments".into(),
@@ -26,7 +27,8 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
             field("type", None),
             field("vip", Some(FieldKind::Bool)),
         ],
-        event_timestamp: vec!["ts".into()],
+        reading: ReadingVersion::One,
+        event_timestamp: FieldPlan::plain("event_timestamp", &["ts"], None),
         event_id: None,
         allowed_lateness: Span::seconds(60),
         max_skew: Span::seconds(300),

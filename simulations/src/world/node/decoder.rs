@@ -72,6 +72,7 @@ impl SimPartitionDecoder {
                     log_timestamp: record.timestamp,
                     admit: record.admit,
                     payload: record.payload.as_deref(),
+                    ..RawRecord::default()
                 });
                 if self.interpreter.is_full() {
                     chunks.extend(self.interpreter.cut());

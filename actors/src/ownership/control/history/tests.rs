@@ -1,5 +1,5 @@
 //! The index in force equals the naive definition: the largest activated n with A_n[p] <= offset.
-use featuregrid_protocol::plan::{LatePolicy, LatenessClock, SourcePlan};
+use featuregrid_protocol::plan::{FieldPlan, LatePolicy, LatenessClock, ReadingVersion, SourcePlan};
 use featuregrid_protocol::time::Span;
 use proptest::prelude::*;
 
@@ -10,7 +10,8 @@ fn plan(index: u64) -> Arc<Plan> {
         name: "events".to_owned(),
         topic: "events".to_owned(),
         fields: Vec::new(),
-        event_timestamp: vec!["ts".to_owned()],
+        reading: ReadingVersion::One,
+        event_timestamp: FieldPlan::plain("event_timestamp", &["ts"], None),
         event_id: None,
         allowed_lateness: Span::seconds(60),
         max_skew: Span::seconds(300),

@@ -127,9 +127,9 @@ impl DeadLetterStore for DeadLetterTopic {
             let mut enough = false;
             while next < bounds.end && !enough {
                 reader.poll(WAIT, &mut |event| match event {
-                    LogEvent::Record(_, record, origin) => {
+                    LogEvent::Record(_, record) => {
                         next = record.offset + 1;
-                        let headers = origin.headers();
+                        let headers = record.headers.to_vec();
                         let Some((partition, offset, reason)) = self.parse(&headers) else { return };
                         if enough || !seen.insert((partition, offset)) {
                             return;
@@ -139,7 +139,7 @@ impl DeadLetterStore for DeadLetterTopic {
                             offset,
                             reason: reason.into(),
                             timestamp: record.log_timestamp,
-                            key: origin.key().map(<[u8]>::to_vec),
+                            key: record.key.map(<[u8]>::to_vec),
                             payload: record.payload.map(<[u8]>::to_vec),
                             headers: original_headers(headers),
                         });

@@ -1,4 +1,6 @@
 //! Tests of the embedded log: ordering, partitioning, end events and persistence.
+use featuregrid_protocol::time::Timestamp;
+
 use std::path::Path;
 
 use super::*;
@@ -11,6 +13,7 @@ fn append(user: u32) -> NewRecord {
         key: Some(format!("u{user}").into_bytes()),
         timestamp: Timestamp(i64::from(user)),
         payload,
+        ..NewRecord::default()
     }
 }
 
@@ -25,7 +28,7 @@ fn drain(log: &EmbeddedLog, from: Offset) -> (BTreeMap<PartitionId, Vec<Row>>, u
     let mut ends = 0;
     while ends < start.len() {
         let mut sink = |event: LogEvent<'_>| match event {
-            LogEvent::Record(partition, record, _) => {
+            LogEvent::Record(partition, record) => {
                 let row = (record.offset, record.log_timestamp.0, record.payload.map(<[u8]>::to_vec));
                 read.entry(partition).or_default().push(row);
             }

@@ -19,12 +19,13 @@ use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
+use featuregrid_actors::decode::LazyHeaders;
 use rdkafka::bindings as sys;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::RDKafkaErrorCode;
 
 use super::ADMIT_HEADER_C;
-use crate::ingest::{LazyHeaders, POLL_RECORDS_MAX, RecordHeader};
+use crate::ingest::POLL_RECORDS_MAX;
 
 /// A message, borrowed from librdkafka.
 #[derive(Clone, Copy, Debug)]
@@ -245,25 +246,24 @@ impl RawHeaders<'_> {
 }
 
 impl LazyHeaders for RawHeaders<'_> {
-    fn list(&self) -> Vec<RecordHeader> {
-        let mut headers = Vec::new();
+    fn for_each<'h>(&'h self, visit: &mut dyn FnMut(&'h [u8], Option<&'h [u8]>)) {
+        let mut index = 0;
         while !self.list.is_null() {
             let mut name = ptr::null();
             let mut value = ptr::null();
             let mut size = 0;
             // SAFETY: the list is valid, and the results are ours.
-            let error = unsafe {
-                sys::rd_kafka_header_get_all(self.list, headers.len(), &raw mut name, &raw mut value, &raw mut size)
-            };
+            let error =
+                unsafe { sys::rd_kafka_header_get_all(self.list, index, &raw mut name, &raw mut value, &raw mut size) };
             if error != sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR {
                 break;
             }
             // SAFETY: a name ends with a zero and lives as long as the list.
-            let name = unsafe { CStr::from_ptr(name) }.to_string_lossy().into_owned();
+            let name = unsafe { CStr::from_ptr(name) }.to_bytes();
             // SAFETY: librdkafka provides a valid pointer and length; null means absent.
-            let value = (!value.is_null()).then(|| unsafe { slice::from_raw_parts(value.cast::<u8>(), size) }.to_vec());
-            headers.push((name, value));
+            let value = (!value.is_null()).then(|| unsafe { slice::from_raw_parts(value.cast::<u8>(), size) });
+            visit(name, value);
+            index += 1;
         }
-        headers
     }
 }

@@ -9,7 +9,7 @@ use std::ffi::CStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use featuregrid_actors::decode::RawRecord;
+use featuregrid_actors::decode::{RawRecord, RecordHeaders};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
 use featuregrid_protocol::time::Timestamp;
 use rdkafka::config::RDKafkaLogLevel;
@@ -21,7 +21,7 @@ use super::batch::{self, BatchQueue, KafkaMessage, NoMessage, PollHandler};
 use super::bounds::bounds;
 use super::identity::{self, TopicIdChange};
 use super::{KafkaCluster, SourceTopics, unavailable};
-use crate::ingest::{LogConsumer, LogError, LogEvent, PartitionBounds, RecordMetadata};
+use crate::ingest::{LogConsumer, LogError, LogEvent, PartitionBounds};
 
 /// The next offset of partitions.
 type NextOffsets = BTreeMap<PartitionId, Offset>;
@@ -193,16 +193,12 @@ impl PollHandler for &mut PollState<'_, '_> {
         let partition = self.topics.partition(topic.to_bytes(), number);
         match (found, partition.and_then(|partition| Some((partition, self.next.get_mut(&partition)?)))) {
             (Ok(message), Some((partition, next))) => {
-                let record = record(message);
+                let record = record(&message);
                 if record.offset < *next {
                     return; // fetched before a pause, and again after it
                 }
                 *next = record.offset + 1;
-                (self.sink)(LogEvent::Record(
-                    partition,
-                    record,
-                    RecordMetadata::new(message.key, Some(&message.headers)),
-                ));
+                (self.sink)(LogEvent::Record(partition, record));
             }
             (Err(NoMessage::End(end)), Some((partition, next))) => {
                 *next = (*next).max(end.max(0) as Offset);
@@ -216,9 +212,16 @@ impl PollHandler for &mut PollState<'_, '_> {
 }
 
 /// A message as a record; payload bytes stay where librdkafka has them.
-fn record(message: KafkaMessage<'_>) -> RawRecord<'_> {
+fn record<'m>(message: &'m KafkaMessage<'_>) -> RawRecord<'m> {
     // Only brokers of ten years ago leave the timestamp out; such a record is never in the future.
     let log_timestamp = message.timestamp.map_or(Timestamp::MAX, |ms| Timestamp(ms.saturating_mul(1000)));
-    let KafkaMessage { offset, payload, admit, .. } = message;
-    RawRecord { offset: offset as Offset, log_timestamp, admit, payload }
+    let KafkaMessage { offset, payload, admit, key, .. } = *message;
+    RawRecord {
+        offset: offset as Offset,
+        log_timestamp,
+        admit,
+        payload,
+        key,
+        headers: RecordHeaders::new(&message.headers),
+    }
 }

@@ -39,7 +39,7 @@ pub(super) fn read(file: &File<'_>, sink: &mut Sink<'_>) -> anyhow::Result<()> {
             let (partition, offset) = sink.position(file.source, 0, None)?;
             let payload = Some(text.as_bytes()).filter(|text| *text != b"null");
             let admit = sink.admits_undated(file.source);
-            let record = RawRecord { offset, log_timestamp: Timestamp::MAX, admit, payload };
+            let record = RawRecord { offset, log_timestamp: Timestamp::MAX, admit, payload, ..RawRecord::default() };
             sink.history.record(partition, &record, None).with_context(place)?;
         }
     }
@@ -74,7 +74,13 @@ fn logged(file: &File<'_>, sink: &mut Sink<'_>, text: &str) -> anyhow::Result<()
         Some(raw) => Some(raw.as_bytes()),
     };
     let admit = logged.admit || log_timestamp.is_none() && sink.admits_undated(source);
-    let record = RawRecord { offset, log_timestamp: log_timestamp.unwrap_or(Timestamp::MAX), admit, payload };
+    let record = RawRecord {
+        offset,
+        log_timestamp: log_timestamp.unwrap_or(Timestamp::MAX),
+        admit,
+        payload,
+        ..RawRecord::default()
+    };
     sink.history.record(partition, &record, applied_at)?;
     Ok(())
 }

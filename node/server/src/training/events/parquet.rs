@@ -72,7 +72,7 @@ pub(super) fn rows(file: &File<'_>, content: impl ChunkReader + 'static, sink: &
             let taken = match payload {
                 Some(payload) => {
                     let payload = bytes(payload, row).with_context(place)?;
-                    let record = RawRecord { offset, log_timestamp, admit, payload };
+                    let record = RawRecord { offset, log_timestamp, admit, payload, ..RawRecord::default() };
                     sink.history.record(partition, &record, applied_at)
                 }
                 None if source != file.source => {
@@ -248,8 +248,10 @@ fn field<'a>(array: Option<&'a BatchColumn>, row: usize, texts: &'a Texts) -> De
         // NaN, infinities and timestamps are not JSON numbers, so a payload has them as text too.
         Some(BatchColumn::Float(array)) if !array.value(row).is_finite() => DecodedField::Text(Cow::Borrowed(text)),
         Some(BatchColumn::Timestamp(_)) => DecodedField::Text(Cow::Borrowed(text)),
-        Some(BatchColumn::Int(_) | BatchColumn::Float(_) | BatchColumn::Decimal(..)) => DecodedField::Number(text),
-        Some(BatchColumn::Bytes(_)) => DecodedField::Composite,
+        Some(BatchColumn::Int(_) | BatchColumn::Float(_) | BatchColumn::Decimal(..)) => {
+            DecodedField::Number(text.into())
+        }
+        Some(BatchColumn::Bytes(_)) => DecodedField::COMPOSITE,
     }
 }
 

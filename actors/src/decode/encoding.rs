@@ -1,0 +1,62 @@
+//! Decodes the values of fields that declare an `encoding`.
+
+use std::borrow::Cow;
+
+use base64::Engine as _;
+use base64::alphabet::{STANDARD, URL_SAFE};
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use featuregrid_protocol::plan::{FieldEncoding, FieldKind, FieldPlan};
+use serde::Deserialize;
+
+use super::field::{DecodedField, decimal_text};
+
+const ANY_PADDING: GeneralPurposeConfig =
+    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
+static BASE64: [GeneralPurpose; 2] =
+    [GeneralPurpose::new(&STANDARD, ANY_PADDING), GeneralPurpose::new(&URL_SAFE, ANY_PADDING)];
+
+/// How Debezium writes a `NUMERIC` column that declares no scale.
+#[derive(Deserialize)]
+struct VariableScaleDecimal {
+    scale: i16,
+    value: String,
+}
+
+/// The decoded value, or `None` if it stays as it is: null, empty, or already a number.
+pub(super) fn decode(value: &DecodedField<'_>, field: &FieldPlan) -> Option<DecodedField<'static>> {
+    let encoding = field.rules.encoding?;
+    let bytes = match value {
+        DecodedField::Text(text) if !text.is_empty() => match bytes_of(text, encoding) {
+            Some(bytes) => bytes,
+            None => return Some(DecodedField::invalid(text.as_bytes())),
+        },
+        // What is base64 in JSON is bytes in Avro and Protobuf.
+        DecodedField::Bytes(bytes) if !bytes.is_empty() => Cow::Borrowed(*bytes),
+        DecodedField::Composite(json) if field.scale().is_some() && json.starts_with('{') => {
+            let VariableScaleDecimal { scale, value } = serde_json::from_str(json).ok()?;
+            let digits = decimal_text(&bytes_of(&value, encoding)?, 0);
+            return Some(DecodedField::Number(format!("{digits}e{}", -i32::from(scale)).into()));
+        }
+        _ => return None,
+    };
+    if field.kind == Some(FieldKind::Text) {
+        return Some(DecodedField::Bytes(&bytes).into_owned());
+    }
+    let signed = if encoding == FieldEncoding::Hex { Cow::Owned([&[0], &*bytes].concat()) } else { bytes };
+    Some(DecodedField::Number(decimal_text(&signed, field.scale().unwrap_or(0)).into()))
+}
+
+pub(super) fn bytes_of(text: &str, encoding: FieldEncoding) -> Option<Cow<'_, [u8]>> {
+    match encoding {
+        FieldEncoding::Binary => Some(text.as_bytes().into()),
+        FieldEncoding::Base64 => BASE64.iter().find_map(|engine| engine.decode(text).ok()).map(Cow::Owned),
+        FieldEncoding::Hex => {
+            let digits = text.strip_prefix("0x").or(text.strip_prefix("0X")).unwrap_or(text);
+            let pairs = digits.as_bytes().rchunks(2).rev();
+            let bytes = pairs.map(|pair| {
+                pair.iter().try_fold(0u8, |high, digit| Some(high << 4 | char::from(*digit).to_digit(16)? as u8))
+            });
+            bytes.collect::<Option<Vec<u8>>>().map(Cow::Owned)
+        }
+    }
+}

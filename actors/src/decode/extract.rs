@@ -1,0 +1,129 @@
+//! Fills the slots of a source from a record: first from its payload, then from its key, headers and position.
+
+use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::plan::{
+    FieldKind, FieldPlan, FieldSlot, PathStep, ReadingVersion, RecordPart, SourcePlan, TimeUnit,
+};
+use featuregrid_protocol::time::Timestamp;
+
+use super::encoding;
+use super::field::DecodedField;
+use super::headers::RecordHeaders;
+use super::json::JsonDecoder;
+use super::record_decoder::RawRecord;
+
+#[derive(Debug)]
+pub struct FieldExtractor {
+    payload: JsonDecoder,
+    /// The slots that are not in the payload.
+    outside: Vec<(FieldSlot, OutsideValue)>,
+    /// The slots whose values may have to be rewritten before expressions can borrow them.
+    rewritten: Vec<(FieldSlot, FieldPlan)>,
+}
+
+/// A value outside the payload. It has a decoder if its path continues inside the key or header.
+#[derive(Debug)]
+enum OutsideValue {
+    Key(Option<JsonDecoder>),
+    Header(String, Option<JsonDecoder>),
+    Timestamp,
+    Partition(u32),
+    Offset,
+}
+
+impl FieldExtractor {
+    #[must_use]
+    pub fn new(source: &SourcePlan, partition: PartitionId) -> Self {
+        let paths = source.slots().map(|field| (field.from == RecordPart::Payload).then_some(field.path.as_slice()));
+        let slots = || source.slots().enumerate();
+        let outside = slots().filter_map(|(slot, field)| Some((slot, OutsideValue::of(field, partition)?)));
+        let rewritten = slots().filter(|(_, field)| {
+            let may_be_text = matches!(field.kind, None | Some(FieldKind::Text));
+            field.rules.encoding.is_some() || may_be_text && source.reading == ReadingVersion::Two
+        });
+        Self {
+            payload: JsonDecoder::new(paths, source.reading),
+            outside: outside.collect(),
+            rewritten: rewritten.map(|(slot, field)| (slot, field.clone())).collect(),
+        }
+    }
+
+    /// Makes one field for each slot and fills those of the payload. Returns whether the payload is decodable.
+    #[inline]
+    pub fn payload<'a>(&self, payload: &'a [u8], fields: &mut Vec<DecodedField<'a>>) -> bool {
+        self.payload.decode(payload, fields)
+    }
+
+    /// Fills the other slots of one event, and decodes encoded values.
+    #[inline]
+    pub fn complete<'a>(&self, record: &RawRecord<'a>, fields: &mut [DecodedField<'a>]) {
+        for (slot, value) in &self.outside {
+            fields[*slot] = value.read(record);
+        }
+        if self.rewrites() {
+            self.rewrite(fields);
+        }
+    }
+
+    pub(super) fn rewrites(&self) -> bool {
+        !self.rewritten.is_empty()
+    }
+
+    /// Decodes encoded values, and prints typed values that may be used as text.
+    pub(super) fn rewrite(&self, fields: &mut [DecodedField<'_>]) {
+        for (slot, field) in &self.rewritten {
+            let value = &mut fields[*slot];
+            let printed = || value.text().map(|text| text.into_owned().into());
+            let new = match &*value {
+                _ if field.rules.encoding.is_some() => encoding::decode(value, field),
+                DecodedField::Float(number) if number.is_finite() => printed().map(DecodedField::Number),
+                DecodedField::Int(_) | DecodedField::Decimal { .. } => printed().map(DecodedField::Number),
+                DecodedField::Time { .. } => printed().map(DecodedField::Text),
+                _ => None,
+            };
+            if let Some(new) = new {
+                *value = new;
+            }
+        }
+    }
+}
+
+impl OutsideValue {
+    fn of(field: &FieldPlan, partition: PartitionId) -> Option<Self> {
+        let inside =
+            |path: &[PathStep]| (!path.is_empty()).then(|| JsonDecoder::new([Some(path)], field.rules.reading));
+        Some(match (field.from, field.path.first().and_then(PathStep::name)) {
+            (RecordPart::Payload, _) => return None,
+            (RecordPart::Key, _) => Self::Key(inside(&field.path)),
+            (RecordPart::Headers, name) => Self::Header(name?.to_owned(), inside(&field.path[1..])),
+            (RecordPart::Record, Some("partition")) => Self::Partition(partition.number()),
+            (RecordPart::Record, Some("offset")) => Self::Offset,
+            (RecordPart::Record, _) => Self::Timestamp,
+        })
+    }
+
+    fn read<'a>(&self, record: &RawRecord<'a>) -> DecodedField<'a> {
+        match self {
+            Self::Key(decoder) => inside(record.key, decoder.as_ref()),
+            Self::Header(name, decoder) => inside(record.headers.last(name), decoder.as_ref()),
+            Self::Partition(number) => DecodedField::Int((*number).into()),
+            Self::Offset => DecodedField::Int(record.offset as i64),
+            Self::Timestamp => match replayed_timestamp(record).unwrap_or(record.log_timestamp) {
+                Timestamp::MAX => DecodedField::Missing,
+                Timestamp(count) => DecodedField::Time { count, unit: TimeUnit::Micros },
+            },
+        }
+    }
+}
+
+fn inside<'a>(bytes: Option<&'a [u8]>, decoder: Option<&JsonDecoder>) -> DecodedField<'a> {
+    let Some(bytes) = bytes else { return DecodedField::Missing };
+    let Some(decoder) = decoder else { return DecodedField::of_bytes(bytes) };
+    let mut fields = Vec::new();
+    if decoder.decode(bytes, &mut fields) { fields.pop().unwrap_or_default() } else { DecodedField::invalid(bytes) }
+}
+
+fn replayed_timestamp(record: &RawRecord<'_>) -> Option<Timestamp> {
+    let header = record.admit.then(|| record.headers.last(RecordHeaders::FIRST_TIMESTAMP))??;
+    Timestamp::parse(std::str::from_utf8(header).ok()?).ok()
+}

@@ -1,0 +1,47 @@
+//! Notes of the values of a record that could not be used. Metrics count them, and `explain` puts them into words.
+
+use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::plan::FieldSlot;
+
+use super::field::{DecodedField, excerpt};
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct FieldFault {
+    pub slot: FieldSlot,
+    pub(super) kind: FaultKind,
+    /// Shortened to the length that a message shows.
+    pub(super) value: DecodedField<'static>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FaultKind {
+    EventTime,
+    EventId,
+    Key,
+    /// An input of a computed key that is null or too long.
+    ComputedKey,
+    WrongType(ValueType),
+    OutOfRange(ValueType),
+    /// A number without a declared type lost digits.
+    Rounded,
+}
+
+/// The faults of one record, at most one for each slot.
+#[derive(Debug, Default)]
+pub(super) struct FieldFaults(pub(super) Vec<FieldFault>);
+
+impl FieldFaults {
+    #[cold]
+    pub(super) fn add(&mut self, slot: FieldSlot, kind: FaultKind, fields: &[DecodedField<'_>]) {
+        if self.0.iter().any(|fault| fault.slot == slot) {
+            return;
+        }
+        let value = match fields.get(slot).cloned().unwrap_or_default().into_owned() {
+            DecodedField::Text(text) => DecodedField::Text(excerpt(text.as_bytes()).into()),
+            DecodedField::Number(text) => DecodedField::Number(excerpt(text.as_bytes()).into()),
+            DecodedField::Composite(text) => DecodedField::Composite(excerpt(text.as_bytes()).into()),
+            short => short,
+        };
+        self.0.push(FieldFault { slot, kind, value });
+    }
+}

@@ -1,0 +1,214 @@
+//! The value of one field of one record, in any format, and its conversions.
+//!
+//! A typed value of a binary format converts like its JSON text, so the format never changes a feature.
+
+use std::borrow::Cow;
+
+use ethnum::I256;
+use featuregrid_protocol::number::{NumericDomain, ParsedNumber};
+use featuregrid_protocol::plan::{FieldPlan, FieldRules, ReadingVersion, TimeUnit};
+use featuregrid_protocol::time::{Timestamp, civil, epoch};
+
+#[derive(Clone, Debug, Default, PartialEq)]
+// A plain tag is cheaper to match on than one that is packed into the capacity of a string.
+#[repr(u8)]
+pub enum DecodedField<'a> {
+    /// The path does not exist.
+    #[default]
+    Missing,
+    Null,
+    Bool(bool),
+    Int(i64),
+    /// Stands for its shortest text.
+    Float(f64),
+    Bytes(&'a [u8]),
+    /// `unscaled` is big-endian two's complement.
+    Decimal {
+        scale: u8,
+        unscaled: &'a [u8],
+    },
+    /// Since 1970.
+    Time {
+        unit: TimeUnit,
+        count: i64,
+    },
+    /// A number, as written.
+    Number(Cow<'a, str>),
+    /// Text, unescaped.
+    Text(Cow<'a, str>),
+    /// An object or a list, with its text if it is JSON.
+    Composite(Cow<'a, str>),
+    /// The start of a text with broken base64 or JSON in it. It has the wrong type for every use.
+    Invalid(Cow<'a, str>),
+}
+
+const _: () = assert!(size_of::<DecodedField<'_>>() <= 32);
+
+/// Bytes of a value that a message shows.
+const EXCERPT_BYTES: usize = 60;
+const TRUE_WORDS: [&str; 5] = ["1", "t", "true", "yes", "on"];
+const FALSE_WORDS: [&str; 5] = ["0", "f", "false", "no", "off"];
+
+impl<'a> DecodedField<'a> {
+    /// An object or a list of a format other than JSON.
+    pub const COMPOSITE: Self = Self::Composite(Cow::Borrowed(""));
+
+    /// Text if the bytes are UTF-8.
+    #[must_use]
+    pub fn of_bytes(bytes: &'a [u8]) -> Self {
+        std::str::from_utf8(bytes).map_or(Self::Bytes(bytes), |text| Self::Text(text.into()))
+    }
+
+    #[must_use]
+    pub fn invalid(bytes: &[u8]) -> Self {
+        Self::Invalid(excerpt(bytes).into())
+    }
+
+    /// An equivalent value that does not borrow from the record.
+    #[must_use]
+    pub fn into_owned(self) -> DecodedField<'static> {
+        match self {
+            Self::Missing => DecodedField::Missing,
+            Self::Null => DecodedField::Null,
+            Self::Bool(truth) => DecodedField::Bool(truth),
+            Self::Int(number) => DecodedField::Int(number),
+            Self::Float(number) => DecodedField::Float(number),
+            Self::Bytes(bytes) => match std::str::from_utf8(bytes) {
+                Ok(text) => DecodedField::Text(text.to_owned().into()),
+                Err(_) => DecodedField::invalid(bytes),
+            },
+            Self::Decimal { unscaled, scale } => DecodedField::Number(decimal_text(unscaled, scale).into()),
+            Self::Time { count, unit } => DecodedField::Time { count, unit },
+            Self::Number(text) => DecodedField::Number(text.into_owned().into()),
+            Self::Text(text) => DecodedField::Text(text.into_owned().into()),
+            Self::Composite(text) => DecodedField::Composite(text.into_owned().into()),
+            Self::Invalid(text) => DecodedField::Invalid(text.into_owned().into()),
+        }
+    }
+
+    /// A text, the digits of a number, or a time in RFC 3339.
+    #[must_use]
+    pub fn text(&self) -> Option<Cow<'_, str>> {
+        Some(match self {
+            Self::Text(text) | Self::Number(text) => Cow::Borrowed(&**text),
+            Self::Int(number) => number.to_string().into(),
+            Self::Float(number) => format!("{number:?}").into(),
+            Self::Bytes(bytes) => std::str::from_utf8(bytes).ok()?.into(),
+            Self::Decimal { unscaled, scale } => decimal_text(unscaled, *scale).into(),
+            Self::Time { count, unit } => unit.timestamp(*count)?.to_string().into(),
+            Self::Missing | Self::Null | Self::Bool(_) | Self::Composite(_) | Self::Invalid(_) => return None,
+        })
+    }
+
+    /// Whether it is null as a number, boolean or time.
+    #[must_use]
+    pub fn is_null(&self, rules: &FieldRules) -> bool {
+        match self {
+            Self::Missing | Self::Null => true,
+            Self::Text(text) => text.is_empty() && rules.reading == ReadingVersion::Two,
+            _ => false,
+        }
+    }
+
+    #[must_use]
+    pub fn number(&self, domain: NumericDomain) -> ParsedNumber {
+        let scaled = |number: i64, digits: u8| {
+            number.checked_mul(10i64.pow(digits.into())).map_or(ParsedNumber::Bad, ParsedNumber::Unscaled)
+        };
+        match *self {
+            Self::Int(number) | Self::Time { count: number, .. } => scaled(number, domain.scale()),
+            Self::Decimal { unscaled: [first, rest @ ..], scale } if rest.len() < 8 && scale <= domain.scale() => {
+                let number = rest.iter().fold(i64::from(*first as i8), |high, byte| high << 8 | i64::from(*byte));
+                scaled(number, domain.scale() - scale)
+            }
+            _ => self.text().map_or(ParsedNumber::NotANumber, |text| domain.parse(&text)),
+        }
+    }
+
+    #[must_use]
+    pub fn truth(&self, rules: &FieldRules) -> Option<bool> {
+        if let Self::Bool(truth) = self {
+            return Some(*truth);
+        }
+        let text = self.text().filter(|_| rules.reading == ReadingVersion::Two)?;
+        let text = rules.reading.number_key(&text);
+        let is_among = |words: [&str; 5]| words.iter().any(|word| word.eq_ignore_ascii_case(&text));
+        if is_among(TRUE_WORDS) { Some(true) } else { is_among(FALSE_WORDS).then_some(false) }
+    }
+
+    /// The value as a part of a join key, or as an event id.
+    #[must_use]
+    pub fn key(&self, field: &FieldPlan) -> Option<Cow<'_, str>> {
+        let reading = field.rules.reading;
+        match self {
+            Self::Text(_) if field.scale().is_some() && self.is_null(&field.rules) => None,
+            Self::Text(text) => Some(field.text_key(text)),
+            Self::Bytes(bytes) => Some(field.text_key(std::str::from_utf8(bytes).ok()?)),
+            Self::Number(text) => Some(reading.number_key(text)),
+            Self::Bool(truth) if reading == ReadingVersion::Two => Some(truth.to_string().into()),
+            Self::Float(number) if !number.is_finite() => None,
+            Self::Float(_) | Self::Decimal { .. } => Some(reading.number_key(&self.text()?).into_owned().into()),
+            _ => self.text(),
+        }
+    }
+
+    /// The value as the time of its event.
+    #[must_use]
+    #[inline]
+    pub fn event_time(&self, rules: &FieldRules) -> Option<Timestamp> {
+        self.time(rules, rules.unit.is_some() || rules.reading == ReadingVersion::Two)
+    }
+
+    /// The value as any other time. It may be a birthday, so its size does not tell its unit.
+    #[must_use]
+    pub fn timestamp(&self, rules: &FieldRules) -> Option<Timestamp> {
+        self.time(rules, rules.unit.is_some())
+    }
+
+    /// `has_unit`: the unit of a number is declared, or follows from its size.
+    fn time(&self, rules: &FieldRules, has_unit: bool) -> Option<Timestamp> {
+        let zone = || rules.zone.as_ref().map(|zone| zone.name());
+        match (self, &rules.pattern) {
+            (Self::Time { count, unit }, _) => rules.unit.unwrap_or(*unit).timestamp(*count),
+            (_, Some(pattern)) => civil::parse_pattern(&self.text()?, pattern, zone()),
+            (Self::Text(text), _) => {
+                let number = if has_unit { epoch::parse(text, rules.unit) } else { None };
+                number.or_else(|| Timestamp::parse(text).ok()).or_else(|| civil::parse(text, zone()?))
+            }
+            (Self::Bytes(_), _) => DecodedField::Text(self.text()?).time(rules, has_unit),
+            (Self::Int(count), _) if has_unit => {
+                rules.unit.unwrap_or(TimeUnit::of_size((*count).into())).timestamp(*count)
+            }
+            _ if has_unit => epoch::parse(&self.text()?, rules.unit),
+            _ if rules.reading == ReadingVersion::Two => None,
+            (Self::Number(text), _) => Timestamp::from_millis(text.parse().ok()?),
+            (Self::Int(count), _) => Timestamp::from_millis(*count),
+            _ => Timestamp::from_millis(self.text()?.parse().ok()?),
+        }
+    }
+}
+
+/// The start of a value, for messages.
+pub(super) fn excerpt(bytes: &[u8]) -> String {
+    if bytes.len() <= EXCERPT_BYTES {
+        return String::from_utf8_lossy(bytes).into_owned();
+    }
+    let start = String::from_utf8_lossy(&bytes[..EXCERPT_BYTES - '…'.len_utf8()]);
+    format!("{}…", start.trim_end_matches(char::REPLACEMENT_CHARACTER))
+}
+
+/// The digits of a big-endian two's complement number. One of more than 256 bits is beyond every type.
+pub(super) fn decimal_text(unscaled: &[u8], scale: u8) -> String {
+    let is_negative = unscaled.first().is_some_and(|first| *first >= 0x80);
+    let number = unscaled.iter().try_fold(-I256::from(u8::from(is_negative)), |high, byte| {
+        high.checked_mul(I256::new(256))?.checked_add(I256::from(*byte))
+    });
+    let Some(number) = number else { return "Infinity".to_owned() };
+    let scale = usize::from(scale);
+    let sign = if is_negative { "-" } else { "" };
+    let mut text = format!("{sign}{:0>width$}", number.unsigned_abs().to_string(), width = scale + 1);
+    if scale > 0 {
+        text.insert(text.len() - scale, '.');
+    }
+    text
+}

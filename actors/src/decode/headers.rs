@@ -1,0 +1,67 @@
+//! The headers of a record. They stay in the memory of the log's client and are parsed only if they are needed.
+
+use std::fmt;
+
+/// A header of a record: its name, and its value if it has one.
+pub type RecordHeader = (String, Option<Vec<u8>>);
+
+/// Headers in the representation of a log.
+pub trait LazyHeaders {
+    /// Passes each name and value to `visit`, in order.
+    fn for_each<'h>(&'h self, visit: &mut dyn FnMut(&'h [u8], Option<&'h [u8]>));
+}
+
+impl LazyHeaders for Vec<RecordHeader> {
+    fn for_each<'h>(&'h self, visit: &mut dyn FnMut(&'h [u8], Option<&'h [u8]>)) {
+        for (name, value) in self {
+            visit(name.as_bytes(), value.as_deref());
+        }
+    }
+}
+
+/// Borrowed headers; none by default.
+#[derive(Clone, Copy, Default)]
+pub struct RecordHeaders<'a>(Option<&'a dyn LazyHeaders>);
+
+impl<'a> RecordHeaders<'a> {
+    /// The log timestamp that a replayed dead letter had at first, in RFC 3339. A topic with `LogAppendTime` replaces
+    /// the timestamp itself.
+    pub const FIRST_TIMESTAMP: &'static str = "featuregrid-timestamp";
+
+    #[must_use]
+    pub fn new(headers: &'a dyn LazyHeaders) -> Self {
+        Self(Some(headers))
+    }
+
+    /// Passes each name and value to `visit`, in order.
+    pub fn for_each(self, mut visit: impl FnMut(&'a [u8], Option<&'a [u8]>)) {
+        if let Some(headers) = self.0 {
+            headers.for_each(&mut visit);
+        }
+    }
+
+    /// The value of the last header of this name.
+    #[must_use]
+    pub fn last(self, name: &str) -> Option<&'a [u8]> {
+        let mut last = None;
+        self.for_each(|own, value| {
+            if own == name.as_bytes() {
+                last = value;
+            }
+        });
+        last
+    }
+
+    #[must_use]
+    pub fn to_vec(self) -> Vec<RecordHeader> {
+        let mut all = Vec::new();
+        self.for_each(|name, value| all.push((String::from_utf8_lossy(name).into_owned(), value.map(<[u8]>::to_vec))));
+        all
+    }
+}
+
+impl fmt::Debug for RecordHeaders<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.to_vec().fmt(f)
+    }
+}

@@ -1,0 +1,178 @@
+//! Follows a tree of paths through a JSON text in one pass.
+
+use std::borrow::Cow;
+use std::collections::VecDeque;
+use std::fmt;
+
+use serde::Deserialize as _;
+use serde::de::{DeserializeSeed, Deserializer as _, Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde_json::value::RawValue;
+
+use super::PathNode;
+use super::lenient::BARE_NAN;
+use crate::decode::field::DecodedField;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ParseMode {
+    pub(super) is_lenient: bool,
+    /// How many more nested JSON texts a path may enter.
+    pub(super) texts_left: u8,
+    /// If not, no text of the document has to be searched for escapes.
+    pub(super) has_escapes: bool,
+    /// Inspects the first byte of each value before descending.
+    pub(super) is_slow: bool,
+}
+
+/// Reads the value of a node: descends where paths continue and skips the rest.
+pub(super) struct PathVisitor<'n, 'f, 'a> {
+    pub(super) node: &'n PathNode,
+    pub(super) fields: &'f mut [DecodedField<'a>],
+    pub(super) mode: ParseMode,
+}
+
+impl<'a> DeserializeSeed<'a> for PathVisitor<'_, '_, 'a> {
+    type Value = ();
+
+    fn deserialize<D: serde::Deserializer<'a>>(self, deserializer: D) -> Result<(), D::Error> {
+        if self.node.leaves.is_empty() && !self.mode.is_slow {
+            return deserializer.deserialize_any(self);
+        }
+        self.take(<&RawValue>::deserialize(deserializer)?.get()).map_err(D::Error::custom)
+    }
+}
+
+impl<'n, 'a> PathVisitor<'n, '_, 'a> {
+    /// Returns whether the text is exactly one JSON value.
+    pub(super) fn document(self, text: &'a str) -> bool {
+        let mut json = serde_json::Deserializer::from_str(text);
+        self.deserialize(&mut json).is_ok() && json.end().is_ok()
+    }
+
+    fn at(&mut self, node: &'n PathNode) -> PathVisitor<'n, '_, 'a> {
+        PathVisitor { node, fields: self.fields, mode: self.mode }
+    }
+
+    /// Reads a value whose text is known.
+    #[inline]
+    fn take(self, raw: &'a str) -> Result<(), serde_json::Error> {
+        for slot in &self.node.leaves {
+            self.fields[*slot] = leaf(raw, self.mode)?;
+        }
+        if self.node.below.is_empty() || !raw.starts_with(['{', '[', '"']) {
+            return Ok(());
+        }
+        serde_json::Deserializer::from_str(raw).deserialize_any(self)
+    }
+}
+
+impl<'a> Visitor<'a> for PathVisitor<'_, '_, 'a> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a JSON value")
+    }
+
+    fn visit_map<A: MapAccess<'a>>(mut self, mut map: A) -> Result<(), A::Error> {
+        while let Some(at) = map.next_key_seed(ChildName(self.node))? {
+            match at {
+                Some(at) => {
+                    let node = &self.node.children[at].1;
+                    node.clear_below(self.fields);
+                    map.next_value_seed(self.at(node))?;
+                }
+                None => {
+                    map.next_value::<IgnoredAny>()?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn visit_seq<A: SeqAccess<'a>>(mut self, mut seq: A) -> Result<(), A::Error> {
+        let elements = &self.node.elements;
+        let from_end = elements.iter().filter(|(index, _)| *index < 0);
+        let from_end = from_end.map(|(index, node)| (index.unsigned_abs() as usize, node));
+        let tail_length = from_end.clone().map(|(distance, _)| distance).max().unwrap_or(0);
+        // The length of the list is unknown until it ends. The newest element is in front.
+        let mut tail = VecDeque::new();
+        let mut next = 0;
+        while let Some(raw) = seq.next_element::<&RawValue>()? {
+            if let Some((_, node)) = elements.iter().find(|(index, _)| *index == next) {
+                self.at(node).take(raw.get()).map_err(A::Error::custom)?;
+            }
+            next += 1;
+            tail.push_front(raw);
+            tail.truncate(tail_length);
+        }
+        for (distance, node) in from_end {
+            if let Some(raw) = tail.get(distance - 1) {
+                self.at(node).take(raw.get()).map_err(A::Error::custom)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn visit_unit<E: serde::de::Error>(self) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_bool<E: serde::de::Error>(self, _: bool) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_i64<E: serde::de::Error>(self, _: i64) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_u64<E: serde::de::Error>(self, _: u64) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_f64<E: serde::de::Error>(self, _: f64) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<(), E> {
+        self.node.enter_text(text, self.fields, self.mode);
+        Ok(())
+    }
+}
+
+/// Finds a key among a node's children without allocating it.
+struct ChildName<'n>(&'n PathNode);
+
+impl<'a> DeserializeSeed<'a> for ChildName<'_> {
+    type Value = Option<usize>;
+
+    fn deserialize<D: serde::Deserializer<'a>>(self, deserializer: D) -> Result<Option<usize>, D::Error> {
+        deserializer.deserialize_str(self)
+    }
+}
+
+impl Visitor<'_> for ChildName<'_> {
+    type Value = Option<usize>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a key")
+    }
+
+    fn visit_str<E>(self, key: &str) -> Result<Option<usize>, E> {
+        Ok(self.0.children.iter().position(|(name, _)| name == key))
+    }
+}
+
+#[inline]
+fn leaf(raw: &str, mode: ParseMode) -> Result<DecodedField<'_>, serde_json::Error> {
+    Ok(match raw.as_bytes() {
+        [b'"', .., b'"'] if !mode.has_escapes || !raw.contains('\\') => {
+            DecodedField::Text(Cow::Borrowed(&raw[1..raw.len() - 1]))
+        }
+        [b'"', ..] if mode.is_lenient && raw == BARE_NAN => DecodedField::Float(f64::NAN),
+        [b'"', ..] => DecodedField::Text(Cow::Owned(serde_json::from_str(raw)?)),
+        [b'n', ..] => DecodedField::Null,
+        [b't', ..] => DecodedField::Bool(true),
+        [b'f', ..] => DecodedField::Bool(false),
+        [b'{' | b'[', ..] => DecodedField::Composite(raw.into()),
+        _ => DecodedField::Number(raw.into()),
+    })
+}

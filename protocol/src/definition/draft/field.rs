@@ -1,0 +1,213 @@
+//! Parses a field, `event_timestamp` or `event_id`: its place in a record, its type and its rules.
+
+use super::source::kind;
+use super::{DeclaredType, FieldDraft, FieldOrigin, expression};
+use crate::definition::shape::{SectionKeys, YamlSection, path, reject};
+use crate::definition::yaml::{YamlNode, YamlValue};
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText, YamlStyle};
+use crate::format_level::FormatLevel;
+use crate::limits;
+use crate::plan::{
+    ErrorPolicy, FieldEncoding, FieldKind, FieldPlan, FieldRules, PathStep, ReadingVersion, RecordPart, TimeUnit,
+    ZoneName,
+};
+use crate::time::{Timestamp, civil, zone};
+
+pub(super) const FIELD: SectionKeys = SectionKeys {
+    known: &["path", "type", "expr", "from", "zone", "pattern", "encoding", "on_error"],
+    unsupported: &[],
+};
+pub(super) const EVENT_TIMESTAMP: SectionKeys =
+    SectionKeys { known: &["path", "type", "from", "zone", "pattern", "encoding"], unsupported: &[] };
+pub(super) const EVENT_ID: SectionKeys =
+    SectionKeys { known: &["path", "type", "from", "encoding", "on_error"], unsupported: &[] };
+const LEVEL_ONE_KEYS: [&str; 2] = ["path", "type"];
+const RECORD_MEMBERS: [&str; 3] = ["timestamp", "partition", "offset"];
+/// A pattern must be able to read this time after writing it.
+const PATTERN_PROBE: Timestamp = Timestamp(1_768_487_415_123_456);
+
+/// Returns a field even if it is invalid, so that its uses cause no follow-up errors.
+pub(super) fn declared(
+    name: LocatedText,
+    node: &YamlNode,
+    reading: ReadingVersion,
+    text: &SourceText<'_>,
+    errors: &mut ErrorCollector,
+) -> FieldDraft {
+    let owner = format!("field {}", quoted(&name.value));
+    let mut field = FieldPlan { name: name.value.clone(), rules: FieldRules::of(reading), ..FieldPlan::default() };
+    let mut declared = DeclaredType::Undeclared;
+    if !matches!(node.value, YamlValue::Map(_)) {
+        field.path = path_of(node, &owner, errors).map(|path| path.value).unwrap_or_default();
+    } else if let Some(section) = YamlSection::with_keys(node, name.at, owner.clone(), &FIELD, errors) {
+        if let Some(node) = section.get("expr") {
+            if let Some((key, _)) = section.entries.iter().find(|(key, _)| key.value != "expr") {
+                let advice = "which gives its type and replaces its path; remove this key";
+                errors.add(key.at, format!("{owner} has `expr`, {advice}"));
+            }
+            let tree = expression(node, &section.label("expr"), text, errors);
+            return FieldDraft { name, origin: FieldOrigin::Computed(tree), declared };
+        }
+        declared = read_settings(&section, &mut field, errors);
+    }
+    FieldDraft { name, origin: FieldOrigin::Path(field), declared }
+}
+
+/// Parses the key `event_timestamp` or `event_id` of a source.
+pub(super) fn of_event(
+    source: &YamlSection<'_>,
+    key: &str,
+    reading: ReadingVersion,
+    errors: &mut ErrorCollector,
+) -> Option<LocatedValue<FieldPlan>> {
+    let node = source.get(key)?;
+    let what = source.label(key);
+    let is_time = key == "event_timestamp";
+    let kind = is_time.then_some(FieldKind::Timestamp);
+    let mut field = FieldPlan { name: key.to_owned(), kind, rules: FieldRules::of(reading), ..FieldPlan::default() };
+    if matches!(node.value, YamlValue::Map(_)) {
+        errors.require_level(FormatLevel::TWO, node.at, format!("`{key}` with settings"));
+        let keys = if is_time { &EVENT_TIMESTAMP } else { &EVENT_ID };
+        read_settings(&YamlSection::with_keys(node, node.at, what.clone(), keys, errors)?, &mut field, errors);
+    } else {
+        field.path = path_of(node, &what, errors)?.value;
+    }
+    if is_time && field.kind != kind {
+        return reject(errors, node.at, format!("{what}: the type must be a time; write, for example, timestamp(ms)"));
+    }
+    Some(LocatedValue { at: node.at, value: field })
+}
+
+/// Parses `a.b`, or a list of names and indexes.
+pub(super) fn path_of(node: &YamlNode, what: &str, errors: &mut ErrorCollector) -> Option<LocatedValue<Vec<PathStep>>> {
+    if !matches!(node.value, YamlValue::List(_)) {
+        let names = path(&node.word(what, errors)?, what, errors)?;
+        return Some(LocatedValue { at: node.at, value: names.into_iter().map(PathStep::Name).collect() });
+    }
+    errors.require_level(FormatLevel::TWO, node.at, "a path that is a list");
+    let steps = node.list(what, "[labels, host.name]", errors)?;
+    if steps.len() > limits::PATH_STEPS_MAX {
+        return reject(errors, node.at, format!("{what}: a path can have at most {} names", limits::PATH_STEPS_MAX));
+    }
+    let steps = steps.iter().map(|step| {
+        let word = step.word(what, errors)?.value;
+        let is_plain = matches!(&step.value, YamlValue::Scalar(scalar) if matches!(scalar.style, YamlStyle::Plain));
+        Some(word.parse().ok().filter(|_| is_plain).map_or(PathStep::Name(word), PathStep::Index))
+    });
+    Some(LocatedValue { at: node.at, value: steps.collect::<Option<_>>()? })
+}
+
+/// The value of an optional key that takes one of a few names.
+pub(super) fn one_of<T: Copy>(
+    section: &YamlSection<'_>,
+    key: &str,
+    all: &[T],
+    name: fn(T) -> &'static str,
+    errors: &mut ErrorCollector,
+) -> Option<LocatedValue<T>> {
+    let word = section.text(key, errors)?;
+    let found = all.iter().copied().find(|value| name(*value) == word.value);
+    if found.is_none() {
+        let message = format!("{}: {} is not valid", section.label(key), quoted(&word.value));
+        errors.add_unknown(word.at, message, &word.value, all.iter().copied().map(name));
+    }
+    Some(LocatedValue { at: word.at, value: found? })
+}
+
+fn read_settings(section: &YamlSection<'_>, field: &mut FieldPlan, errors: &mut ErrorCollector) -> DeclaredType {
+    for (key, _) in section.entries {
+        if FIELD.known.contains(&key.value.as_str()) && !LEVEL_ONE_KEYS.contains(&key.value.as_str()) {
+            errors.require_level(FormatLevel::TWO, key.at, quoted(&key.value));
+        }
+    }
+    read_place(section, field, errors);
+    if let Some(policy) = one_of(section, "on_error", &ErrorPolicy::ALL, ErrorPolicy::name, errors) {
+        field.rules.on_error = policy.value;
+    }
+    if section.get("type").is_some() {
+        let Some(kind) = read_type(section, &mut field.rules, errors) else { return DeclaredType::Invalid };
+        field.kind = Some(kind);
+    }
+    if field.from == RecordPart::Record {
+        // The unit of the log's timestamp is known.
+        field.rules.unit = None;
+    }
+    read_time_rules(section, field, errors);
+    if let Some(encoding) = one_of(section, "encoding", &FieldEncoding::ALL, FieldEncoding::name, errors) {
+        field.rules.encoding = Some(encoding.value);
+        if matches!(field.kind, None | Some(FieldKind::Bool)) {
+            let advice = "add the type of the encoded value, for example `type: decimal(2)` or `type: text`";
+            errors.add(encoding.at, format!("{}: {advice}", section.label("encoding")));
+            return DeclaredType::Invalid;
+        }
+    }
+    field.kind.map_or(DeclaredType::Undeclared, DeclaredType::Kind)
+}
+
+fn read_place(section: &YamlSection<'_>, field: &mut FieldPlan, errors: &mut ErrorCollector) {
+    let from = one_of(section, "from", &RecordPart::ALL, RecordPart::name, errors);
+    field.from = from.map(|from| from.value).unwrap_or_default();
+    let node = match field.from {
+        RecordPart::Payload if section.get("from").is_none() => section.require("path", "path: payload.amount", errors),
+        RecordPart::Payload | RecordPart::Key => section.get("path"),
+        RecordPart::Headers => section.require("path", "path: tenant", errors),
+        RecordPart::Record => section.require("path", "path: timestamp", errors),
+    };
+    let what = section.label("path");
+    let Some(path) = node.and_then(|node| path_of(node, &what, errors)) else { return };
+    let written = PathStep::join(&path.value);
+    if field.from == RecordPart::Record && !RECORD_MEMBERS.contains(&written.as_str()) {
+        errors.add_unknown(path.at, format!("{what}: a record has no {}", quoted(&written)), &written, RECORD_MEMBERS);
+    }
+    if field.from == RecordPart::Headers && matches!(path.value.first(), Some(PathStep::Index(_))) {
+        errors.add(path.at, format!("{what}: begin with the name of a header, in quotes if it is a number"));
+    }
+    field.path = path.value;
+}
+
+fn read_type(section: &YamlSection<'_>, rules: &mut FieldRules, errors: &mut ErrorCollector) -> Option<FieldKind> {
+    let word = section.text("type", errors)?;
+    let what = section.label("type");
+    let Some(unit) = word.value.strip_prefix("timestamp(").and_then(|rest| rest.strip_suffix(')')) else {
+        return kind(&word, &what, errors);
+    };
+    errors.require_level(FormatLevel::TWO, word.at, quoted(&word.value));
+    rules.unit = TimeUnit::ALL.into_iter().find(|known| known.name() == unit.trim());
+    if rules.unit.is_none() {
+        return reject(errors, word.at, format!("{what}: {} is not a unit; write s, ms, us, ns or days", quoted(unit)));
+    }
+    Some(FieldKind::Timestamp)
+}
+
+/// Reads `zone` and `pattern`, which imply the type `timestamp`.
+fn read_time_rules(section: &YamlSection<'_>, field: &mut FieldPlan, errors: &mut ErrorCollector) {
+    for key in ["zone", "pattern"] {
+        if let Some(node) = section.get(key)
+            && *field.kind.get_or_insert(FieldKind::Timestamp) != FieldKind::Timestamp
+        {
+            return errors.add(node.at, format!("{} applies to times; write `type: timestamp`", section.label(key)));
+        }
+    }
+    if let Some(word) = section.text("zone", errors) {
+        field.rules.zone = zone::find(&word.value).and_then(|zone| ZoneName::new(zone.iana_name()?));
+        if field.rules.zone.is_none() {
+            let advice = "write an IANA name such as UTC or Europe/Berlin";
+            let what = section.label("zone");
+            errors.add(word.at, format!("{what}: {} is not a time zone; {advice}", quoted(&word.value)));
+        }
+    }
+    let Some(word) = section.text("pattern", errors) else { return };
+    let probe = civil::format(PATTERN_PROBE, &word.value, "UTC").unwrap_or_default();
+    let problem = if civil::parse_pattern(&probe, &word.value, Some("UTC")).is_none() {
+        "does not describe a date; write `strptime` directives, for example \"%d/%m/%Y %H:%M:%S\""
+    } else if section.get("zone").is_none() && civil::parse_pattern(&probe, &word.value, None).is_none() {
+        "has no offset (%z); add the zone of these times, for example `zone: UTC`"
+    } else if field.rules.unit.is_some() {
+        "cannot be combined with a unit; write `type: timestamp`"
+    } else {
+        field.rules.pattern = Some(word.value);
+        return;
+    };
+    errors.add(word.at, format!("{}: {} {problem}", section.label("pattern"), quoted(&word.value)));
+}

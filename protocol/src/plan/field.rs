@@ -1,0 +1,223 @@
+//! A field of a source: where it is in a record, and the rules by which its value is read.
+
+use std::fmt::Write as _;
+
+use serde::{Deserialize, Serialize};
+
+use super::{FieldKind, ZoneName};
+use crate::time::epoch::TimeUnit;
+
+/// A declared field, the event timestamp or the event id.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FieldPlan {
+    /// Name used in views and messages.
+    pub name: String,
+    pub from: RecordPart,
+    /// Outermost first; empty for the whole part.
+    pub path: Vec<PathStep>,
+    /// Declared type; undeclared fields get theirs from their first use.
+    pub kind: Option<FieldKind>,
+    pub rules: FieldRules,
+}
+
+impl FieldPlan {
+    /// A member of the payload with the default rules.
+    #[must_use]
+    pub fn plain(name: &str, path: &[&str], kind: Option<FieldKind>) -> Self {
+        let path = path.iter().map(|step| PathStep::Name((*step).to_owned())).collect();
+        Self { name: name.to_owned(), path, kind, ..Self::default() }
+    }
+
+    /// The digits after the point, if it is declared as a number.
+    #[must_use]
+    pub fn scale(&self) -> Option<u8> {
+        match self.kind? {
+            FieldKind::Number(domain) => Some(domain.scale()),
+            FieldKind::Text | FieldKind::Bool | FieldKind::Timestamp => None,
+        }
+    }
+
+    /// Its place in a record, for messages: `after.total`, `tenant of the headers`.
+    #[must_use]
+    pub fn location(&self) -> String {
+        match (self.from, self.path.as_slice()) {
+            (part, []) => format!("the {}", part.name()),
+            (RecordPart::Payload, path) => PathStep::join(path),
+            (part, path) => format!("{} of the {}", PathStep::join(path), part.name()),
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum PathStep {
+    /// A member of an object.
+    Name(String),
+    /// An element of a list: 0 is the first, -1 the last.
+    Index(i32),
+}
+
+impl PathStep {
+    #[must_use]
+    pub fn name(&self) -> Option<&str> {
+        match self {
+            Self::Name(name) => Some(name),
+            Self::Index(_) => None,
+        }
+    }
+
+    /// A path in the syntax of definitions: with dots where that is possible, else as a list.
+    #[must_use]
+    pub fn join(path: &[Self]) -> String {
+        let names = path.iter().map(|step| step.name().filter(|name| !name.is_empty() && !name.contains('.')));
+        if let Some(names) = names.collect::<Option<Vec<_>>>() {
+            return names.join(".");
+        }
+        let steps = path.iter().map(|step| match step {
+            Self::Name(name) => format!("{name:?}"),
+            Self::Index(index) => index.to_string(),
+        });
+        format!("[{}]", steps.collect::<Vec<_>>().join(", "))
+    }
+}
+
+/// The part of a record at which a path starts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RecordPart {
+    #[default]
+    Payload,
+    Key,
+    /// The first step names a header.
+    Headers,
+    /// The only step is `timestamp`, `partition` or `offset`.
+    Record,
+}
+
+impl RecordPart {
+    pub const ALL: [Self; 4] = [Self::Payload, Self::Key, Self::Headers, Self::Record];
+
+    /// The name in definitions.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Payload => "payload",
+            Self::Key => "key",
+            Self::Headers => "headers",
+            Self::Record => "record",
+        }
+    }
+}
+
+/// How a value is converted to its type.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FieldRules {
+    /// That of the source.
+    pub reading: ReadingVersion,
+    /// What a number counts if it is read as a time.
+    pub unit: Option<TimeUnit>,
+    /// The zone of times that are written without an offset.
+    pub zone: Option<ZoneName>,
+    /// A `strptime` pattern.
+    pub pattern: Option<String>,
+    pub encoding: Option<FieldEncoding>,
+    pub on_error: ErrorPolicy,
+}
+
+impl FieldRules {
+    /// The rules of a field without settings of its own.
+    #[must_use]
+    pub fn of(reading: ReadingVersion) -> Self {
+        let on_error = match reading {
+            ReadingVersion::One => ErrorPolicy::Reject,
+            ReadingVersion::Two => ErrorPolicy::Ignore,
+        };
+        Self { reading, on_error, ..Self::default() }
+    }
+
+    /// The settings that differ from [`Self::of`], each after a comma. The text is hashed into stored column ids.
+    pub(crate) fn settings(&self) -> String {
+        let settings = [
+            ("type", self.unit.map(|unit| format!("timestamp({})", unit.name()))),
+            ("zone", self.zone.map(String::from)),
+            ("encoding", self.encoding.map(|encoding| encoding.name().to_owned())),
+            ("on_error", (self.on_error != Self::of(self.reading).on_error).then(|| self.on_error.name().to_owned())),
+            ("pattern", self.pattern.clone()),
+        ];
+        let mut text = String::new();
+        for (key, value) in settings {
+            if let Some(value) = value {
+                let _ = write!(text, ", {key}: {value}");
+            }
+        }
+        text
+    }
+}
+
+/// A set of default conversions. A released set never changes, because stored state depends on it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReadingVersion {
+    /// Values must have their JSON type, and numeric times are milliseconds.
+    #[default]
+    One,
+    /// Also accepts the common other spellings of a value.
+    Two,
+}
+
+impl ReadingVersion {
+    pub const ALL: [Self; 2] = [Self::One, Self::Two];
+
+    /// The name in definitions.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::One => "1",
+            Self::Two => "2",
+        }
+    }
+}
+
+/// How the bytes of a text, or of an unscaled big-endian number, are written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FieldEncoding {
+    Base64,
+    /// Numbers have no sign.
+    Hex,
+    /// The bytes themselves, as Kafka's `LongSerializer` writes them.
+    Binary,
+}
+
+impl FieldEncoding {
+    pub const ALL: [Self; 3] = [Self::Base64, Self::Hex, Self::Binary];
+
+    /// The name in definitions.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Base64 => "base64",
+            Self::Hex => "hex",
+            Self::Binary => "binary",
+        }
+    }
+}
+
+/// The effect of a value of the wrong type.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ErrorPolicy {
+    /// Views that need the value reject the event.
+    #[default]
+    Reject,
+    /// Features that need the value leave it out. A key or the filter of a view still rejects the event.
+    Ignore,
+}
+
+impl ErrorPolicy {
+    pub const ALL: [Self; 2] = [Self::Reject, Self::Ignore];
+
+    /// The name in definitions.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Reject => "reject",
+            Self::Ignore => "ignore",
+        }
+    }
+}

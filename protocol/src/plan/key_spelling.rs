@@ -1,0 +1,48 @@
+//! The one spelling of a numeric join key under `reading: 2`, shared by events, reads and spines.
+
+use std::borrow::Cow;
+
+use super::{FieldPlan, JoinKey, Plan, ReadingVersion, ViewPlan};
+use crate::number;
+
+impl ReadingVersion {
+    /// The key of a value that is known to be a number.
+    #[must_use]
+    pub fn number_key(self, number: &str) -> Cow<'_, str> {
+        match self {
+            Self::One => number.into(),
+            Self::Two => number::shortest(number).unwrap_or(number.into()),
+        }
+    }
+}
+
+impl FieldPlan {
+    /// The key of a text. Without a declared type only `7.0` is taken for a number: `007`, `1.10` and `12e3` are
+    /// plausible ids, and merging two entities is worse than keeping two spellings apart.
+    #[must_use]
+    pub fn text_key<'t>(&self, text: &'t str) -> Cow<'t, str> {
+        let is_number = self.rules.reading == ReadingVersion::Two
+            && (self.scale().is_some() || self.kind.is_none() && is_whole_float(text));
+        if is_number { self.rules.reading.number_key(text) } else { text.into() }
+    }
+}
+
+fn is_whole_float(text: &str) -> bool {
+    let Some(whole) = text.strip_suffix('0').and_then(|text| text.trim_end_matches('0').strip_suffix('.')) else {
+        return false;
+    };
+    number::is_shortest_integer(whole)
+}
+
+impl Plan {
+    /// The spelling under which a view stores `text`, part number `part` of a requested key.
+    #[must_use]
+    pub fn read_key<'t>(&self, view: &ViewPlan, part: usize, text: &'t str) -> Cow<'t, str> {
+        let source = self.source_of(view);
+        match view.keys.get(part) {
+            Some((_, JoinKey::Field(slot))) => source.fields[*slot].text_key(text),
+            Some((_, JoinKey::Computed(key))) if key.of.domain().is_some() => source.reading.number_key(text),
+            _ => text.into(),
+        }
+    }
+}

@@ -39,12 +39,5 @@ pub fn append(
 
 fn new_record(record: GeneratedRecord) -> NewRecord {
     let GeneratedRecord { key, log_timestamp, payload, .. } = record;
-    NewRecord {
-        source: SourceId(0),
-        key: Some(key),
-        timestamp: log_timestamp,
-        admit: false,
-        payload,
-        ..NewRecord::default()
-    }
+    NewRecord { source: SourceId(0), key: Some(key), timestamp: log_timestamp, payload, ..NewRecord::default() }
 }

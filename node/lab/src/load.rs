@@ -18,6 +18,7 @@ use featuregrid_protocol::client::ClientTimeouts;
 use featuregrid_protocol::time::Span;
 use featuregrid_server::clock;
 use featuregrid_server::ingest::EventLog;
+use featuregrid_server::ingest::backoff::OutagePolicy;
 use featuregrid_server::tls::NodeDialer;
 use serde::Serialize;
 
@@ -106,9 +107,7 @@ pub async fn run(
     produced.result.context("appending records")?;
 
     let ends_of = Arc::clone(&log);
-    let ends = tokio::task::spawn_blocking(move || ends_of.ends(&partitions))
-        .await
-        .context("the broker request panicked")??;
+    let ends = OutagePolicy::Wait.spawn_request(move || ends_of.ends(&partitions)).await?;
     // Read all entities at the end of the log, regardless of earlier failures.
     let last = clients.read_all_entities(&ends).await?;
     let mut comparison = ValueComparison::default();

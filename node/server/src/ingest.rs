@@ -5,18 +5,22 @@
 //! rejected records. `start_offsets`, `topics` and `log_ends` keep facts about the log in the object store.
 //!
 //! Offsets are sparse (transaction markers, compaction), so the log reports the end of a partition explicitly. Offsets
-//! are never reset: an offset that the log no longer holds is an error and halts the partition.
+//! are never reset: an offset that the log no longer holds is an error and halts the partition. Every other
+//! `error` is retried (`retrying_consumer`, `backoff`).
 
+pub mod backoff;
 pub mod barrier;
 pub mod start_offsets;
 pub mod dead_letters;
 pub mod embedded;
+mod error;
 pub mod kafka;
 mod rejection;
 pub mod log_ends;
 pub mod partition;
 pub mod reader;
 mod replay;
+mod retrying_consumer;
 mod pause;
 pub mod context;
 pub mod topics;
@@ -27,8 +31,6 @@ pub mod worker;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use featuregrid_actors::decode::RawRecord;
 pub use featuregrid_actors::decode::RecordHeader;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
@@ -37,7 +39,8 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::Timestamp;
-use thiserror::Error;
+
+pub use self::error::{LogError, RecordRefusal};
 
 /// Maximum records per poll. The worker checks its stop flag and memory budget between polls.
 pub const POLL_RECORDS_MAX: usize = 1024;
@@ -49,77 +52,6 @@ pub struct PartitionBounds {
     pub earliest: Offset,
     /// The offset after the last readable record.
     pub end: Offset,
-}
-
-#[derive(Debug, Error)]
-pub enum LogError {
-    /// Retention deleted the next record. The partition halts; its state is intact up to there.
-    #[error(
-        "{partition} of `{topic}`: offset {wanted} is needed, but retention has deleted the records before {earliest}; the state cannot be rebuilt from this log, so restore the records, or start a new cluster with another --store (without one, another --data)"
-    )]
-    Retention {
-        topic: String,
-        partition: PartitionId,
-        /// Next offset to read.
-        wanted: Offset,
-        /// First offset that is still there.
-        earliest: Offset,
-    },
-    /// The log ends before the position: it lost records, or is another topic of the same name. The partition halts.
-    #[error(
-        "{partition} of `{topic}` was truncated: offset {wanted} was already read, but the log ends at {end}; the topic has lost records, so start a new cluster with another --store (without one, another --data)"
-    )]
-    Truncated {
-        topic: String,
-        partition: PartitionId,
-        /// Next offset to read.
-        wanted: Offset,
-        /// Where the log ends.
-        end: Offset,
-    },
-    /// The topic was deleted and created again: its offsets mean other records now. The partition halts.
-    #[error(
-        "{partition} of `{topic}`: the topic was deleted and created again (its id was {was} and is {is}), so its offsets belong to other records; start a new cluster with another --store (without one, another --data), or rename the new topic and restore the old one"
-    )]
-    Recreated {
-        topic: String,
-        partition: PartitionId,
-        /// The recorded topic id.
-        was: String,
-        /// The current topic id.
-        is: String,
-    },
-    /// A record exceeds the topic's size limit. No later record was appended; earlier ones may have been.
-    #[error("a record is too large for `{topic}`; increase `max.message.bytes` of the topic")]
-    TooLarge { topic: String },
-    /// The log is unreachable or rejected the request. Nothing was changed; the caller may retry.
-    #[error("{what}: {why}")]
-    Unavailable {
-        /// The operation.
-        what: String,
-        /// The client library's error message.
-        why: String,
-    },
-}
-
-impl LogError {
-    /// Builds [`Self::Recreated`], with ids formatted as Kafka's tools print them.
-    #[must_use]
-    pub fn recreated(topic: &str, partition: PartitionId, was: TopicId, is: TopicId) -> Self {
-        let show = |id: TopicId| BASE64_URL_SAFE_NO_PAD.encode(id.0);
-        Self::Recreated { topic: topic.to_owned(), partition, was: show(was), is: show(is) }
-    }
-
-    /// The partition that this error halts, if any.
-    #[must_use]
-    pub fn halted(&self) -> Option<PartitionId> {
-        match self {
-            Self::Retention { partition, .. }
-            | Self::Truncated { partition, .. }
-            | Self::Recreated { partition, .. } => Some(*partition),
-            Self::TooLarge { .. } | Self::Unavailable { .. } => None,
-        }
-    }
 }
 
 #[derive(Debug)]
@@ -197,6 +129,14 @@ pub trait EventLog: Send + Sync {
         let end = |partition: &PartitionId| Ok((*partition, self.bounds(*partition)?.end));
         partitions.iter().map(end).collect::<Result<_, LogError>>().map(OffsetVector)
     }
+    /// Like [`Self::ends`], including open transactions and the records after them. Empty if the log has no
+    /// transactions.
+    ///
+    /// # Errors
+    /// [`LogError::Unavailable`].
+    fn uncommitted_ends(&self, _partitions: &[PartitionId]) -> Result<OffsetVector, LogError> {
+        Ok(OffsetVector::default())
+    }
     /// Publishes the snapshotted offsets for tools that monitor consumer lag. No state depends on them.
     ///
     /// # Errors
@@ -213,18 +153,12 @@ pub trait EventLog: Send + Sync {
     /// Appends records, waits until all are durable, and returns their positions in input order.
     ///
     /// # Errors
-    /// [`LogError::Unavailable`]: some of them may have been appended.
+    /// [`LogError::Unavailable`], [`LogError::Unconfirmed`], [`LogError::Refused`].
     fn append(&self, records: &[NewRecord]) -> Result<Vec<Position>, LogError>;
 }
 
 /// Opens the log of a plan's sources.
 pub type OpenLog = dyn Fn(&Plan) -> Result<Arc<dyn EventLog>, LogError> + Send + Sync;
-
-/// Drops a consumer on another thread: closing a Kafka client takes 100 ms, which would stall reading.
-pub(crate) fn close_in_background(reader: Box<dyn LogConsumer>) {
-    // If no thread can be spawned, the consumer is dropped here.
-    drop(std::thread::Builder::new().name("log-end".to_owned()).spawn(move || drop(reader)));
-}
 
 /// A consumer of some partitions of a log.
 pub trait LogConsumer: Send {
@@ -243,4 +177,9 @@ pub trait LogConsumer: Send {
     /// # Errors
     /// [`LogError::Unavailable`].
     fn pause(&mut self, paused: bool) -> Result<(), LogError>;
+    /// Whether a partition has made no progress since its error. The consumer retries it while it is polled for the
+    /// others.
+    fn is_retrying(&self) -> bool {
+        false
+    }
 }

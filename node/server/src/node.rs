@@ -25,6 +25,7 @@ use crate::cluster::snapshots::SnapshotTasks;
 use crate::cluster::snapshots::offsets::durable;
 use crate::disk::{DataDir, DataDirError};
 use crate::history::{HistorySettings, HistoryWriter};
+use crate::ingest::backoff::OutagePolicy;
 use crate::ingest::dead_letters::file::DeadLetterFile;
 use crate::ingest::dead_letters::{DeadLetterError, DeadLetterStore};
 use crate::ingest::kafka::KafkaCluster;
@@ -58,6 +59,7 @@ pub struct NodeSettings {
     pub file: String,
     /// Opens the log once the sources are known.
     pub log: Arc<OpenLog>,
+    pub outage_policy: OutagePolicy,
     /// The node's local data directory.
     pub data: Arc<DataDir>,
     /// The cluster's object store. Defaults to a folder in `data`.
@@ -88,6 +90,7 @@ impl NodeSettings {
             definitions: definitions.into(),
             file: file.to_owned(),
             log: Arc::from(log),
+            outage_policy: OutagePolicy::Fail,
             data,
             objects: None,
             ranges,

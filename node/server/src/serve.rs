@@ -5,6 +5,7 @@
 
 mod actor;
 mod admin;
+mod append;
 mod apply;
 mod feast;
 mod groups;

@@ -9,6 +9,7 @@ use featuregrid_protocol::time::Span;
 use featuregrid_server::cluster::peers::ClusterSettings;
 use featuregrid_server::config::NodeConfig;
 use featuregrid_server::files;
+use featuregrid_server::ingest::backoff::OutagePolicy;
 use featuregrid_server::ingest::kafka::{KafkaCluster, check_topics, missing_topics};
 use featuregrid_server::object_store::open::open;
 use featuregrid_server::object_store::selftest;
@@ -138,8 +139,8 @@ async fn kafka(config: &NodeConfig, plan: Option<&Plan>) -> Option<Finding> {
     let topics: Vec<String> = plan.sources.iter().map(|it| it.topic.clone()).collect();
     let asked = cluster.clone();
     let wanted = topics.clone();
-    let missing = tokio::task::spawn_blocking(move || missing_topics(&asked, &wanted)).await;
-    let missing = match missing.map_err(anyhow::Error::from).flatten() {
+    let missing = OutagePolicy::Fail.spawn_request(move || missing_topics(&asked, &wanted)).await;
+    let missing = match missing {
         Ok(missing) => missing,
         Err(error) => return Some(finding(WHAT, Verdict::Bad, format!("{error:#}"))),
     };

@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context, bail};
 use featuregrid_protocol::plan::Plan;
@@ -12,8 +11,9 @@ use featuregrid_server::config::{CONFIG_BYTES_MAX, DiskBudget, EffectiveSettings
 use featuregrid_server::disk::DataDir;
 use featuregrid_server::files;
 use featuregrid_server::ingest::OpenLog;
+use featuregrid_server::ingest::backoff::OutagePolicy;
 use featuregrid_server::ingest::embedded::EmbeddedLog;
-use featuregrid_server::ingest::kafka::{KafkaCluster, KafkaLog, check_topics, create_topic, missing_topics};
+use featuregrid_server::ingest::kafka::{KafkaCluster, KafkaLog, check_topics, ensure_topic, wait_for_topics};
 use featuregrid_server::node::{DeadLetterTopicName, Node, NodeSettings};
 use featuregrid_server::object_store::open::open;
 use featuregrid_server::object_store::selftest;
@@ -22,8 +22,6 @@ use featuregrid_server::object_store::snapshot_cache::SnapshotCache;
 use featuregrid_server::tls::TlsContext;
 
 use super::setting_flags::{HasFlagGroup, SettingFlags};
-
-const TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Flags of a node. Unset ones come from the environment, the configuration file or the defaults.
 #[derive(Debug, clap::Args)]
@@ -100,30 +98,15 @@ impl<'c> PreparedNode<'c> {
         Ok(Self { config, file: definitions.display().to_string(), text, plan, cluster, tls })
     }
 
-    /// Waits until all source topics exist: producers may create them after the node starts.
-    pub(super) async fn wait_for_topics(&self) -> anyhow::Result<()> {
-        let Some(cluster) = &self.cluster else { return Ok(()) };
-        let topics: Vec<String> = self.plan.sources.iter().map(|source| source.topic.clone()).collect();
-        let mut last_logged = None;
-        loop {
-            let cluster = cluster.clone();
-            let topics = topics.clone();
-            let missing = tokio::task::spawn_blocking(move || missing_topics(&cluster, &topics)).await??;
-            if missing.is_empty() {
-                return Ok(());
-            }
-            if last_logged.as_ref() != Some(&missing) {
-                let topics = missing.join(", ");
-                tracing::warn!(topics, "waiting for missing topics; create them, or correct `kafka: {{ topic: ... }}`");
-                last_logged = Some(missing);
-            }
-            tokio::time::sleep(TOPIC_POLL_INTERVAL).await;
-        }
-    }
-
     /// Starts the node with the given data folder.
-    pub(super) async fn start(self, data: &Path) -> anyhow::Result<Node> {
+    pub(super) async fn start(self, data: &Path, outage_policy: OutagePolicy) -> anyhow::Result<Node> {
         let Self { config, file, text, plan, cluster, tls } = self;
+        if let Some(cluster) = &cluster
+            && outage_policy == OutagePolicy::Wait
+        {
+            let topics: Vec<String> = plan.sources.iter().map(|source| source.topic.clone()).collect();
+            wait_for_topics(cluster, &topics).await?;
+        }
         let store = config.store(data);
         let data = Arc::new(DataDir::open(data)?);
         if let Some(cluster) = &cluster {
@@ -145,6 +128,8 @@ impl<'c> PreparedNode<'c> {
             Some(cluster) => KafkaLog::for_plans(cluster, config.group.clone()),
             None => EmbeddedLog::open(&data.log(), plan.sources.len())?.for_plans(),
         };
+        // Before the node joins its cluster, because this may wait for the brokers.
+        let dead_letters = dead_letter_topic(config, cluster, outage_policy).await?;
         let cluster_members = match &config.grid {
             None => None,
             Some(grid) => {
@@ -158,13 +143,14 @@ impl<'c> PreparedNode<'c> {
             definitions: text,
             file,
             log: Arc::from(log),
+            outage_policy,
             data,
             objects: Some(objects),
             ranges: config.ranges,
             memory_budget: super::memory_budget(config.memory_budget),
             eviction_disk_bytes: disk,
             sequential_partitions: config.one_after_the_other,
-            dead_letters: dead_letter_topic(config, cluster).await?,
+            dead_letters,
             snapshot_interval: config.snapshot_interval,
             history: config.history,
         };
@@ -188,11 +174,12 @@ fn disk_budget(configured: DiskBudget, data: &DataDir) -> anyhow::Result<u64> {
 async fn dead_letter_topic(
     config: &NodeConfig,
     cluster: Option<KafkaCluster>,
+    outage_policy: OutagePolicy,
 ) -> anyhow::Result<Option<DeadLetterTopicName>> {
     let (Some(cluster), Some(name)) = (cluster, config.dead_letters.clone()) else {
         return Ok(None);
     };
-    if create_topic(&cluster, &name, 1).await? {
+    if ensure_topic(cluster.clone(), name.clone(), 1, outage_policy).await? {
         tracing::info!(topic = name, "created the dead-letter topic");
     }
     Ok(Some(DeadLetterTopicName { cluster, name }))

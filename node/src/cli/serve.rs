@@ -8,6 +8,7 @@ use anyhow::bail;
 use featuregrid_lab::processes::exit_with_parent;
 use featuregrid_server::clock;
 use featuregrid_server::config::{EffectiveSettings, FlagGroup, ListenAddress, NodeConfig};
+use featuregrid_server::ingest::backoff::OutagePolicy;
 use featuregrid_server::node::Node;
 use featuregrid_server::node::offset_commit::commit_durable_offsets;
 use featuregrid_server::serve::monitoring::MonitoringServer;
@@ -62,10 +63,7 @@ pub(super) async fn run(arguments: ServeArguments) -> anyhow::Result<ExitCode> {
     let stop = shutdown_signal();
     let prepared = PreparedNode::new(&config)?;
     let tls = prepared.tls.clone();
-    let starting = async {
-        prepared.wait_for_topics().await?;
-        prepared.start(data).await
-    };
+    let starting = prepared.start(data, OutagePolicy::Wait);
     let node = tokio::select! {
         node = starting => Arc::new(node?),
         () = stop => return Ok(ExitCode::SUCCESS),
@@ -116,7 +114,7 @@ async fn serve(
         }
     };
     let serving = async {
-        let ends = node.log_ends()?;
+        let ends = node.progress.rebuild.ends();
         // A halted partition is in the log and in GetStatus, and does not block the others.
         node.rebuilt(&ends).await;
         node.progress.rebuild.end(clock::monotonic());

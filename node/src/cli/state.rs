@@ -10,6 +10,7 @@ use clap::Subcommand;
 use featuregrid_protocol::wire::v1::GetDigestRequest;
 use featuregrid_server::config::FlagValue;
 use featuregrid_server::disk::WorkFolder;
+use featuregrid_server::ingest::backoff::OutagePolicy;
 use featuregrid_server::node::digest::digest;
 use serde_json::json;
 
@@ -101,7 +102,7 @@ async fn digest_from_log(arguments: &StateDigestArguments) -> anyhow::Result<Dig
     }
     let folder = WorkFolder::open(config.data.as_deref())?;
     let deadline = Instant::now() + arguments.wait;
-    let node = PreparedNode::new(&config)?.start(folder.path()).await?;
+    let node = PreparedNode::new(&config)?.start(folder.path(), OutagePolicy::Fail).await?;
     let ends = node.log_ends()?;
     let reached = node.reaches(&ends, deadline).await;
     let halted = node.progress.any_halted();

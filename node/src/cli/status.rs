@@ -52,7 +52,7 @@ fn as_json(state: &GetStatusResponse) -> serde_json::Value {
             "max_event": partition.max_event_micros.map(|at| Timestamp(at).to_string()),
             "records": partition.records, "late": partition.late, "dead_lettered": partition.dead_lettered,
             "tombstones": partition.tombstones, "unmatched": partition.unmatched, "routed": partition.routed,
-            "halted": partition.halted,
+            "halted": partition.halted, "behind_transaction": partition.behind_transaction,
         })
     });
     let views = state.views.iter().map(|view| {
@@ -244,6 +244,10 @@ fn show(state: &GetStatusResponse) {
     table(&heading, &state.partitions.iter().map(row).collect::<Vec<_>>());
     for partition in state.partitions.iter().filter(|partition| !partition.halted.is_empty()) {
         say!("{} {} is halted: {}", partition.source, partition.partition, partition.halted);
+    }
+    for partition in state.partitions.iter().filter(|partition| partition.behind_transaction > 0) {
+        let records = partition.behind_transaction;
+        say!("{} {}: {records} records behind an open transaction", partition.source, partition.partition);
     }
     say!("");
     let row = |view: &featuregrid_protocol::wire::v1::ViewStatus| {

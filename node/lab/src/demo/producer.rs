@@ -7,6 +7,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use featuregrid_server::clock;
+use featuregrid_server::ingest::backoff::RetryBackoff;
 use featuregrid_server::ingest::{EventLog, LogError};
 use featuregrid_simulations::workload::{GeneratedRecord, RecordGenerator};
 
@@ -105,13 +106,24 @@ fn produce(
     progress: &ProducerProgress,
 ) -> Result<(), LogError> {
     let mut records = records.peekable();
+    let mut backoff = RetryBackoff::default();
     while !progress.stop.load(Ordering::Relaxed) && records.peek().is_some() {
         let batch = next_batch(&mut records, pace);
         let bytes: usize =
             batch.iter().map(|record| record.key.len() + record.payload.as_ref().map_or(0, Vec::len)).sum();
         let count = batch.len() as u64;
         if count > 0 {
-            append(log, &mut batch.into_iter())?;
+            // A real-time run outlasts an outage. Its results are compared with the log, whatever that holds.
+            let may_skip = pace == ProducerPace::RealTime && progress.records.load(Ordering::Relaxed) > 0;
+            match append(log, &mut batch.into_iter()) {
+                Err(error @ (LogError::Unavailable { .. } | LogError::Unconfirmed(_))) if may_skip => {
+                    tracing::warn!(%error, count, "skipping simulated records");
+                    std::thread::park_timeout(backoff.next_delay());
+                    continue;
+                }
+                appended => appended?,
+            };
+            backoff.reset();
             progress.records.fetch_add(count, Ordering::Relaxed);
             progress.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         }

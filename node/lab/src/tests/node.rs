@@ -49,12 +49,11 @@ impl Fixture {
     fn append(&mut self, count: usize) {
         let records = self.records.by_ref().take(count);
         let append = |record: featuregrid_simulations::workload::GeneratedRecord| NewRecord {
-            admit: false,
             source: SourceId(0),
             key: Some(record.key),
             timestamp: record.log_timestamp,
             payload: record.payload,
-            ..NewRecord::default()
+            ..NewRecord::default()..NewRecord::default()
         };
         self.log.append(&records.map(append).collect::<Vec<_>>()).unwrap();
     }
@@ -577,12 +576,11 @@ async fn added_source_starts_at_its_earliest_offset() {
     let both = DEFINITIONS.replacen("feature_views:", CLICKS.trim_start_matches('\n'), 1);
     let log = fixture.log.with_sources(2).unwrap();
     let clicks = |minute: i64| NewRecord {
-        admit: false,
         source: SourceId(1),
         key: Some(b"u1".to_vec()),
         timestamp: Timestamp(1_767_268_800_000_000 + minute * 60_000_000),
         payload: Some(format!("{{\"user\":\"u1\",\"at\":{}}}", 1_767_268_800_000 + minute * 60_000).into_bytes()),
-        ..NewRecord::default()
+        ..NewRecord::default()..NewRecord::default()
     };
     log.append(&(0..10).map(clicks).collect::<Vec<_>>()).unwrap();
     let node = fixture.start(&both).await;

@@ -12,7 +12,7 @@ use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::time::Timestamp;
 use thiserror::Error;
 
-use crate::ingest::{LogError, RecordHeader};
+use crate::ingest::{LogError, NewRecord, RecordHeader};
 
 /// Dead letters cannot be written or read. The records are still in the log; their partitions must not advance past
 /// them.
@@ -20,7 +20,7 @@ use crate::ingest::{LogError, RecordHeader};
 pub enum DeadLetterError {
     #[error("dead letters in {path}: {error}; check disk space and permissions, then restart")]
     File { path: String, error: redb::Error },
-    #[error("dead letters: {0}; check settings and permissions of the topic, then restart")]
+    #[error("dead letters: {0}")]
     Topic(#[from] LogError),
 }
 
@@ -30,12 +30,30 @@ pub struct DeadLetter {
     pub offset: Offset,
     /// `late`, or the name of the rejection reason.
     pub reason: Cow<'static, str>,
-    /// The record's timestamp in the log.
+    /// The record's timestamp in the log; [`Timestamp::MAX`] if it has none.
     pub timestamp: Timestamp,
     pub key: Option<Vec<u8>>,
     pub headers: Vec<RecordHeader>,
     /// `None` if the payload was too large for the dead-letter store.
     pub payload: Option<Vec<u8>>,
+}
+
+impl DeadLetter {
+    /// The record that replays this one. It returns to its own partition, whichever partitioner its producer used,
+    /// because the order of a key and the detection of duplicates hold only within a partition.
+    #[must_use]
+    pub fn into_replay(self, now: Timestamp) -> NewRecord {
+        NewRecord {
+            source: self.partition.source(),
+            partition: Some(self.partition.number()),
+            key: self.key,
+            headers: self.headers,
+            // Without a timestamp it could be rejected again.
+            timestamp: if self.timestamp == Timestamp::MAX { now } else { self.timestamp },
+            admit: true,
+            payload: self.payload,
+        }
+    }
 }
 
 pub trait DeadLetterStore: Send + Sync {

@@ -27,6 +27,7 @@ const VERSION: u64 = 1;
 const VERSION_WITH_HEADERS: u64 = 2;
 /// Page cache size. Access is sequential, so a small cache suffices.
 const CACHE_BYTES: usize = 64 << 20;
+const HELP: &str = "check the disk of node.data, then restart the node";
 
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 
@@ -64,7 +65,8 @@ impl EmbeddedLog {
     /// # Errors
     /// [`LogError::Unavailable`] if the file is damaged, of a newer version, or open elsewhere.
     pub fn open(path: &Path, sources: usize) -> Result<Self, LogError> {
-        let wrong = |why: String| LogError::Unavailable { what: format!("log file {}", path.display()), why };
+        let wrong =
+            |why: String| LogError::Unavailable { what: format!("log file {}", path.display()), why, help: HELP };
         let database =
             redb::Builder::new().set_cache_size(CACHE_BYTES).create(path).map_err(|e| wrong(e.to_string()))?;
         let (topic, partitions) = genesis(&database).map_err(|e| wrong(e.to_string()))?;
@@ -91,7 +93,7 @@ impl EmbeddedLog {
     pub fn with_sources(&self, sources: usize) -> Result<Self, LogError> {
         let _appending = self.shared.appending.lock();
         let found = self::ends(&self.shared.database, sources, self.shared.partitions).map_err(|error| {
-            LogError::Unavailable { what: format!("log file {}", self.shared.name), why: error.to_string() }
+            LogError::Unavailable { what: format!("log file {}", self.shared.name), why: error.to_string(), help: HELP }
         })?;
         let mut ends = self.shared.ends.lock();
         for (partition, end) in found {
@@ -224,8 +226,9 @@ impl EventLog for EmbeddedLog {
     fn append(&self, records: &[NewRecord]) -> Result<Vec<Position>, LogError> {
         let shared = &self.shared;
         let positions = shared.write(records).map_err(|error| LogError::Unavailable {
-            what: format!("append to {}", shared.name),
+            what: format!("an append to {}", shared.name),
             why: error.to_string(),
+            help: HELP,
         })?;
         shared.grown.notify_all();
         Ok(positions)
@@ -287,6 +290,7 @@ impl LogConsumer for EmbeddedConsumer {
                 self.next[at].1 = read.map_err(|error| LogError::Unavailable {
                     what: format!("{partition} of {}", self.shared.name),
                     why: error.to_string(),
+                    help: HELP,
                 })?;
                 self.turn = (at + 1) % all; // one partition does not starve the others
                 return Ok(());

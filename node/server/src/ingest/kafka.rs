@@ -1,14 +1,19 @@
 //! The event log on Kafka, through librdkafka: manual partition assignment, committed records only, no offset reset. It
 //! joins no consumer group and commits offsets only for lag monitoring.
 //!
-//! Configuration: `cluster`, `settings`. Records: `consumer`, `batch`, `producer`. Offsets: `bounds`, `group`. Topics:
-//! `topic`, `identity`, `native`. Startup checks: `topic_config`, `advice`, `append_time`.
+//! Connections: `cluster`, `settings`, `client`. Reading: `consumer`, `fetch`, `cursor`, `batch`. Writing: `append`,
+//! `producer`. Offsets: `bounds`, `group`. Topics: `topic`, `identity`, `native`. Startup checks: `topic_config`,
+//! `advice`, `append_time`.
 
 mod advice;
+mod append;
 mod append_time;
 mod batch;
 mod bounds;
+mod client;
 mod cluster;
+mod cursor;
+mod fetch;
 mod topic_config;
 mod group;
 mod identity;
@@ -24,26 +29,25 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
-use featuregrid_protocol::partitioner;
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::row::Position;
-use featuregrid_protocol::time::Timestamp;
 use parking_lot::Mutex;
-use rdkafka::consumer::{BaseConsumer, Consumer};
-use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::consumer::Consumer;
 
+pub(crate) use self::append::DeadLetterRecord;
 pub use self::append_time::AppendTimeError;
+use self::client::{ConsumerClient, not_created};
 pub use self::cluster::KafkaCluster;
 use self::consumer::KafkaConsumer;
 use self::group::ConsumerGroup;
 pub use self::group::GroupName;
-use self::producer::{HeaderRef, KafkaProducer, OutgoingRecord};
+use self::producer::KafkaProducer;
 pub(crate) use self::settings::HIDDEN;
 pub use self::settings::{KafkaSettings, KafkaSettingsError};
-pub use self::topic::{create_topic, missing_topics};
+pub use self::topic::{create_topic, ensure_topic, missing_topics, wait_for_topics};
 pub use self::topic_config::check_topics;
-use super::{EventLog, LogConsumer, LogError, NewRecord, OpenLog, PartitionBounds, RecordHeader, TopicIdentity};
+use super::{EventLog, LogConsumer, LogError, NewRecord, OpenLog, PartitionBounds, TopicIdentity};
 
 /// Timeout of broker requests; long enough for a broker restart.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -56,30 +60,20 @@ const PARTITIONS_AGE_MAX: Duration = Duration::from_secs(2);
 pub const ADMIT_HEADER: &str = "featuregrid-admit";
 const ADMIT_HEADER_C: &CStr = c"featuregrid-admit";
 
-/// The header of an admitted record.
-const ADMITTED: HeaderRef<'static> = (ADMIT_HEADER, Some(b"1"));
-
 /// The topics of a project's sources.
 pub struct KafkaLog {
     cluster: KafkaCluster,
     topics: SourceTopics,
-    client: BaseConsumer,
+    client: ConsumerClient,
+    /// Made when it is first needed.
+    watermark_client: OnceLock<ConsumerClient>,
     /// The first id seen for each topic.
     identities: Mutex<BTreeMap<SourceId, TopicId>>,
     /// The latest partition lists, with the time they were fetched.
     partitions: Mutex<BTreeMap<SourceId, (Instant, Vec<PartitionId>)>>,
-    /// Made by the first append.
-    producer: OnceLock<KafkaProducer>,
+    producer: KafkaProducer,
     /// The consumer group to which snapshotted offsets are committed.
     group: Option<ConsumerGroup>,
-}
-
-/// A dead letter as a record.
-pub(crate) struct DeadLetterRecord<'a> {
-    pub(crate) key: Option<&'a [u8]>,
-    pub(crate) timestamp: Timestamp,
-    pub(crate) payload: Option<&'a [u8]>,
-    pub(crate) headers: Vec<RecordHeader>,
 }
 
 /// The topic of each source. No two sources share a topic.
@@ -125,31 +119,28 @@ impl KafkaLog {
     /// [`LogError::Unavailable`] if the settings are refused.
     pub fn new(cluster: impl Into<KafkaCluster>, topics: SourceTopics) -> Result<Self, LogError> {
         let cluster = cluster.into();
-        let client = cluster.consumer().create();
-        let client = client.map_err(unavailable(|| format!("Kafka client for {}", cluster.brokers())))?;
+        let client = cluster.metadata_client().map_err(not_created)?;
         Ok(Self {
             cluster,
             topics,
             client,
             identities: Mutex::default(),
             partitions: Mutex::default(),
-            producer: OnceLock::new(),
+            watermark_client: OnceLock::new(),
+            producer: KafkaProducer::default(),
             group: None,
         })
     }
 
     fn partitions_of(&self, source: SourceId, name: &str) -> Result<Vec<PartitionId>, LogError> {
-        let what = || format!("partitions of topic `{name}` at {}", self.cluster.brokers());
-        let metadata = self.client.fetch_metadata(Some(name), REQUEST_TIMEOUT).map_err(unavailable(what))?;
-        let found = metadata.topics().iter().flat_map(|topic| topic.partitions());
-        let number = |found: &rdkafka::metadata::MetadataPartition| u32::try_from(found.id()).ok();
-        let mut partitions: Vec<PartitionId> =
-            found.filter_map(|found| PartitionId::of(source, number(found)?)).collect();
-        partitions.sort_unstable();
-        if partitions.is_empty() {
-            let why = "the topic does not exist; create it, or correct `kafka: { topic: ... }`".to_owned();
-            return Err(LogError::Unavailable { what: what(), why });
-        }
+        let Some(layout) = topic::describe_topic(&self.client, &self.cluster, name)? else {
+            return Err(LogError::Unavailable {
+                what: format!("topic `{name}` at {}", self.cluster.brokers()),
+                why: "the topic does not exist".to_owned(),
+                help: "create it, or correct its name",
+            });
+        };
+        let partitions: Vec<_> = (0..layout.partitions).filter_map(|number| PartitionId::of(source, number)).collect();
         let mut known = self.partitions.lock();
         known.insert(source, (Instant::now(), partitions.clone()));
         Ok(partitions)
@@ -164,38 +155,12 @@ impl KafkaLog {
         }
     }
 
-    /// Appends dead letters to the one topic of this log.
-    ///
-    /// # Errors
-    /// [`LogError::TooLarge`], [`LogError::Unavailable`].
-    pub(crate) fn append_dead_letters(&self, dead_letters: &[DeadLetterRecord<'_>]) -> Result<(), LogError> {
-        let Some((source, name)) = self.topics.0.first() else { return Ok(()) };
-        let partitions = self.recent_partitions_of(*source, name)?.len() as u32;
-        let mut headers: Vec<Vec<HeaderRef<'_>>> = Vec::with_capacity(dead_letters.len());
-        for dead_letter in dead_letters {
-            headers.push(dead_letter.headers.iter().map(|(name, value)| (name.as_str(), value.as_deref())).collect());
+    fn watermark_client(&self) -> Result<&ConsumerClient, LogError> {
+        if let Some(client) = self.watermark_client.get() {
+            return Ok(client);
         }
-        let outgoing: Vec<OutgoingRecord<'_>> = dead_letters
-            .iter()
-            .zip(&headers)
-            .map(|(dead_letter, headers)| OutgoingRecord {
-                partition: partitioner::partition(dead_letter.key.unwrap_or_default(), partitions) as i32,
-                key: dead_letter.key,
-                timestamp: dead_letter.timestamp.0.div_euclid(1000),
-                payload: dead_letter.payload,
-                headers,
-            })
-            .collect();
-        self.producer()?.append(name, &outgoing).map(drop).map_err(refused(name))
-    }
-
-    fn producer(&self) -> Result<&KafkaProducer, LogError> {
-        if let Some(producer) = self.producer.get() {
-            return Ok(producer);
-        }
-        let made = KafkaProducer::new(&self.cluster.producer());
-        let made = made.map_err(unavailable(|| format!("Kafka producer for {}", self.cluster.brokers())))?;
-        Ok(self.producer.get_or_init(|| made))
+        let made = self.cluster.watermark_client().map_err(not_created)?;
+        Ok(self.watermark_client.get_or_init(|| made))
     }
 
     /// Returns a function that opens the topics of any plan and commits snapshotted offsets to `group`.
@@ -203,8 +168,9 @@ impl KafkaLog {
     pub fn for_plans(cluster: impl Into<KafkaCluster>, group: GroupName) -> Box<OpenLog> {
         let cluster = cluster.into();
         Box::new(move |plan| {
-            let log = Self::new(&cluster, SourceTopics::of(plan))?;
-            Ok(Arc::new(Self { group: ConsumerGroup::of(&group, &plan.project), ..log }))
+            let group = ConsumerGroup::of(&group, &plan.project);
+            let cluster = cluster.with_group(group.as_ref().map(|group| group.name.as_str()));
+            Ok(Arc::new(Self { group, ..Self::new(cluster, SourceTopics::of(plan))? }))
         })
     }
 }
@@ -221,8 +187,9 @@ impl EventLog for KafkaLog {
 
     fn identities(&self) -> Result<Vec<TopicIdentity>, LogError> {
         let names: Vec<&str> = self.topics.0.iter().map(|(_, name)| name.as_str()).collect();
-        let what = || format!("topic ids of {} at {}", self.topics.names(), self.cluster.brokers());
-        let found = native::topic_ids(self.client.client(), &names, REQUEST_TIMEOUT).map_err(unavailable(what))?;
+        let what = || format!("the topic ids of {} at {}", self.topics.names(), self.cluster.brokers());
+        let found = native::topic_ids(self.client.client(), &names, REQUEST_TIMEOUT)
+            .map_err(|error| self.client.unavailable(what(), &error))?;
         let mut known = self.identities.lock();
         let mut identities = Vec::new();
         for (source, name) in self.topics.0.iter() {
@@ -253,6 +220,10 @@ impl EventLog for KafkaLog {
         bounds::ends(&self.client, &self.topics, partitions)
     }
 
+    fn uncommitted_ends(&self, partitions: &[PartitionId]) -> Result<OffsetVector, LogError> {
+        bounds::ends(self.watermark_client()?, &self.topics, partitions)
+    }
+
     fn commit_durable_offsets(&self, next: &OffsetVector) -> Result<(), LogError> {
         self.group.as_ref().map_or(Ok(()), |group| group.commit(&self.cluster, &self.topics, next))
     }
@@ -263,54 +234,6 @@ impl EventLog for KafkaLog {
     }
 
     fn append(&self, records: &[NewRecord]) -> Result<Vec<Position>, LogError> {
-        let mut positions = vec![Position::default(); records.len()];
-        for (source, name) in self.topics.0.iter() {
-            let own: Vec<usize> = (0..records.len()).filter(|at| records[*at].source == *source).collect();
-            if own.is_empty() {
-                continue;
-            }
-            let all = self.recent_partitions_of(*source, name)?;
-            let partitions: Vec<PartitionId> =
-                own.iter().map(|at| all[records[*at].partition(all.len() as u32) as usize]).collect();
-            let headers: Vec<_> = own.iter().map(|at| outgoing_headers(&records[*at])).collect();
-            let outgoing: Vec<OutgoingRecord<'_>> = own
-                .iter()
-                .zip(&partitions)
-                .zip(&headers)
-                .map(|((at, partition), headers)| {
-                    let NewRecord { key, timestamp, payload, .. } = &records[*at];
-                    OutgoingRecord {
-                        partition: partition.number() as i32,
-                        key: key.as_deref(),
-                        timestamp: timestamp.0.div_euclid(1000),
-                        payload: payload.as_deref(),
-                        headers,
-                    }
-                })
-                .collect();
-            let offsets = self.producer()?.append(name, &outgoing).map_err(refused(name))?;
-            for ((at, partition), offset) in own.into_iter().zip(partitions).zip(offsets) {
-                positions[at] = Position { partition, offset };
-            }
-        }
-        Ok(positions)
+        self.append_records(records)
     }
-}
-
-fn outgoing_headers(record: &NewRecord) -> Vec<HeaderRef<'_>> {
-    let own = record.headers.iter().map(|(name, value)| (name.as_str(), value.as_deref()));
-    own.filter(|(name, _)| *name != ADMIT_HEADER).chain(record.admit.then_some(ADMITTED)).collect()
-}
-
-fn refused(topic: &str) -> impl FnOnce(KafkaError) -> LogError + use<'_> {
-    move |error| match error.rdkafka_error_code() {
-        Some(RDKafkaErrorCode::MessageSizeTooLarge | RDKafkaErrorCode::InvalidMessageSize) => {
-            LogError::TooLarge { topic: topic.to_owned() }
-        }
-        _ => unavailable(|| format!("append to `{topic}`"))(error),
-    }
-}
-
-fn unavailable(what: impl FnOnce() -> String) -> impl FnOnce(KafkaError) -> LogError {
-    |error| LogError::Unavailable { what: what(), why: error.to_string() }
 }

@@ -1,4 +1,4 @@
-//! Wraps a reader thread in a supervised actor. If the thread fails, the supervisor starts a new one from the shards'
+//! Wraps a reader thread in a supervised actor. If the thread panics, the supervisor starts a new one from the shards'
 //! positions.
 
 use std::collections::BTreeMap;
@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::host::ShardHandle;
-use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use parking_lot::Mutex;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr};
 
-use super::LogError;
 use super::context::{IngestContext, PositionGroups, ReaderCommand, StartPosition};
 use super::worker::{Inbox, IngestWorker};
+use super::{EventLog, LogError};
 use crate::routing::ReadRouter;
 use crate::state::progress::IngestProgress;
 
@@ -28,6 +28,9 @@ const FEED_MESSAGES_MAX: usize = 1024;
 
 /// How often a thread that waits for recovery checks the stop flag.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// A reader that waited longer for the brokers would cost the node its lease. The consumer detects retention too.
+const RETENTION_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The shards, and the positions of their ranges in each partition.
 pub type ShardPositions = (Vec<ShardHandle>, BTreeMap<PartitionId, PositionGroups>);
@@ -130,14 +133,12 @@ impl Actor for PartitionReader {
         let run = move || {
             reading.fetch_add(1, Ordering::Relaxed);
             let ended = catch_unwind(AssertUnwindSafe(|| {
-                let Some((shards, groups)) = context.runtime.block_on(begin(&context, &router, &partitions)) else {
-                    return Ok(());
-                };
-                let worker = IngestWorker::new(context, shards, inbox, groups).map_err(|error| error.to_string())?;
-                worker.run().map_err(|error| error.to_string())
+                if let Some((shards, groups)) = context.runtime.block_on(begin(&context, &router, &partitions)) {
+                    IngestWorker::new(context, shards, inbox, groups).run();
+                }
             }));
             reading.fetch_sub(1, Ordering::Relaxed);
-            let ended = ended.unwrap_or_else(|_| Err("the reading thread panicked".to_owned()));
+            let ended = ended.map_err(|_| "the reading thread panicked".to_owned());
             if myself.cast(ThreadExit(ended)).is_err() {
                 tracing::debug!(reader, "the reader actor stopped before its thread");
             }
@@ -164,20 +165,28 @@ async fn begin(context: &IngestContext, router: &ReadRouter, partitions: &[Parti
     }
     // Ranges that are not fed yet catch up separately and join later.
     let (shards, groups) = shard_positions(router, &context.progress, partitions, &router.replica_table().fed()).await;
-    for (partition, groups) in &groups {
-        let wanted = groups.iter().map(|(position, _)| position.next).min();
-        // If the log is unavailable now, the worker retries.
-        let earliest = context.log.bounds(*partition).map(|bounds| bounds.earliest);
-        if let (Some(wanted), Ok(earliest)) = (wanted, earliest)
-            && earliest > wanted
-        {
-            let topic = context.log.name(*partition).to_owned();
-            let partition = *partition;
-            let why = LogError::Retention { topic, partition, wanted, earliest };
-            context.progress.halt(partition, &why.to_string());
+    let lowest = |groups: &PositionGroups| groups.iter().map(|(position, _)| position.next).min();
+    let wanted: Vec<_> = groups.iter().filter_map(|(partition, groups)| Some((*partition, lowest(groups)?))).collect();
+    let log = Arc::clone(&context.log);
+    let check = tokio::task::spawn_blocking(move || find_expired(&*log, &wanted));
+    if let Ok(Ok(expired)) = tokio::time::timeout(RETENTION_CHECK_TIMEOUT, check).await {
+        for (partition, error) in expired {
+            context.progress.halt(partition, &error.to_string());
         }
     }
     Some((shards, groups))
+}
+
+fn find_expired(log: &dyn EventLog, wanted: &[(PartitionId, Offset)]) -> Vec<(PartitionId, LogError)> {
+    let mut expired = Vec::new();
+    for &(partition, wanted) in wanted {
+        let Ok(earliest) = log.bounds(partition).map(|bounds| bounds.earliest) else { break };
+        if earliest > wanted {
+            let topic = log.name(partition).to_owned();
+            expired.push((partition, LogError::Retention { topic, partition, wanted, earliest }));
+        }
+    }
+    expired
 }
 
 /// The shards, and the positions of `ranges` in these partitions.

@@ -3,6 +3,7 @@
 //! Dead letters are not written again: the first pass wrote them.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use featuregrid_actors::decode::DecodedChunk;
@@ -12,13 +13,14 @@ use featuregrid_protocol::position::PartitionPosition;
 
 use super::context::IngestContext;
 use super::partition_decoder::PartitionDecoder;
-use super::{LogConsumer, LogError, LogEvent, close_in_background};
+use super::retrying_consumer::RetryingConsumer;
+use super::{LogError, LogEvent};
 
 /// Poll timeout. Short, because the same thread also reads the live log.
 const POLL_WAIT: Duration = Duration::from_millis(5);
 
 struct Replay {
-    consumer: Box<dyn LogConsumer>,
+    consumer: RetryingConsumer,
     decoder: PartitionDecoder,
     until: Offset,
     ready: VecDeque<DecodedChunk>,
@@ -49,14 +51,11 @@ impl ActiveReplays {
         until: Offset,
     ) {
         tracing::info!(%partition, from = from.next, until, "replaying records for ranges that are behind");
-        match context.log.open(&[(partition, from.next)]) {
-            Ok(consumer) => {
-                let decoder = PartitionDecoder::new(context.plans.history(), partition, from);
-                let replay = Replay { consumer, decoder, until, ready: VecDeque::new(), is_requested: false };
-                self.running.insert((partition, id), replay);
-            }
-            Err(error) => self.fail(context, partition, id, &error),
-        }
+        let mut consumer = RetryingConsumer::new(Arc::clone(&context.log));
+        consumer.assign(vec![(partition, from.next)]);
+        let decoder = PartitionDecoder::new(context.plans.history(), partition, from);
+        let replay = Replay { consumer, decoder, until, ready: VecDeque::new(), is_requested: false };
+        self.running.insert((partition, id), replay);
     }
 
     pub(super) fn request_chunk(&mut self, partition: PartitionId, id: ReplayId) {
@@ -66,9 +65,7 @@ impl ActiveReplays {
     }
 
     pub(super) fn close(&mut self, partition: PartitionId, id: ReplayId) {
-        if let Some(Replay { consumer, .. }) = self.running.remove(&(partition, id)) {
-            close_in_background(consumer);
-        }
+        self.running.remove(&(partition, id));
     }
 
     /// Returns the requested chunks that are ready.
@@ -92,18 +89,12 @@ impl ActiveReplays {
         pulled
     }
 
+    /// Ends a replay whose log has changed.
     fn fail(&mut self, context: &IngestContext, partition: PartitionId, id: ReplayId, error: &LogError) {
+        self.close(partition, id);
         match error {
-            LogError::Retention { earliest, .. } => {
-                self.running.remove(&(partition, id));
-                self.lost.push((partition, id, Err(*earliest)));
-            }
-            LogError::Truncated { .. } | LogError::Recreated { .. } => {
-                context.progress.halt(partition, &error.to_string())
-            }
-            LogError::TooLarge { .. } | LogError::Unavailable { .. } => {
-                tracing::warn!(%error, "a replay cannot read the log; trying again")
-            }
+            LogError::Retention { earliest, .. } => self.lost.push((partition, id, Err(*earliest))),
+            _ => context.progress.halt(partition, &error.to_string()),
         }
     }
 }

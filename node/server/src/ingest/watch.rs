@@ -11,7 +11,9 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::LogEndSample;
 use featuregrid_protocol::limits::LOG_POLL_EVERY;
+use featuregrid_protocol::position::OffsetVector;
 
+use super::backoff::RetryBackoff;
 use super::context::ReaderCommand;
 use super::reader::ReaderChannels;
 use super::start_offsets::StartOffsets;
@@ -21,9 +23,18 @@ use crate::clock;
 use crate::object_store::write_once::WriteOnceError;
 use crate::routing::ReplicaTable;
 use crate::state::progress::IngestProgress;
+use crate::telemetry::obstacles::{ObstacleCause, ObstacleReporter};
 
-/// Minimum interval between warnings about an unavailable log.
-const WARN_INTERVAL: Duration = Duration::from_secs(30);
+/// How often open transactions are looked for. Only `status` shows them.
+const TRANSACTION_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+#[derive(Debug, thiserror::Error)]
+enum WatchError {
+    #[error(transparent)]
+    Log(#[from] LogError),
+    #[error(transparent)]
+    Store(#[from] WriteOnceError),
+}
 
 /// Compares current topic ids with the recorded ones. Records new topics and halts the partitions of re-created ones.
 ///
@@ -66,31 +77,29 @@ pub struct TopicWatcherHandle {
 }
 
 impl TopicWatcher {
-    async fn poll(&mut self) -> Result<(), String> {
+    async fn poll(&mut self, obstacle: &ObstacleReporter) -> Result<(), WatchError> {
         let at = clock::monotonic();
         let known = self.progress.partitions();
         let running = known.iter().copied().filter(|partition| self.progress.halted(*partition).is_none());
-        let ends = self.log.ends(&running.collect::<Vec<_>>());
-        let found = self.log.identities().map_err(|error| error.to_string())?;
-        for HaltedPartition(partition) in
-            check_topic_ids(&mut self.known, found, &self.progress).await.map_err(|error| error.to_string())?
-        {
+        // The topic ids may explain a failure, so the poll continues; without brokers that takes another timeout.
+        let ends = self.log.ends(&running.collect::<Vec<_>>()).inspect_err(|error| error.report(obstacle));
+        let found = self.log.identities()?;
+        for HaltedPartition(partition) in check_topic_ids(&mut self.known, found, &self.progress).await? {
             self.reader_channels.broadcast(|| ReaderCommand::Halted(partition));
         }
-        for partition in self.log.partitions().map_err(|error| error.to_string())? {
+        for partition in self.log.partitions()? {
             if self.progress.contains(partition) {
                 continue;
             }
-            let earliest = self.log.bounds(partition).map_err(|error| error.to_string())?.earliest;
-            let begin =
-                self.start_offsets.get_or_record(partition, earliest).await.map_err(|error| error.to_string())?;
+            let earliest = self.log.bounds(partition)?.earliest;
+            let begin = self.start_offsets.get_or_record(partition, earliest).await?;
             let Some(place) = self.progress.add(partition, begin) else { continue };
             let topic = self.log.name(partition);
             tracing::info!(%partition, topic, begin, "found a new partition; reading it from its beginning");
             let ranges = self.replica_table.fed();
             self.reader_channels.send(place % self.readers, ReaderCommand::Discovered { partition, ranges });
         }
-        let ends = ends.map_err(|error| error.to_string())?;
+        let ends = ends?;
         // The sample is complete only if no partition was added meanwhile.
         if self.progress.partitions() == known {
             ends.0.iter().for_each(|(partition, end)| self.progress.set_log_end(*partition, *end));
@@ -99,29 +108,59 @@ impl TopicWatcher {
         Ok(())
     }
 
+    /// Counts the records that were already written at the previous check and are still unreadable, so that short
+    /// transactions are not reported. Returns the ends for the next check.
+    fn check_transactions(&self, previous: &OffsetVector) -> OffsetVector {
+        let mut running = self.progress.partitions();
+        running.retain(|partition| self.progress.halted(*partition).is_none());
+        for partition in &running {
+            self.progress.set_uncommitted_end(*partition, previous.get(*partition));
+        }
+        // The next poll reports a failure of the brokers.
+        self.log.uncommitted_ends(&running).unwrap_or_default()
+    }
+
+    fn run(mut self, runtime: &tokio::runtime::Handle, stop: &AtomicBool) {
+        let interval = Duration::from_micros(LOG_POLL_EVERY.0.unsigned_abs());
+        let obstacle = ObstacleReporter::new(ObstacleCause::Log);
+        let mut backoff = RetryBackoff::default();
+        let mut delay = interval;
+        let mut uncommitted_ends = OffsetVector::default();
+        let mut checked_at = Instant::now();
+        loop {
+            std::thread::park_timeout(delay);
+            if stop.load(Ordering::Relaxed) {
+                return;
+            }
+            match runtime.block_on(self.poll(&obstacle)) {
+                Err(WatchError::Log(error)) => error.report(&obstacle),
+                Err(WatchError::Store(error)) => {
+                    obstacle
+                        .report(format!("the store to record a topic or partition: {error}"), "check the object store");
+                }
+                Ok(()) => {
+                    obstacle.clear();
+                    backoff.reset();
+                    if checked_at.elapsed() >= TRANSACTION_CHECK_INTERVAL {
+                        uncommitted_ends = self.check_transactions(&uncommitted_ends);
+                        checked_at = Instant::now();
+                    }
+                }
+            }
+            // At most a second, the time within which a re-created topic is noticed.
+            delay = backoff.next_delay().clamp(interval, Duration::from_secs(1));
+        }
+    }
+
     /// Starts polling on a dedicated thread.
     ///
     /// # Errors
     /// The thread cannot be spawned.
-    pub fn start(mut self) -> std::io::Result<TopicWatcherHandle> {
+    pub fn start(self) -> std::io::Result<TopicWatcherHandle> {
         let stop = Arc::new(AtomicBool::new(false));
         let own = Arc::clone(&stop);
-        let mut last_warning: Option<Instant> = None;
         let runtime = tokio::runtime::Handle::current();
-        let thread = std::thread::Builder::new().name("topics".to_owned()).spawn(move || {
-            loop {
-                std::thread::park_timeout(Duration::from_micros(LOG_POLL_EVERY.0.unsigned_abs()));
-                if own.load(Ordering::Relaxed) {
-                    return;
-                }
-                if let Err(error) = runtime.block_on(self.poll())
-                    && last_warning.is_none_or(|since| since.elapsed() >= WARN_INTERVAL)
-                {
-                    last_warning = Some(Instant::now());
-                    tracing::warn!(error, "cannot read topic metadata; trying again");
-                }
-            }
-        })?;
+        let thread = std::thread::Builder::new().name("topics".to_owned()).spawn(move || self.run(&runtime, &own))?;
         Ok(TopicWatcherHandle { stop, thread: Some(thread) })
     }
 }

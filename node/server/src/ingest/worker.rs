@@ -2,7 +2,8 @@
 //! [`PartitionFeed`], such as delivering frames to shards and other nodes.
 //!
 //! Nothing is dropped or reordered. A frame with dead letters waits until they are written, and so do all later frames
-//! of its partition. A shard without a free permit blocks the loop, and with it fetching.
+//! of its partition; if that takes long, the partition is not fetched meanwhile. A shard without a free permit blocks
+//! the loop, and with it fetching.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::time::Timestamp;
 
+use super::LogEvent;
 use super::barrier::BarrierParticipant;
 use super::context::{IngestContext, PositionGroups, ReaderCommand, StartPosition};
 use super::dead_letters::writer::DeadLetterTicket;
@@ -28,7 +30,7 @@ use super::partition::{FeedAction, PartitionFeed};
 use super::pause::{PAUSE_AFTER, PauseReason, PauseState, STOP_CHECK_INTERVAL};
 use super::rejection::dead_letter;
 use super::replay::ActiveReplays;
-use super::{LogConsumer, LogError, LogEvent, close_in_background};
+use super::retrying_consumer::RetryingConsumer;
 use crate::clock;
 use crate::telemetry::obstacles::ObstacleCause;
 use crate::telemetry::watchdog::WatchedLoop;
@@ -44,8 +46,8 @@ const POLL_WAIT_SHARED: Duration = Duration::from_millis(10);
 const POLL_WAIT_SHORT: Duration = Duration::from_millis(1);
 /// Maximum feed messages handled per iteration.
 const FEED_MESSAGES_MAX: usize = 256;
-/// Minimum interval between warnings about an unavailable log.
-const WARN_INTERVAL: Duration = Duration::from_secs(10);
+/// How long the loop waits for dead letters before it holds their partition, which discards the fetched records.
+const DEAD_LETTER_WAIT: Duration = Duration::from_millis(200);
 /// Reading resumes once state is below this share of the budget.
 const RESUME_PERCENT: usize = 90;
 
@@ -64,7 +66,7 @@ pub struct IngestWorker {
     plans: Arc<ActivationHistory>,
     shards: Vec<Option<ShardHandle>>,
     inbox: Inbox,
-    consumer: Box<dyn LogConsumer>,
+    consumer: RetryingConsumer,
     /// The consumer's partitions or offsets are out of date.
     needs_assignment: bool,
     feeds: BTreeMap<PartitionId, PartitionState>,
@@ -72,7 +74,6 @@ pub struct IngestWorker {
     later: VecDeque<(PartitionId, Offset)>,
     replays: ActiveReplays,
     ticked: Instant,
-    last_warning: Option<Instant>,
     pauses: PauseState,
     /// While memory is full: the time up to which the wait was added to the metrics.
     full_since: Option<MonotonicTime>,
@@ -88,31 +89,20 @@ struct PartitionState {
     tally: PollTally,
     /// Decoded chunks in order. Each is released once its dead letters are written.
     decoded: VecDeque<(DecodedChunk, DeadLetterTicket)>,
+    /// The partition is not fetched until these dead letters are written; the time is that of the last metrics update.
+    held_for: Option<(DeadLetterTicket, MonotonicTime)>,
     halted: bool,
-}
-
-/// Why a reading thread ended.
-#[derive(Debug, thiserror::Error)]
-pub enum WorkerError {
-    /// The log could not be opened.
-    #[error(transparent)]
-    Log(#[from] LogError),
-    /// Dead letters cannot be written, so no partition may advance past them.
-    #[error("dead letters: {0}")]
-    DeadLetters(String),
 }
 
 impl IngestWorker {
     /// Creates a worker for these partitions, starting at the positions of their range groups.
-    ///
-    /// # Errors
-    /// [`WorkerError::Log`].
+    #[must_use]
     pub fn new(
         context: IngestContext,
         shards: Vec<ShardHandle>,
         inbox: Inbox,
         partitions: BTreeMap<PartitionId, PositionGroups>,
-    ) -> Result<Self, WorkerError> {
+    ) -> Self {
         let now = now();
         let barrier = context.barrier.join();
         let plans = context.plans.history();
@@ -127,12 +117,12 @@ impl IngestWorker {
         let mut later = VecDeque::new();
         if context.sequential_partitions {
             for partition in feeds.keys() {
-                later.push_back((*partition, context.log.bounds(*partition)?.end));
+                later.push_back((*partition, context.progress.rebuild.until(*partition)));
             }
         }
         let mut worker = Self {
-            consumer: context.log.open(&[])?,
-            needs_assignment: false,
+            consumer: RetryingConsumer::new(Arc::clone(&context.log)),
+            needs_assignment: true,
             pauses: PauseState::new(Arc::clone(&context.progress)),
             context,
             barrier,
@@ -143,18 +133,16 @@ impl IngestWorker {
             later,
             replays: ActiveReplays::default(),
             ticked: Instant::now(),
-            last_warning: None,
             full_since: None,
         };
         for (partition, actions) in selected {
             worker.perform(partition, actions);
         }
-        worker.assign()?;
-        Ok(worker)
+        worker
     }
 
-    /// Runs until the stop flag is set. After an error, the supervisor starts a new worker from the shards' positions.
-    pub fn run(mut self) -> Result<(), WorkerError> {
+    /// Runs until the stop flag is set. After a panic, the supervisor starts a new worker from the shards' positions.
+    pub fn run(mut self) {
         let watched =
             WatchedLoop::of_this_thread(&[ObstacleCause::Log, ObstacleCause::DeadLetters, ObstacleCause::Store]);
         while !self.context.stop.load(Ordering::Relaxed) {
@@ -169,9 +157,10 @@ impl IngestWorker {
             }
             self.receive_messages();
             self.watch_memory();
-            self.read()?;
-            self.release()?;
-            self.advance_sequential_partition()?;
+            self.read();
+            self.hold_for_dead_letters();
+            self.release();
+            self.advance_sequential_partition();
             let due = self.replays.pull(&self.context);
             for (partition, id, chunk) in due {
                 let mut actions = Vec::new();
@@ -188,8 +177,6 @@ impl IngestWorker {
                 self.tick();
             }
         }
-        close_in_background(self.consumer);
-        Ok(())
     }
 
     fn tick(&mut self) {
@@ -265,29 +252,27 @@ impl IngestWorker {
     }
 
     /// Assigns partitions at their decoders' offsets: all of them, or only the current one in sequential mode.
-    fn assign(&mut self) -> Result<(), LogError> {
+    fn assign(&mut self) {
         let first = self.later.front().map(|(partition, _)| *partition);
         let selected = |partition: &PartitionId| first.is_none_or(|first| first == *partition);
         let from: Vec<_> = self
             .feeds
             .iter()
-            .filter(|(partition, state)| selected(partition) && !state.halted)
+            .filter(|(partition, state)| selected(partition) && !state.halted && !state.is_held())
             .filter_map(|(partition, state)| Some((*partition, state.feed.next()?)))
             .collect();
-        self.consumer.assign(&from)?;
+        self.consumer.assign(from);
         self.needs_assignment = false;
-        Ok(())
     }
 
-    fn advance_sequential_partition(&mut self) -> Result<(), LogError> {
-        let Some((partition, end)) = self.later.front().copied() else { return Ok(()) };
+    fn advance_sequential_partition(&mut self) {
+        let Some((partition, end)) = self.later.front().copied() else { return };
         let has_read = |state: &PartitionState| state.feed.next().is_none_or(|next| next >= end);
         let done = |state: &PartitionState| state.halted || (has_read(state) && state.decoded.is_empty());
         if self.feeds.get(&partition).is_none_or(done) {
             self.later.pop_front();
             self.needs_assignment = true;
         }
-        Ok(())
     }
 
     fn watch_memory(&mut self) {
@@ -308,26 +293,22 @@ impl IngestWorker {
     /// Sets or clears a reason to pause consumption.
     fn pause(&mut self, reason: PauseReason, holds: bool) {
         let partitions: Vec<String> = self.feeds.keys().map(PartitionId::to_string).collect();
-        if self.pauses.change(reason, holds, &partitions.join(" "))
-            && let Err(error) = self.consumer.pause(self.pauses.is_paused())
-        {
-            tracing::error!(%error, "cannot pause or resume consumption");
+        if self.pauses.change(reason, holds, &partitions.join(" ")) {
+            self.consumer.pause(self.pauses.is_paused());
         }
     }
 
     /// Polls once, decodes the records, and queues the chunks behind their dead letters.
-    fn read(&mut self) -> Result<(), WorkerError> {
-        if self.needs_assignment
-            && let Err(error) = self.assign()
-        {
-            std::thread::park_timeout(POLL_WAIT);
-            return self.handle_log_error(error);
+    fn read(&mut self) {
+        if self.needs_assignment {
+            self.assign();
         }
-        if self.is_idle() {
-            return Ok(());
-        }
-        let waits = self.feeds.values().any(|state| !state.decoded.is_empty()) || !self.replays.is_empty();
+        let is_writing = self.context.dead_letters.as_ref().is_some_and(|writer| !writer.is_failing());
+        let waits =
+            (is_writing && self.feeds.values().any(|state| !state.decoded.is_empty())) || !self.replays.is_empty();
         let wait = match &self.context.peers {
+            // A consumer without partitions still queues log lines.
+            _ if self.is_idle() => Duration::ZERO,
             _ if waits => POLL_WAIT_SHORT,
             Some(_) => POLL_WAIT_SHARED,
             None => POLL_WAIT,
@@ -377,12 +358,7 @@ impl IngestWorker {
             }
         }
         let ticket = match &self.context.dead_letters {
-            Some(writer) if !dead_letters.is_empty() => {
-                let begin = clock::monotonic();
-                let ticket = writer.submit(dead_letters).map_err(WorkerError::DeadLetters)?;
-                self.context.metrics.record_backpressure(BackpressureCause::DeadLetters, clock::monotonic() - begin);
-                ticket
-            }
+            Some(writer) if !dead_letters.is_empty() => writer.submit(dead_letters),
             _ => 0,
         };
         for state in self.feeds.values_mut() {
@@ -392,27 +368,38 @@ impl IngestWorker {
             }
             state.count();
         }
-        polled.or_else(|error| self.handle_log_error(error))
+        if let Err(error) = polled
+            && let Some(partition) = error.halted()
+        {
+            self.perform(partition, vec![FeedAction::Halt(error.to_string())]);
+        }
     }
 
-    /// Halts the partition on a fatal error; other errors are logged and retried.
-    fn handle_log_error(&mut self, error: LogError) -> Result<(), WorkerError> {
-        if let Some(partition) = error.halted() {
-            self.context.progress.halt(partition, &error.to_string());
-            if let Some(state) = self.feeds.get_mut(&partition) {
-                state.halted = true;
-            }
-        } else if self.last_warning.is_none_or(|since| since.elapsed() >= WARN_INTERVAL) {
-            self.last_warning = Some(Instant::now());
-            tracing::warn!(%error, "the log does not answer; trying again");
+    /// Bounds what waits for the writer of dead letters. Partitions without dead letters are not affected.
+    fn hold_for_dead_letters(&mut self) {
+        let Some(writer) = &self.context.dead_letters else { return };
+        let mut patience = if writer.is_failing() { Duration::ZERO } else { DEAD_LETTER_WAIT };
+        for state in self.feeds.values_mut() {
+            let was_held = state.held_for.is_some();
+            let awaited = state.held_for.or_else(|| {
+                let (_, ticket) = state.decoded.iter().find(|(_, ticket)| !writer.is_written(*ticket))?;
+                (state.decoded.len() >= WAITING_CHUNKS_MAX || writer.is_full()).then(|| (*ticket, clock::monotonic()))
+            });
+            let Some((ticket, since)) = awaited else { continue };
+            let begin = Instant::now();
+            let is_written = writer.wait(ticket, if was_held { Duration::ZERO } else { patience });
+            patience = patience.saturating_sub(begin.elapsed());
+            let now = clock::monotonic();
+            self.context.metrics.record_backpressure(BackpressureCause::DeadLetters, now - since);
+            state.held_for = (!is_written).then_some((ticket, now));
+            self.needs_assignment |= state.held_for.is_some() != was_held;
         }
-        Ok(())
     }
 
     /// Releases every chunk whose dead letters are written.
-    fn release(&mut self) -> Result<(), WorkerError> {
+    fn release(&mut self) {
         for partition in self.feeds.keys().copied().collect::<Vec<_>>() {
-            while let Some(chunk) = self.next_released(partition)? {
+            while let Some(chunk) = self.next_released(partition) {
                 let from = chunk.from;
                 let to = chunk.to;
                 let records = chunk.deltas.records;
@@ -428,21 +415,15 @@ impl IngestWorker {
                 }
             }
         }
-        Ok(())
     }
 
-    fn next_released(&mut self, partition: PartitionId) -> Result<Option<DecodedChunk>, WorkerError> {
-        let Some(state) = self.feeds.get_mut(&partition) else { return Ok(None) };
-        let Some((_, ticket)) = state.decoded.front() else { return Ok(None) };
-        if let Some(writer) = self.context.dead_letters.as_ref().filter(|writer| !writer.is_written(*ticket)) {
-            if state.decoded.len() < WAITING_CHUNKS_MAX {
-                return Ok(None);
-            }
-            let begin = clock::monotonic();
-            writer.wait(*ticket).map_err(WorkerError::DeadLetters)?;
-            self.context.metrics.record_backpressure(BackpressureCause::DeadLetters, clock::monotonic() - begin);
+    fn next_released(&mut self, partition: PartitionId) -> Option<DecodedChunk> {
+        let decoded = &mut self.feeds.get_mut(&partition)?.decoded;
+        let (_, ticket) = decoded.front()?;
+        if self.context.dead_letters.as_ref().is_some_and(|writer| !writer.is_written(*ticket)) {
+            return None;
         }
-        Ok(state.decoded.pop_front().map(|(chunk, _)| chunk))
+        decoded.pop_front().map(|(chunk, _)| chunk)
     }
 
     fn handle_command(&mut self, command: ReaderCommand) {
@@ -541,6 +522,7 @@ impl IngestWorker {
                 }
                 FeedAction::Halt(why) => {
                     self.context.progress.halt(partition, &why);
+                    self.needs_assignment = true;
                     if let Some(state) = self.feeds.get_mut(&partition) {
                         state.halted = true;
                     }
@@ -618,8 +600,14 @@ impl PartitionState {
             rebuild_end: context.progress.rebuild.until(partition),
             tally: PollTally::default(),
             decoded: VecDeque::new(),
+            held_for: None,
             halted: context.progress.halted(partition).is_some(),
         }
+    }
+
+    /// Whether the partition is left out of the assignment for now. It continues at the decoder's offset.
+    fn is_held(&self) -> bool {
+        self.held_for.is_some()
     }
 
     /// Starts counting at the decoder's offset. Workers without a dead-letter writer only replay records, and count

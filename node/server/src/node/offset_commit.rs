@@ -6,38 +6,47 @@ use std::time::{Duration, Instant};
 use featuregrid_protocol::position::OffsetVector;
 
 use super::Node;
+use crate::ingest::backoff::{OutagePolicy, RetryBackoff};
+use crate::telemetry::obstacles::{ObstacleCause, ObstacleReporter};
 
 /// Minimum interval between commits; monitoring tools poll every few seconds.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(2);
-/// Minimum interval between warnings about failed commits. Long, because no state depends on them.
-const WARN_INTERVAL: Duration = Duration::from_secs(600);
+/// Unchanged offsets are committed again, because Kafka expires those of a group without members.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Commits the snapshot offsets periodically; never returns.
 pub async fn commit_durable_offsets(node: &Node) {
     let mut committed = OffsetVector::default();
-    let mut last_warning = None::<Instant>;
+    let mut committed_at = Instant::now();
+    let mut backoff = RetryBackoff::default();
+    let obstacle = ObstacleReporter::new(ObstacleCause::OffsetCommit);
     loop {
         tokio::time::sleep(COMMIT_INTERVAL).await;
         // Only one node commits; otherwise the offsets could go backwards.
         if node.cluster_members.as_ref().is_some_and(|cluster_members| !cluster_members.has_lowest_id()) {
+            obstacle.clear();
             continue;
         }
         let Some(mut durable) = node.durable() else { continue };
         // Offsets of a partition that has halted may be those of another topic by now.
         durable.0.retain(|partition, _| node.progress.halted(*partition).is_none());
-        if durable == committed {
+        if durable.0.is_empty() || (durable == committed && committed_at.elapsed() < REPEAT_INTERVAL) {
+            obstacle.clear();
             continue;
         }
         let log = Arc::clone(&node.log);
         let next = durable.clone();
-        match tokio::task::spawn_blocking(move || log.commit_durable_offsets(&next)).await {
-            Ok(Ok(())) => committed = durable,
-            Ok(Err(error)) if last_warning.is_none_or(|since| since.elapsed() >= WARN_INTERVAL) => {
-                last_warning = Some(Instant::now());
-                tracing::warn!(%error, "cannot commit snapshot offsets to the consumer group; only lag monitoring is affected");
+        match OutagePolicy::Fail.spawn_request(move || log.commit_durable_offsets(&next)).await {
+            Ok(()) => {
+                committed = durable;
+                committed_at = Instant::now();
+                backoff.reset();
+                obstacle.clear();
             }
-            Ok(Err(_)) => {}
-            Err(panicked) => tracing::error!(error = %panicked, "the commit of snapshot offsets panicked"),
+            Err(error) => {
+                error.report(&obstacle);
+                tokio::time::sleep(backoff.next_delay().saturating_sub(COMMIT_INTERVAL)).await;
+            }
         }
     }
 }

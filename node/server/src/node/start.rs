@@ -24,6 +24,7 @@ use crate::cluster::snapshots::SnapshotTasks;
 use crate::cluster::{ownership, peers, replicas};
 use crate::disk::eviction::EvictionFolder;
 use crate::history::{self, HistorySettings, HistoryWriter};
+use crate::ingest::backoff::OutagePolicy;
 use crate::ingest::barrier::ReaderBarrier;
 use crate::ingest::context::{FeedPeers, IngestContext};
 use crate::ingest::dead_letters::DeadLetterStore;
@@ -60,7 +61,9 @@ impl Node {
             .map(|cluster_members| tokio::spawn(peers::send_heartbeats(cluster_members)));
 
         let plan = started.plans.latest();
-        let opened = OpenedLog::inspect((settings.log)(&plan)?, &objects, &started.v0, started_at).await?;
+        let opened =
+            OpenedLog::inspect((settings.log)(&plan)?, settings.outage_policy, &objects, &started.v0, started_at)
+                .await?;
         let ends = opened.ends.clone();
         let dead_letter_file = Arc::new(DeadLetterFile::open(&settings.data.dead_letters())?);
         let dead_letters = dead_letter_store(settings.dead_letters.as_ref(), &dead_letter_file, &plan)?;
@@ -127,6 +130,7 @@ async fn acquire_lease(
 ) -> Result<(StartedIncarnation, OwnershipTask), OwnershipTaskError> {
     let cluster_members = settings.cluster_members.as_ref();
     let open_log = Arc::clone(&settings.log);
+    let outage_policy = settings.outage_policy;
     let arguments = OwnershipSettings {
         node: cluster_members.map_or(NodeId(0), |cluster_members| cluster_members.node()),
         cluster_view: match cluster_members {
@@ -136,7 +140,7 @@ async fn acquire_lease(
         replicas: cluster_members.map_or(1, |cluster_members| cluster_members.replicas()),
         earliest: Arc::new(move |plan: &Plan| {
             let log = open_log(plan)?;
-            bounds(&*log, &log.partitions()?).map(|(earliest, _)| earliest)
+            outage_policy.request(|| bounds(&*log, &log.partitions()?)).map(|(earliest, _)| earliest)
         }),
         barrier: Arc::clone(barrier),
         ranges: settings.ranges,
@@ -159,18 +163,21 @@ impl OpenedLog {
     /// Finds the partitions and their offsets, and halts those of topics that were re-created.
     async fn inspect(
         log: Arc<dyn EventLog>,
+        outage_policy: OutagePolicy,
         objects: &Arc<dyn ObjectStore>,
         v0: &OffsetVector,
         started_at: MonotonicTime,
     ) -> Result<Self, NodeStartError> {
-        let inspected_at = clock::monotonic();
-        let (earliest, ends) = bounds(&*log, &log.partitions()?)?;
+        let inspected = Arc::clone(&log);
+        let request =
+            move || Ok((clock::monotonic(), bounds(&*inspected, &inspected.partitions()?)?, inspected.identities()?));
+        let (inspected_at, (earliest, ends), identities) = outage_policy.spawn_request(request).await?;
         let start_offsets = StartOffsets::of(Arc::clone(objects));
         let progress = Arc::new(IngestProgress::new(first_offsets(&start_offsets, v0, &earliest).await?.0));
         // Before a partition can halt: the end offsets that earlier processes stored still bound its staleness.
         log_ends::load(&**objects).await?.into_iter().for_each(|sample| progress.record_log_ends(sample));
         let mut topics = KnownTopics::of(Arc::clone(objects));
-        watch::check_topic_ids(&mut topics, log.identities()?, &progress).await?;
+        watch::check_topic_ids(&mut topics, identities, &progress).await?;
         progress.record_log_ends(LogEndSample { at: inspected_at, ends: ends.clone() });
         progress.rebuild.begin(started_at, ends.clone());
         Ok(Self { log, progress, ends, start_offsets, topics })

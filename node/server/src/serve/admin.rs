@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::limits::PENDING_UPLOAD_BYTES_MAX;
+use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::wire::v1;
 use featuregrid_protocol::wire::v1::admin_server::Admin;
 use tokio_stream::Stream;
@@ -13,10 +14,12 @@ use tonic::{Request, Response, Status};
 
 use super::service::{deadline, event_micros, read_status};
 use super::{actor, apply, members};
+use crate::clock;
 use crate::cluster::snapshots::SnapshotStats;
 use crate::convert::encode;
 use crate::history;
-use crate::ingest::NewRecord;
+use crate::ingest::LogError;
+use crate::ingest::backoff::OutagePolicy;
 use crate::ingest::dead_letters::{DeadLetter, DeadLetterError};
 use crate::node::Node;
 use crate::node::digest::digest;
@@ -37,6 +40,13 @@ pub(super) struct AdminService {
 impl AdminService {
     pub(super) fn new(node: Arc<Node>) -> Self {
         Self { node }
+    }
+
+    /// On another thread, because absent brokers would block one that serves reads.
+    async fn log_ends(&self) -> Result<OffsetVector, Status> {
+        let node = Arc::clone(&self.node);
+        let ends = OutagePolicy::Fail.spawn_request(move || node.log_ends()).await;
+        ends.map_err(|error| Status::unavailable(error.to_string()))
     }
 }
 
@@ -130,6 +140,7 @@ impl Admin for AdminService {
                 tombstones: counters.tombstones,
                 unmatched: counters.unmatched,
                 routed: counters.routed,
+                behind_transaction: self.node.progress.behind_transaction(partition.partition),
                 halted: partition.halted.unwrap_or_default(),
             }
         });
@@ -167,7 +178,7 @@ impl Admin for AdminService {
     ) -> Result<Response<v1::GetDigestResponse>, Status> {
         let deadline = deadline(&request);
         if request.into_inner().at_log_end {
-            let ends = self.node.log_ends().map_err(|error| Status::unavailable(error.to_string()))?;
+            let ends = self.log_ends().await?;
             let reached = self.node.reaches(&ends, deadline).await;
             // If the topic was re-created, the offsets that were reached are those of a different log.
             if let Some(why) = self.node.progress.any_halted() {
@@ -191,7 +202,7 @@ impl Admin for AdminService {
         request: Request<v1::WaitDurableRequest>,
     ) -> Result<Response<v1::WaitDurableResponse>, Status> {
         let deadline = deadline(&request);
-        let ends = self.node.log_ends().map_err(|error| Status::unavailable(error.to_string()))?;
+        let ends = self.log_ends().await?;
         // Wait until the offsets are applied: a range that is snapshotted earlier would need a second snapshot.
         let reached = self.node.reaches(&ends, deadline).await;
         if let Some(why) = self.node.progress.any_halted() {
@@ -232,12 +243,12 @@ impl Admin for AdminService {
                     return true;
                 }
                 shown += 1;
-                let wire = wire(&node, dead_letter).map_err(unavailable);
+                let wire = wire(&node, dead_letter).map_err(dead_letter_status);
                 sender.blocking_send(wire).is_ok() && (limit == 0 || shown < limit)
             });
             if let Err(error) = listed {
                 // The client may have disconnected.
-                let _ = sender.blocking_send(Err(unavailable(error)));
+                let _ = sender.blocking_send(Err(dead_letter_status(error)));
             }
         });
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
@@ -251,7 +262,7 @@ impl Admin for AdminService {
         let filter = filter.unwrap_or_default();
         let node = Arc::clone(&self.node);
         let done = tokio::task::spawn_blocking(move || replay(&node, &filter, dry_run)).await;
-        done.map_err(|_| Status::internal("the replay panicked"))?.map(Response::new).map_err(unavailable)
+        done.map_err(|_| Status::internal("the replay panicked"))?.map(Response::new).map_err(dead_letter_status)
     }
 
     async fn get_members(&self, _: Request<v1::GetMembersRequest>) -> Result<Response<v1::GetMembersResponse>, Status> {
@@ -302,15 +313,7 @@ fn replay(
     let mut failed = None;
     let mut flush = |batch: &mut Vec<DeadLetter>| -> Result<(), DeadLetterError> {
         let places: Vec<_> = batch.iter().map(|dead_letter| (dead_letter.partition, dead_letter.offset)).collect();
-        let record = |dead_letter: DeadLetter| NewRecord {
-            source: dead_letter.partition.source(),
-            key: dead_letter.key,
-            timestamp: dead_letter.timestamp,
-            admit: true,
-            payload: dead_letter.payload,
-            ..NewRecord::default()
-        };
-        let records: Vec<NewRecord> = batch.drain(..).map(record).collect();
+        let records: Vec<_> = batch.drain(..).map(|dead_letter| dead_letter.into_replay(clock::wall())).collect();
         node.log.append(&records)?;
         replayed += places.len() as u64;
         node.dead_letter_file.set_replayed(&places)
@@ -367,6 +370,9 @@ fn wire(node: &Node, dead_letter: DeadLetter) -> Result<v1::DeadLetter, DeadLett
     })
 }
 
-fn unavailable(error: DeadLetterError) -> Status {
-    Status::unavailable(error.to_string())
+fn dead_letter_status(error: DeadLetterError) -> Status {
+    match error {
+        DeadLetterError::Topic(LogError::Unconfirmed(_)) => Status::deadline_exceeded(error.to_string()),
+        _ => Status::unavailable(error.to_string()),
+    }
 }

@@ -12,11 +12,11 @@ use featuregrid_protocol::key;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::request::TypedRequestColumns;
-use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
+use super::append::append;
 use super::requested::RequestedResults;
 use super::response::response;
 use super::service::{read_status, sent};
@@ -63,7 +63,7 @@ pub(super) async fn push(
     let key = request.key.or_else(|| producer_key(&decoded));
     let record =
         NewRecord { source, key, timestamp: now, admit: false, payload: Some(request.payload), ..NewRecord::default() };
-    let at = append(node, record).await?;
+    let at = append(Arc::clone(&node.log), record, deadline).await?;
 
     let token = OffsetVector([(at.partition, at.offset + 1)].into());
     let (before, after) = read(node, &plan, &requested, selected, &decoded, &token, deadline).await?;
@@ -116,14 +116,6 @@ fn producer_key(decoded: &DecodedEvent) -> Option<Vec<u8>> {
     }
 }
 
-async fn append(node: &Arc<Node>, record: NewRecord) -> Result<Position, Status> {
-    let log = Arc::clone(&node.log);
-    let appended = tokio::task::spawn_blocking(move || log.append(&[record])).await;
-    let places = appended.map_err(|_| Status::internal("the append panicked"))?;
-    let places = places.map_err(|error| Status::unavailable(error.to_string()))?;
-    places.first().copied().ok_or_else(|| Status::internal("the log did not return the offset of the event"))
-}
-
 /// The status for a read that failed after the event was appended.
 fn read_failure_status(error: ReadError) -> Status {
     match error {
@@ -131,6 +123,7 @@ fn read_failure_status(error: ReadError) -> Status {
         ReadError::Redefined => Status::aborted(
             "the event was appended, but the definitions changed before its features were read; read them again",
         ),
+        ReadError::Behind => Status::deadline_exceeded("the event was appended, but is not visible yet"),
         error => read_status(error),
     }
 }

@@ -62,14 +62,13 @@ async fn a_client_gets_columns_statuses_and_a_token() {
     let data = Arc::new(DataDir::open(folder.path()).unwrap());
     let log = EmbeddedLog::open(&data.log(), 1).unwrap();
     let payment = |amount: &str| NewRecord {
-        admit: false,
         source: SourceId(0),
         key: Some(b"u1".to_vec()),
         timestamp: featuregrid_protocol::time::Timestamp(AT),
         payload: Some(
             format!("{{\"user_id\":\"u1\",\"amount\":{amount},\"ts\":\"2026-01-01T12:00:00Z\"}}").into_bytes(),
         ),
-        ..NewRecord::default()
+        ..NewRecord::default()..NewRecord::default()
     };
     log.append(&[payment("12.50"), payment("0.25")]).unwrap();
     let settings = NodeSettings::new(DEFINITIONS, "edge.yaml", log.clone().for_plans(), data, 16);

@@ -44,6 +44,8 @@ struct PartitionProgress {
     /// Its index in `order`.
     discovery_index: usize,
     log_end: AtomicU64,
+    /// An earlier end of the log, including open transactions.
+    uncommitted_end: AtomicU64,
     /// Another node reads it, and sends the rows.
     is_fed_remotely: AtomicBool,
     halted: Mutex<Option<String>>,
@@ -146,6 +148,19 @@ impl IngestProgress {
     #[must_use]
     pub fn log_end(&self, partition: PartitionId) -> Offset {
         self.of(partition).map_or(0, |progress| progress.log_end.load(Ordering::Relaxed))
+    }
+
+    pub fn set_uncommitted_end(&self, partition: PartitionId, end: Offset) {
+        if let Some(progress) = self.of(partition) {
+            progress.uncommitted_end.store(end, Ordering::Relaxed);
+        }
+    }
+
+    /// How many records cannot be read until a transaction ends, including its own.
+    #[must_use]
+    pub fn behind_transaction(&self, partition: PartitionId) -> u64 {
+        let end = self.of(partition).map_or(0, |progress| progress.uncommitted_end.load(Ordering::Relaxed));
+        end.saturating_sub(self.log_end(partition))
     }
 
     pub fn set_fed_remotely(&self, partition: PartitionId, is_fed_remotely: bool) {

@@ -33,6 +33,12 @@ impl RebuildProgress {
         let _ = self.begun.set((at, ends));
     }
 
+    /// The log ends at the node's start.
+    #[must_use]
+    pub fn ends(&self) -> OffsetVector {
+        self.begun.get().map(|(_, ends)| ends.clone()).unwrap_or_default()
+    }
+
     /// Records before this offset belong to the initial replay.
     #[must_use]
     pub fn until(&self, partition: PartitionId) -> Offset {

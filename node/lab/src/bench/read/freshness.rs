@@ -67,14 +67,7 @@ fn event() -> NewRecord {
         "{{\"metadata\":{{\"timestamp\":\"{now}\"}},\"payload\":{{\"user_id\":\"{USER}\",\"event_type\":\"purchase\",\"properties\":{{\"amount\":1.25}}}}}}"
     );
     let key = Some(USER.as_bytes().to_vec());
-    NewRecord {
-        source: SourceId(0),
-        key,
-        timestamp: now,
-        admit: false,
-        payload: Some(payload.into_bytes()),
-        ..NewRecord::default()
-    }
+    NewRecord { source: SourceId(0), key, timestamp: now, payload: Some(payload.into_bytes()), ..NewRecord::default() }
 }
 
 pub(super) fn report(rounds: &[FreshnessRound]) -> Value {

@@ -58,9 +58,7 @@ pub(super) async fn catch_up(
         // This worker receives no commands: changes in the meantime are handled when the ranges join.
         let (_command_sender, commands) = sync_channel(0);
         let (_message_sender, messages) = sync_channel(0);
-        let worker =
-            IngestWorker::new(own, shards, Inbox { commands, messages }, groups).map_err(|error| error.to_string())?;
-        worker.run().map_err(|error| error.to_string())
+        IngestWorker::new(own, shards, Inbox { commands, messages }, groups).run();
     });
     loop {
         let mut target = visible_offsets();
@@ -78,7 +76,7 @@ pub(super) async fn catch_up(
                 return Err(why);
             }
             if let Ok(ended) = tokio::time::timeout(CHECK_INTERVAL, &mut reading).await {
-                return Err(ended.map_err(|error| error.to_string()).flatten().err().unwrap_or_default());
+                return Err(ended.map_err(|error| error.to_string()).err().unwrap_or_default());
             }
         }
         if since.elapsed() < LAG_MAX {
@@ -86,5 +84,5 @@ pub(super) async fn catch_up(
         }
     }
     drop(stop_guard);
-    reading.await.map_err(|error| error.to_string())?
+    reading.await.map_err(|error| error.to_string())
 }

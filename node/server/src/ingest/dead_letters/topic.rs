@@ -9,10 +9,13 @@ use std::time::Duration;
 
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::time::Timestamp;
+use parking_lot::Mutex;
 
 use super::{DeadLetter, DeadLetterError, DeadLetterStore};
+use crate::clock;
 use crate::ingest::kafka::{DeadLetterRecord, KafkaCluster, KafkaLog, SourceTopics};
-use crate::ingest::{EventLog, LogError, LogEvent, RecordHeader};
+use crate::ingest::{EventLog, LogError, LogEvent, RecordHeader, RecordRefusal};
 
 const PREFIX: &str = "__connect.errors.";
 const TOPIC: &str = "topic";
@@ -28,6 +31,8 @@ const MESSAGE: &str = "exception.message";
 const CODE: &str = "featuregrid.error.code";
 /// The size of a payload that was omitted because it is too large for the dead-letter topic.
 const OMITTED: &str = "featuregrid.payload.omitted.bytes";
+/// The timestamp of a record in microseconds, if the dead-letter topic refused it.
+const TIMESTAMP: &str = "featuregrid.timestamp.micros";
 
 /// Poll timeout when reading dead letters.
 const WAIT: Duration = Duration::from_millis(100);
@@ -36,6 +41,16 @@ pub struct DeadLetterTopic {
     log: KafkaLog,
     /// Source names and topics, by id.
     sources: Vec<(String, String)>,
+    /// The part of a failed write that succeeded. Without it, every retry would add duplicates.
+    acknowledged: Mutex<BTreeSet<(PartitionId, Offset)>>,
+}
+
+/// The parts of a record that are left out because the topic refuses them. They remain in the source topic.
+#[derive(Clone, Copy, Default)]
+struct Omissions {
+    timestamp: bool,
+    payload: bool,
+    key_and_headers: bool,
 }
 
 impl DeadLetterTopic {
@@ -46,14 +61,14 @@ impl DeadLetterTopic {
     pub fn open(cluster: &KafkaCluster, name: &str, plan: &Plan) -> Result<Self, DeadLetterError> {
         let log = KafkaLog::new(cluster, SourceTopics::one(name))?;
         let sources = plan.sources.iter().map(|source| (source.name.clone(), source.topic.clone())).collect();
-        Ok(Self { log, sources })
+        Ok(Self { log, sources, acknowledged: Mutex::default() })
     }
 
-    fn headers(&self, dead_letter: &DeadLetter, omitted: bool) -> Vec<RecordHeader> {
+    fn headers(&self, dead_letter: &DeadLetter, omitted: Omissions) -> Vec<RecordHeader> {
         let none = (String::new(), String::new());
         let (source, topic) = self.sources.get(usize::from(dead_letter.partition.source().0)).unwrap_or(&none);
         let (stage, message) = explain(&dead_letter.reason);
-        let mut headers = dead_letter.headers.clone();
+        let mut headers = if omitted.key_and_headers { Vec::new() } else { dead_letter.headers.clone() };
         let mut add = |name: String, value: String| {
             // Keep existing headers, so that a record rejected twice still names its original position.
             if !headers.iter().any(|(known, _)| *known == name) {
@@ -75,46 +90,61 @@ impl DeadLetterTopic {
             add(format!("{PREFIX}{name}"), value);
         }
         add(CODE.to_owned(), dead_letter.reason.clone().into_owned());
-        if omitted {
+        if omitted.timestamp {
+            add(TIMESTAMP.to_owned(), dead_letter.timestamp.0.to_string());
+        }
+        if omitted.payload {
             add(OMITTED.to_owned(), dead_letter.payload.as_ref().map_or(0, Vec::len).to_string());
         }
         headers
     }
 
-    fn send(&self, dead_letter: &DeadLetter, omitted: bool) -> Result<(), LogError> {
-        let headers = self.headers(dead_letter, omitted);
-        let payload = dead_letter.payload.as_deref().filter(|_| !omitted);
-        self.log.append_dead_letters(&[DeadLetterRecord {
-            key: dead_letter.key.as_deref(),
-            timestamp: dead_letter.timestamp,
-            payload,
-            headers,
-        }])
+    /// Sends dead letters, and sends those that the topic refuses again with less.
+    fn send(&self, dead_letters: &[&DeadLetter], omitted: Omissions) -> Result<(), LogError> {
+        if dead_letters.is_empty() {
+            return Ok(());
+        }
+        let records = dead_letters.iter().map(|dead_letter| DeadLetterRecord {
+            key: dead_letter.key.as_deref().filter(|_| !omitted.key_and_headers),
+            timestamp: if omitted.timestamp { clock::wall() } else { dead_letter.timestamp },
+            payload: dead_letter.payload.as_deref().filter(|_| !omitted.payload),
+            headers: self.headers(dead_letter, omitted),
+        });
+        let deliveries = self.log.append_dead_letters(&records.collect::<Vec<_>>())?;
+        let mut misdated = Vec::new();
+        let mut oversized = Vec::new();
+        let mut result = Ok(());
+        for (&dead_letter, delivery) in dead_letters.iter().zip(deliveries) {
+            match delivery {
+                Ok(_) => {
+                    self.acknowledged.lock().insert((dead_letter.partition, dead_letter.offset));
+                }
+                Err(LogError::Refused { refusal: RecordRefusal::Timestamp, .. }) if !omitted.timestamp => {
+                    misdated.push(dead_letter)
+                }
+                Err(LogError::Refused { refusal: RecordRefusal::Size, .. }) if !omitted.key_and_headers => {
+                    oversized.push(dead_letter)
+                }
+                Err(error) => result = Err(error),
+            }
+        }
+        result?;
+        self.send(&misdated, Omissions { timestamp: true, ..omitted })?;
+        if dead_letters.len() == 1 {
+            return self.send(&oversized, Omissions { payload: true, key_and_headers: omitted.payload, ..omitted });
+        }
+        // Brokers refuse whole batches, so only a record that was sent alone is known to be too large.
+        let (first, second) = oversized.split_at(oversized.len() / 2);
+        self.send(first, omitted)?;
+        self.send(second, omitted)
     }
 }
 
 impl DeadLetterStore for DeadLetterTopic {
     fn write(&self, dead_letters: &[DeadLetter]) -> Result<(), DeadLetterError> {
-        let whole: Vec<DeadLetterRecord<'_>> = dead_letters
-            .iter()
-            .map(|dead_letter| DeadLetterRecord {
-                key: dead_letter.key.as_deref(),
-                timestamp: dead_letter.timestamp,
-                payload: dead_letter.payload.as_deref(),
-                headers: self.headers(dead_letter, false),
-            })
-            .collect();
-        match self.log.append_dead_letters(&whole) {
-            Err(LogError::TooLarge { .. }) => {}
-            done => return Ok(done?),
-        }
-        // Some record is too large for this topic. Its payload remains in the source topic.
-        for dead_letter in dead_letters {
-            match self.send(dead_letter, false) {
-                Err(LogError::TooLarge { .. }) => self.send(dead_letter, true)?,
-                done => done?,
-            }
-        }
+        let is_open = |it: &&DeadLetter| !self.acknowledged.lock().contains(&(it.partition, it.offset));
+        self.send(&dead_letters.iter().filter(is_open).collect::<Vec<_>>(), Omissions::default())?;
+        self.acknowledged.lock().clear();
         Ok(())
     }
 
@@ -138,7 +168,7 @@ impl DeadLetterStore for DeadLetterTopic {
                             partition,
                             offset,
                             reason: reason.into(),
-                            timestamp: record.log_timestamp,
+                            timestamp: original_timestamp(&headers).unwrap_or(record.log_timestamp),
                             key: record.key.map(<[u8]>::to_vec),
                             payload: record.payload.map(<[u8]>::to_vec),
                             headers: original_headers(headers),
@@ -170,9 +200,14 @@ impl DeadLetterTopic {
     }
 }
 
+fn original_timestamp(headers: &[RecordHeader]) -> Option<Timestamp> {
+    let (_, value) = headers.iter().find(|(name, _)| name == TIMESTAMP)?;
+    str::from_utf8(value.as_ref()?).ok()?.parse().ok().map(Timestamp)
+}
+
 /// The record's own headers.
 fn original_headers(mut headers: Vec<RecordHeader>) -> Vec<RecordHeader> {
-    headers.retain(|(name, _)| !name.starts_with(PREFIX) && name != CODE && name != OMITTED);
+    headers.retain(|(name, _)| !name.starts_with(PREFIX) && ![CODE, OMITTED, TIMESTAMP].contains(&name.as_str()));
     headers
 }
 

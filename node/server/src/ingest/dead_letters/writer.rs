@@ -1,18 +1,22 @@
 //! Writes dead letters in batches on a separate thread, since a commit costs the same for one as for a hundred. A
-//! reader waits for its ticket before it releases the chunk.
+//! reader waits for its ticket before it releases the chunk. A failed write is retried until it succeeds.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread::JoinHandle;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
-use super::{DeadLetter, DeadLetterStore};
+use super::{DeadLetter, DeadLetterError, DeadLetterStore};
+use crate::ingest::backoff::RetryBackoff;
+use crate::telemetry::obstacles::{ObstacleCause, ObstacleReporter};
 
-/// Queue capacity; readers block when it is full. About one second of a topic of bad records.
+/// Queue capacity, about one second of a topic of bad records. Each partition may exceed it by one poll.
 const WAITING_MAX: usize = 16_384;
 /// Queue capacity in payload bytes: a dead letter can be as large as a record.
 const WAITING_BYTES_MAX: usize = 64 << 20;
+/// How long a stop waits for the last write. Unwritten dead letters are not lost: their records are read again.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The sequence number of a submission. Submissions are written in order.
 pub type DeadLetterTicket = u64;
@@ -22,8 +26,8 @@ struct Queue {
     dead_letters: Vec<DeadLetter>,
     bytes: usize,
     submitted: DeadLetterTicket,
-    failed: Option<String>,
     closed: bool,
+    has_ended: bool,
 }
 
 #[derive(Default)]
@@ -31,12 +35,12 @@ struct WriterState {
     queue: Mutex<Queue>,
     changed: Condvar,
     written: AtomicU64,
+    is_failing: AtomicBool,
 }
 
 /// A handle to the writer thread.
 pub struct DeadLetterWriter {
     shared: Arc<WriterState>,
-    thread: Option<JoinHandle<()>>,
 }
 
 impl DeadLetterWriter {
@@ -47,22 +51,31 @@ impl DeadLetterWriter {
     pub fn start(store: Arc<dyn DeadLetterStore>) -> std::io::Result<Self> {
         let shared = Arc::new(WriterState::default());
         let own = Arc::clone(&shared);
-        let thread = std::thread::Builder::new().name("dead-letters".to_owned()).spawn(move || run(&own, &*store))?;
-        Ok(Self { shared, thread: Some(thread) })
+        std::thread::Builder::new().name("dead-letters".to_owned()).spawn(move || {
+            run(&own, &*store);
+            drop(store);
+            own.queue.lock().has_ended = true;
+            own.changed.notify_all();
+        })?;
+        Ok(Self { shared })
     }
 
-    /// Queues dead letters and returns a ticket to wait on.
-    ///
-    /// # Errors
-    /// Why the file cannot be written any more.
-    pub fn submit(&self, dead_letters: Vec<DeadLetter>) -> Result<DeadLetterTicket, String> {
+    /// Whether partitions with unwritten dead letters must stop reading.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        let queue = self.shared.queue.lock();
+        queue.dead_letters.len() >= WAITING_MAX || queue.bytes >= WAITING_BYTES_MAX
+    }
+
+    /// Whether the last write failed.
+    #[must_use]
+    pub fn is_failing(&self) -> bool {
+        self.shared.is_failing.load(Ordering::Relaxed)
+    }
+
+    /// Queues dead letters and returns a ticket to wait on. It never blocks; see [`Self::is_full`].
+    pub fn submit(&self, dead_letters: Vec<DeadLetter>) -> DeadLetterTicket {
         let mut queue = self.shared.queue.lock();
-        while (queue.dead_letters.len() >= WAITING_MAX || queue.bytes >= WAITING_BYTES_MAX) && queue.failed.is_none() {
-            self.shared.changed.wait(&mut queue);
-        }
-        if let Some(why) = &queue.failed {
-            return Err(why.clone());
-        }
         queue.bytes +=
             dead_letters.iter().filter_map(|dead_letter| dead_letter.payload.as_ref()).map(Vec::len).sum::<usize>();
         queue.dead_letters.extend(dead_letters);
@@ -70,7 +83,7 @@ impl DeadLetterWriter {
         let ticket = queue.submitted;
         drop(queue);
         self.shared.changed.notify_all();
-        Ok(ticket)
+        ticket
     }
 
     /// Whether the dead letters of a ticket are durable.
@@ -79,61 +92,56 @@ impl DeadLetterWriter {
         self.shared.written.load(Ordering::Acquire) >= ticket
     }
 
-    /// Waits until the dead letters of a ticket are durable.
-    ///
-    /// # Errors
-    /// Why the file cannot be written any more.
-    pub fn wait(&self, ticket: DeadLetterTicket) -> Result<(), String> {
-        let mut queue = self.shared.queue.lock();
-        while !self.is_written(ticket) {
-            if let Some(why) = &queue.failed {
-                return Err(why.clone());
-            }
-            self.shared.changed.wait(&mut queue);
-        }
-        Ok(())
+    /// Waits until the dead letters of a ticket are durable; `false` after the timeout.
+    #[must_use]
+    pub fn wait(&self, ticket: DeadLetterTicket, timeout: Duration) -> bool {
+        self.shared.changed.wait_while_for(&mut self.shared.queue.lock(), |_| !self.is_written(ticket), timeout);
+        self.is_written(ticket)
     }
 }
 
 impl Drop for DeadLetterWriter {
     fn drop(&mut self) {
-        self.shared.queue.lock().closed = true;
+        let mut queue = self.shared.queue.lock();
+        queue.closed = true;
         self.shared.changed.notify_all();
-        if let Some(thread) = self.thread.take()
-            && thread.join().is_err()
-        {
-            tracing::error!("the writer of dead letters panicked");
-        }
+        self.shared.changed.wait_while_for(&mut queue, |queue| !queue.has_ended, CLOSE_TIMEOUT);
     }
 }
 
 fn run(shared: &WriterState, store: &dyn DeadLetterStore) {
+    let obstacle = ObstacleReporter::new(ObstacleCause::DeadLetters);
+    let is_done = |queue: &Queue| shared.written.load(Ordering::Acquire) == queue.submitted;
     let mut queue = shared.queue.lock();
     loop {
+        shared.changed.wait_while(&mut queue, |queue| is_done(queue) && !queue.closed);
+        if is_done(&queue) {
+            return;
+        }
         let dead_letters = std::mem::take(&mut queue.dead_letters);
         queue.bytes = 0;
         let ticket = queue.submitted;
-        if shared.written.load(Ordering::Acquire) == ticket {
+        let mut backoff = RetryBackoff::default();
+        while let Err(error) = MutexGuard::unlocked(&mut queue, || store.write(&dead_letters)) {
+            match error {
+                DeadLetterError::Topic(error) => error.report(&obstacle),
+                DeadLetterError::File { path, error } => {
+                    obstacle.report(
+                        format!("a write to {path}: {error}"),
+                        "check disk space and permissions, then restart",
+                    );
+                }
+            }
+            shared.is_failing.store(true, Ordering::Relaxed);
+            shared.changed.wait_while_for(&mut queue, |queue| !queue.closed, backoff.next_delay());
             if queue.closed {
                 return;
             }
-            shared.changed.wait(&mut queue);
-            continue;
         }
-        drop(queue);
-        let done = store.write(&dead_letters);
-        queue = shared.queue.lock();
-        match done {
-            Ok(()) => shared.written.store(ticket, Ordering::Release),
-            Err(error) => {
-                tracing::error!(%error, "cannot write dead letters; reading stops");
-                queue.failed = Some(error.to_string());
-            }
-        }
+        obstacle.clear();
+        shared.is_failing.store(false, Ordering::Relaxed);
+        shared.written.store(ticket, Ordering::Release);
         shared.changed.notify_all();
-        if queue.failed.is_some() {
-            return;
-        }
     }
 }
 
@@ -169,9 +177,9 @@ mod tests {
                 headers: Vec::new(),
                 payload: Some(vec![1]),
             };
-            let ticket = writer.submit(vec![dead_letter]).unwrap();
+            let ticket = writer.submit(vec![dead_letter]);
             if offset % 7 == 0 {
-                writer.wait(ticket).unwrap();
+                assert!(writer.wait(ticket, Duration::from_secs(600)));
                 assert!(writer.is_written(ticket) && count() > offset);
             }
         }

@@ -8,12 +8,11 @@ use super::*;
 fn append(user: u32) -> NewRecord {
     let payload = (!user.is_multiple_of(5)).then(|| format!("{{\"user\":{user}}}").into_bytes());
     NewRecord {
-        admit: false,
         source: SourceId(0),
         key: Some(format!("u{user}").into_bytes()),
         timestamp: Timestamp(i64::from(user)),
         payload,
-        ..NewRecord::default()
+        ..NewRecord::default()..NewRecord::default()
     }
 }
 

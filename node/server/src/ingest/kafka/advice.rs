@@ -42,7 +42,9 @@ fn longest_window(plan: &Plan, source: &SourcePlan) -> Span {
 fn advice(source: &SourcePlan, longest: Span, settings: &TopicConfig) -> Vec<(&'static str, String)> {
     let millis = |name: &str| settings.get(name).and_then(|value| value.parse::<i64>().ok());
     let mut all = Vec::new();
-    let bound = millis("message.timestamp.after.max.ms").or_else(|| millis("message.timestamp.difference.max.ms"));
+    // Kafka 3.6 to 3.9 report both settings.
+    let bound =
+        ["message.timestamp.after.max.ms", "message.timestamp.difference.max.ms"].into_iter().filter_map(millis).min();
     let by_producers = settings.get(TIMESTAMP_TYPE).is_none_or(|kind| kind == "CreateTime");
     if by_producers && bound.is_none_or(|bound| bound == i64::MAX) {
         let advice = format!(
@@ -106,6 +108,7 @@ mod tests {
         let open = ("message.timestamp.after.max.ms", "9223372036854775807");
         assert_eq!(settings_named(&[open]), ["message.timestamp.after.max.ms"]);
         let old = ("message.timestamp.difference.max.ms", "60000");
+        assert!(settings_named(&[open, old]).is_empty());
         assert_eq!(settings_named(&[old, ("retention.ms", "3600000")]), ["retention.ms"]);
         assert_eq!(settings_named(&[old, ("cleanup.policy", "compact")]), ["cleanup.policy"]);
     }

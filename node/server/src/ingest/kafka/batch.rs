@@ -6,9 +6,8 @@
 //! librdkafka's log lines arrive on a separate queue, which is drained after a batch is taken and before it is
 //! delivered. Anything logged before a message was fetched is therefore seen before that message.
 //!
-//! This file and `native` contain the node's `unsafe` code. Soundness: the queues belong to the consumer and are
-//! destroyed before it; a message is borrowed only during the call of the sink and destroyed afterwards, even if the
-//! sink panics.
+//! Soundness: the queues belong to the consumer and are destroyed before it; a message is borrowed only during the call
+//! of the sink and destroyed afterwards, even if the sink panics.
 
 #![expect(unsafe_code, reason = "librdkafka's batch call has no safe binding")]
 
@@ -21,10 +20,12 @@ use std::time::Duration;
 
 use featuregrid_actors::decode::LazyHeaders;
 use rdkafka::bindings as sys;
-use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::consumer::Consumer;
 use rdkafka::error::RDKafkaErrorCode;
 
 use super::ADMIT_HEADER_C;
+use super::client::{ConsumerClient, drain_events};
+use super::cursor::RecordFingerprint;
 use crate::ingest::POLL_RECORDS_MAX;
 
 /// A message, borrowed from librdkafka.
@@ -38,24 +39,38 @@ pub(super) struct KafkaMessage<'a> {
     pub(super) headers: RawHeaders<'a>,
     /// Whether it carries the header that admits it in spite of lateness.
     pub(super) admit: bool,
+    /// Whether the batch does not continue with a record of the same partition.
+    pub(super) ends_run: bool,
+    native: *const sys::rd_kafka_message_t,
+}
+
+impl KafkaMessage<'_> {
+    pub(super) fn fingerprint(&self) -> RecordFingerprint {
+        let timestamp = crc32c::crc32c(&self.timestamp.unwrap_or(-1).to_le_bytes());
+        let checksum = [self.key, self.payload].into_iter().flatten().fold(timestamp, crc32c::crc32c_append);
+        // SAFETY: the message lives as long as the bytes that are borrowed from it.
+        let leader_epoch = unsafe { sys::rd_kafka_message_leader_epoch(self.native) };
+        RecordFingerprint { offset: self.offset as u64, leader_epoch, checksum }
+    }
 }
 
 /// Receives the results of a poll.
 pub(super) trait PollHandler {
-    /// A librdkafka log line with its syslog level.
-    fn on_log_line(&mut self, level: i32, text: &str);
+    /// A batch was taken, possibly an empty one. Its log lines and messages follow.
+    fn on_batch(&mut self);
+    fn on_log_line(&mut self, facility: &str, text: &str);
     /// Topic, partition, and the message or why there is none.
-    fn on_message(&mut self, topic: &CStr, partition: i32, found: Result<KafkaMessage<'_>, NoMessage>);
+    fn on_message(&mut self, topic: &CStr, partition: i32, found: Result<KafkaMessage<'_>, NoMessage<'_>>);
 }
 
 /// Why there is no message.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum NoMessage {
+pub(super) enum NoMessage<'a> {
     /// The partition is read up to this offset, including markers and aborted records. Do not use the client's own
     /// position: after a batch it is one too high (librdkafka 2.12).
     End(i64),
-    /// The client's error.
-    Error(RDKafkaErrorCode),
+    /// The client's error and its description.
+    Error(RDKafkaErrorCode, &'a CStr),
 }
 
 /// The queue of a consumer, and that of its log lines.
@@ -64,7 +79,7 @@ pub(super) struct BatchQueue {
     lines: ptr::NonNull<sys::rd_kafka_queue_t>,
     messages: Vec<*mut sys::rd_kafka_message_t>,
     /// Outlives the queue.
-    _consumer: Arc<BaseConsumer>,
+    consumer: Arc<ConsumerClient>,
 }
 
 // SAFETY: librdkafka's handles may be used from any thread, and the messages of a batch never outlive a call.
@@ -72,7 +87,7 @@ unsafe impl Send for BatchQueue {}
 
 impl BatchQueue {
     /// The queue that all assigned partitions forward to; `None` if the consumer has none.
-    pub(super) fn new(consumer: Arc<BaseConsumer>) -> Option<Self> {
+    pub(super) fn new(consumer: Arc<ConsumerClient>) -> Option<Self> {
         // SAFETY: the client pointer is valid while the consumer lives; the queue counts as a reference to it.
         let queue = ptr::NonNull::new(unsafe { sys::rd_kafka_queue_get_consumer(consumer.client().native_ptr()) })?;
         // SAFETY: as above.
@@ -84,29 +99,7 @@ impl BatchQueue {
         // SAFETY: client and queue are valid; the client holds a reference to the queue of its own.
         unsafe { sys::rd_kafka_set_log_queue(consumer.client().native_ptr(), lines.as_ptr()) };
         let messages = vec![ptr::null_mut(); POLL_RECORDS_MAX];
-        Some(Self { queue, lines, messages, _consumer: consumer })
-    }
-
-    /// Drains the log queue, passing on each line's syslog level and text.
-    fn read_lines(&self, lines: &mut dyn FnMut(i32, &str)) {
-        loop {
-            // SAFETY: the queue is ours; the event is destroyed below.
-            let event = unsafe { sys::rd_kafka_queue_poll(self.lines.as_ptr(), 0) };
-            if event.is_null() {
-                return;
-            }
-            let mut fac = ptr::null();
-            let mut text = ptr::null();
-            let mut level = 0;
-            // SAFETY: the event and the out-pointers are valid; the call returns -1 for other event types.
-            let status = unsafe { sys::rd_kafka_event_log(event, &raw mut fac, &raw mut text, &raw mut level) };
-            if status == 0 && !text.is_null() {
-                // SAFETY: the text ends with a zero and lives as long as its event.
-                lines(level, &unsafe { CStr::from_ptr(text) }.to_string_lossy());
-            }
-            // SAFETY: the poll gave it to us; destroyed once.
-            unsafe { sys::rd_kafka_event_destroy(event) };
-        }
+        Some(Self { queue, lines, messages, consumer })
     }
 
     /// Appends available messages after the first `from`, without waiting, and returns their count.
@@ -132,10 +125,15 @@ impl BatchQueue {
             }
         }
         let batch = MessageBatch(&self.messages[..count]);
-        self.read_lines(&mut |level, text| to.on_log_line(level, text));
-        for message in batch.0 {
+        to.on_batch();
+        let diagnosis = self.consumer.client().context();
+        // SAFETY: the queue is ours.
+        unsafe { drain_events(self.lines.as_ptr(), diagnosis, &mut |facility, text| to.on_log_line(facility, text)) };
+        for (at, message) in batch.0.iter().enumerate() {
             // SAFETY: the call returned `count` valid messages, which are ours until `MessageBatch` destroys them.
-            let (topic, partition, found) = unsafe { read(*message) };
+            let following = batch.0.get(at + 1).map(|following| unsafe { &**following });
+            // SAFETY: as above.
+            let (topic, partition, found) = unsafe { read(*message, following) };
             to.on_message(topic, partition, found);
         }
     }
@@ -150,22 +148,11 @@ impl Drop for BatchQueue {
     }
 }
 
-/// The syslog warning level. Lower values are more severe.
-const WARNING: i32 = 4;
-
-/// Forwards a librdkafka log line to `tracing`.
-pub(super) fn log_line(level: i32, line: &str) {
-    if level <= WARNING {
-        tracing::warn!(line, "librdkafka");
-    } else {
-        tracing::debug!(line, "librdkafka");
-    }
-}
-
 /// The log callback for librdkafka, which passes NUL-terminated strings.
-unsafe extern "C" fn log_callback(_: *const sys::rd_kafka_t, level: c_int, _: *const c_char, text: *const c_char) {
+unsafe extern "C" fn log_callback(_: *const sys::rd_kafka_t, _: c_int, _: *const c_char, text: *const c_char) {
     // SAFETY: librdkafka passes a valid NUL-terminated string.
-    log_line(level, &unsafe { CStr::from_ptr(text) }.to_string_lossy());
+    let line = unsafe { CStr::from_ptr(text) }.to_string_lossy();
+    tracing::debug!(%line, "librdkafka");
 }
 
 /// Destroys the messages on drop.
@@ -182,7 +169,10 @@ impl Drop for MessageBatch<'_> {
 
 /// # Safety
 /// The pointer leads to a message that lives as long as the result is used.
-unsafe fn read<'a>(pointer: *mut sys::rd_kafka_message_t) -> (&'a CStr, i32, Result<KafkaMessage<'a>, NoMessage>) {
+unsafe fn read<'a>(
+    pointer: *mut sys::rd_kafka_message_t,
+    following: Option<&sys::rd_kafka_message_t>,
+) -> (&'a CStr, i32, Result<KafkaMessage<'a>, NoMessage<'a>>) {
     // SAFETY: as the caller promises.
     let message = unsafe { &*pointer };
     let topic = if message.rkt.is_null() {
@@ -194,7 +184,8 @@ unsafe fn read<'a>(pointer: *mut sys::rd_kafka_message_t) -> (&'a CStr, i32, Res
     if message.err != sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR {
         let absent = match message.err.into() {
             RDKafkaErrorCode::PartitionEOF => NoMessage::End(message.offset),
-            code => NoMessage::Error(code),
+            // SAFETY: a message with an error has a text, which ends with a zero and lives as long as the message.
+            code => NoMessage::Error(code, unsafe { CStr::from_ptr(sys::rd_kafka_message_errstr(pointer)) }),
         };
         return (topic, message.partition, Err(absent));
     }
@@ -211,7 +202,14 @@ unsafe fn read<'a>(pointer: *mut sys::rd_kafka_message_t) -> (&'a CStr, i32, Res
     let headers = unsafe { RawHeaders::of(pointer) };
     let admit = headers.has(ADMIT_HEADER_C);
     let timestamp = (timestamp >= 0).then_some(timestamp);
-    (topic, message.partition, Ok(KafkaMessage { offset: message.offset, key, payload, headers, timestamp, admit }))
+    let ends_run = following
+        .is_none_or(|next| (next.rkt, next.partition, next.err) != (message.rkt, message.partition, message.err));
+    let offset = message.offset;
+    (
+        topic,
+        message.partition,
+        Ok(KafkaMessage { offset, key, payload, headers, timestamp, admit, ends_run, native: pointer }),
+    )
 }
 
 /// The headers of a message, undecoded.

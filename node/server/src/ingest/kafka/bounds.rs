@@ -4,11 +4,12 @@ use std::time::{Duration, Instant};
 
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::position::OffsetVector;
-use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::topic_partition_list::TopicPartitionList;
 
-use super::{REQUEST_TIMEOUT, SourceTopics, unavailable};
+use super::client::ConsumerClient;
+use super::{REQUEST_TIMEOUT, SourceTopics};
 use crate::ingest::{LogError, PartitionBounds};
 
 /// Retry delay during a leader election.
@@ -19,7 +20,11 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 ///
 /// # Errors
 /// [`LogError::Unavailable`].
-pub(super) fn bounds(client: &BaseConsumer, topic: &str, partition: PartitionId) -> Result<PartitionBounds, LogError> {
+pub(super) fn bounds(
+    client: &ConsumerClient,
+    topic: &str,
+    partition: PartitionId,
+) -> Result<PartitionBounds, LogError> {
     let until = Instant::now() + REQUEST_TIMEOUT;
     loop {
         let error = match client.fetch_watermarks(topic, partition.number() as i32, REQUEST_TIMEOUT) {
@@ -33,12 +38,12 @@ pub(super) fn bounds(client: &BaseConsumer, topic: &str, partition: PartitionId)
             Some(RDKafkaErrorCode::NotLeaderForPartition | RDKafkaErrorCode::LeaderNotAvailable)
         );
         if !is_moving || Instant::now() >= until {
-            return Err(unavailable(|| format!("offsets of {partition} of `{topic}`"))(error));
+            return Err(client.unavailable(format!("the offsets of {partition} of `{topic}`"), &error));
         }
         std::thread::park_timeout(RETRY_DELAY);
         client
             .fetch_metadata(Some(topic), REQUEST_TIMEOUT)
-            .map_err(unavailable(|| format!("the leaders of `{topic}`")))?;
+            .map_err(|error| client.unavailable(format!("the leaders of `{topic}`"), &error))?;
     }
 }
 
@@ -47,7 +52,7 @@ pub(super) fn bounds(client: &BaseConsumer, topic: &str, partition: PartitionId)
 /// # Errors
 /// [`LogError::Unavailable`], also while a leader is being chosen.
 pub(super) fn ends(
-    client: &BaseConsumer,
+    client: &ConsumerClient,
     topics: &SourceTopics,
     partitions: &[PartitionId],
 ) -> Result<OffsetVector, LogError> {
@@ -72,5 +77,5 @@ pub(super) fn ends(
         }
         Ok(ends)
     };
-    fetch().map_err(unavailable(|| format!("end offsets of {}", topics.names())))
+    fetch().map_err(|error| client.unavailable(format!("the end offsets of {}", topics.names()), &error))
 }

@@ -1,8 +1,6 @@
 //! Client configuration for a Kafka cluster, in three layers: defaults, user settings and mandatory settings.
 
 use rdkafka::ClientConfig;
-use rdkafka::consumer::BaseConsumer;
-use rdkafka::producer::BaseProducer;
 
 use super::settings::{KafkaSettings, KafkaSettingsError, refused};
 
@@ -11,15 +9,16 @@ use super::settings::{KafkaSettings, KafkaSettingsError, refused};
 pub struct KafkaCluster {
     brokers: String,
     settings: KafkaSettings,
+    group: Option<String>,
 }
 
 impl KafkaCluster {
     /// Validates the settings by creating a consumer and a producer.
     pub fn new(brokers: &str, settings: KafkaSettings) -> Result<Self, KafkaSettingsError> {
         settings.check()?;
-        let cluster = Self { brokers: brokers.to_owned(), settings };
-        let _: BaseConsumer = cluster.consumer().create().map_err(|error| refused(&error))?;
-        let _: BaseProducer = cluster.producer().create().map_err(|error| refused(&error))?;
+        let cluster = Self { brokers: brokers.to_owned(), settings, group: None };
+        cluster.metadata_client().map_err(|error| refused(&error))?;
+        cluster.producing_client().map_err(|error| refused(&error))?;
         Ok(cluster)
     }
 
@@ -29,32 +28,40 @@ impl KafkaCluster {
         &self.brokers
     }
 
+    /// The same cluster, with consumers that name `group`, so that access rules need to allow no other.
+    pub(super) fn with_group(&self, group: Option<&str>) -> Self {
+        Self { group: group.map(str::to_owned), ..self.clone() }
+    }
+
     /// How every client is set up.
-    #[must_use]
-    pub fn client(&self) -> ClientConfig {
+    pub(super) fn client(&self) -> ClientConfig {
+        self.with_defaults(&[])
+    }
+
+    fn with_defaults(&self, defaults: &[(&str, &str)]) -> ClientConfig {
         let mut config = ClientConfig::new();
         config.set("client.id", "featuregrid");
+        for (name, value) in defaults {
+            config.set(*name, *value);
+        }
         self.settings.apply(&mut config);
-        config.set("bootstrap.servers", &self.brokers);
+        config.set("bootstrap.servers", &self.brokers).set("allow.auto.create.topics", "false");
         config
     }
 
     /// How every consumer is set up, benchmarks included.
     #[must_use]
     pub fn consumer(&self) -> ClientConfig {
-        let mut config = ClientConfig::new();
-        config
-            .set("client.id", "featuregrid")
+        let mut config = self.with_defaults(&[
             // librdkafka requires a group id; with manual assignment the group is never joined.
-            .set("group.id", "featuregrid")
+            ("group.id", self.group.as_deref().unwrap_or("featuregrid")),
             // A full prefetch queue otherwise puts the fetcher to sleep for a second: a third of the throughput.
-            .set("fetch.queue.backoff.ms", "5");
-        self.settings.apply(&mut config);
+            ("fetch.queue.backoff.ms", "5"),
+            ("check.crcs", "true"),
+        ]);
         config
-            .set("bootstrap.servers", &self.brokers)
             .set("enable.auto.commit", "false")
             .set("enable.auto.offset.store", "false")
-            .set("allow.auto.create.topics", "false")
             .set("isolation.level", "read_committed")
             .set("auto.offset.reset", "error")
             .set("enable.partition.eof", "true");
@@ -62,16 +69,17 @@ impl KafkaCluster {
     }
 
     /// How every producer is set up.
-    #[must_use]
-    pub fn producer(&self) -> ClientConfig {
-        let mut config = ClientConfig::new();
-        config
-            .set("client.id", "featuregrid")
-            .set("linger.ms", "1")
-            .set("queue.buffering.max.kbytes", "65536")
-            .set("message.max.bytes", "16000000");
-        self.settings.apply(&mut config);
-        config.set("bootstrap.servers", &self.brokers).set("enable.idempotence", "true");
+    pub(super) fn producer(&self) -> ClientConfig {
+        let mut config = self.with_defaults(&[
+            ("linger.ms", "1"),
+            ("queue.buffering.max.kbytes", "65536"),
+            ("message.max.bytes", "16000000"),
+        ]);
+        // Below the timeout of an append, so that the client does not send a record after its append has failed.
+        if ["message.timeout.ms", "delivery.timeout.ms"].iter().all(|alias| config.get(alias).is_none()) {
+            config.set("message.timeout.ms", "100000");
+        }
+        config.set("enable.idempotence", "true");
         config
     }
 }
@@ -79,7 +87,7 @@ impl KafkaCluster {
 /// A cluster without user settings.
 impl From<&str> for KafkaCluster {
     fn from(brokers: &str) -> Self {
-        Self { brokers: brokers.to_owned(), settings: KafkaSettings::default() }
+        Self { brokers: brokers.to_owned(), settings: KafkaSettings::default(), group: None }
     }
 }
 

@@ -4,48 +4,51 @@
 //! Since Kafka 3.1, a fetch carries the latest topic id known to the client. A record of a re-created topic can
 //! therefore only arrive after the client has seen the new id, which it reports only in its log.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::CStr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::{RawRecord, RecordHeaders};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
 use featuregrid_protocol::time::Timestamp;
-use rdkafka::config::RDKafkaLogLevel;
-use rdkafka::consumer::{BaseConsumer, Consumer};
-use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::consumer::Consumer;
+use rdkafka::error::KafkaError;
 use rdkafka::topic_partition_list::TopicPartitionList;
 
-use super::batch::{self, BatchQueue, KafkaMessage, NoMessage, PollHandler};
+use super::batch::{BatchQueue, KafkaMessage, NoMessage, PollHandler};
 use super::bounds::bounds;
+use super::client::{ConsumerClient, not_created};
+use super::cursor::PartitionCursor;
+use super::fetch::PartitionFetch;
 use super::identity::{self, TopicIdChange};
-use super::{KafkaCluster, SourceTopics, unavailable};
-use crate::ingest::{LogConsumer, LogError, LogEvent, PartitionBounds};
+use super::{KafkaCluster, SourceTopics};
+use crate::ingest::{LogConsumer, LogError, LogEvent};
 
-/// The next offset of partitions.
-type NextOffsets = BTreeMap<PartitionId, Offset>;
+/// After a longer time between polls, the process may have been suspended while a topic was re-created.
+const POLL_GAP_MAX: Duration = Duration::from_secs(1);
 
 pub(super) struct KafkaConsumer {
     topics: SourceTopics,
     queue: BatchQueue,
-    consumer: Arc<BaseConsumer>,
-    /// Excludes halted partitions.
-    next: NextOffsets,
+    client: Arc<ConsumerClient>,
+    fetches: BTreeMap<PartitionId, PartitionFetch>,
+    /// Of earlier assignments, so that a partition that returns is checked against its last record.
+    idle_cursors: BTreeMap<PartitionId, PartitionCursor>,
+    /// The partitions that the client fetches.
+    assigned: BTreeSet<PartitionId>,
     paused: bool,
     /// The expected topic ids.
     identities: BTreeMap<SourceId, TopicId>,
-    /// Errors of halted partitions that have not been returned yet.
-    halted: VecDeque<LogError>,
+    polled_at: Instant,
 }
 
 /// Processes the results of one poll.
 struct PollState<'h, 's> {
     topics: &'h SourceTopics,
     identities: &'h BTreeMap<SourceId, TopicId>,
-    next: &'h mut NextOffsets,
-    halted: &'h mut VecDeque<LogError>,
-    failed: Option<RDKafkaErrorCode>,
+    fetches: &'h mut BTreeMap<PartitionId, PartitionFetch>,
+    polled_at: &'h mut Instant,
     sink: &'h mut (dyn FnMut(LogEvent<'_>) + 's),
 }
 
@@ -56,172 +59,184 @@ impl KafkaConsumer {
         identities: BTreeMap<SourceId, TopicId>,
         from: &[(PartitionId, Offset)],
     ) -> Result<Self, LogError> {
-        let what = || format!("consumer of {}", topics.names());
-        let mut config = cluster.consumer();
-        identity::enable_metadata_logging(&mut config);
-        config.set_log_level(RDKafkaLogLevel::Debug);
-        let consumer: BaseConsumer = config.create().map_err(unavailable(what))?;
-        let consumer = Arc::new(consumer);
-        let no_queue = || LogError::Unavailable { what: what(), why: "the consumer has no queue".to_owned() };
-        let queue = BatchQueue::new(Arc::clone(&consumer)).ok_or_else(no_queue)?;
-        let next = from.iter().copied().collect();
-        let topics = topics.clone();
-        let halted = VecDeque::new();
-        let reader = Self { topics, queue, consumer, next, paused: false, identities, halted };
-        reader.consumer.assign(&reader.assignment()).map_err(unavailable(what))?;
-        Ok(reader)
+        let client = Arc::new(cluster.reading_client().map_err(not_created)?);
+        let no_queue = || not_created(KafkaError::ClientCreation("the consumer has no queue".to_owned()));
+        let mut consumer = Self {
+            topics: topics.clone(),
+            queue: BatchQueue::new(Arc::clone(&client)).ok_or_else(no_queue)?,
+            client,
+            fetches: BTreeMap::new(),
+            idle_cursors: BTreeMap::new(),
+            assigned: BTreeSet::new(),
+            paused: false,
+            identities,
+            polled_at: Instant::now(),
+        };
+        consumer.assign(from)?;
+        Ok(consumer)
     }
 
-    fn assignment(&self) -> TopicPartitionList {
-        self.list(&self.next)
-    }
-
-    fn list<'p>(&self, places: impl IntoIterator<Item = (&'p PartitionId, &'p Offset)>) -> TopicPartitionList {
-        let mut list = TopicPartitionList::new();
-        for (partition, next) in places {
-            let offset = rdkafka::Offset::Offset(*next as i64);
-            if let Err(error) =
-                list.add_partition_offset(self.topics.name(*partition), partition.number() as i32, offset)
-            {
-                tracing::error!(%partition, %error, "an offset is out of range for Kafka");
-            }
-        }
-        list
-    }
-
-    /// The entries of `these` that are not in `others`.
-    fn only_in(&self, these: &NextOffsets, others: &NextOffsets) -> Option<TopicPartitionList> {
-        let list = self.list(these.iter().filter(|(partition, next)| others.get(partition) != Some(next)));
-        (list.count() > 0).then_some(list)
-    }
-
-    /// Reassigns every partition at its next offset, or unassigns all while paused.
+    /// Makes the client fetch exactly the partitions that are ready for it, and none while paused.
     ///
     /// librdkafka's own pause resumes at the client's position, which is one too high after a batch that reached the
     /// end of a partition (2.12). The next record would be lost.
-    fn assign_all(&self) -> Result<(), KafkaError> {
-        if self.paused { self.consumer.unassign() } else { self.consumer.assign(&self.assignment()) }
+    fn update_client(&mut self) -> Result<(), LogError> {
+        let ready = self.fetches.iter().filter(|(_, fetch)| fetch.is_fetching() && !self.paused);
+        let ready = ready.map(|(partition, _)| *partition);
+        if ready.clone().eq(self.assigned.iter().copied()) {
+            return Ok(());
+        }
+        let wanted: BTreeSet<PartitionId> = ready.collect();
+        // A failed change may have been applied in part.
+        let changed = self.change_to(&wanted).or_else(|_| self.client.assign(&self.list(wanted.iter())?));
+        changed
+            .map_err(|error| self.client.unavailable(format!("the assignment of {}", self.topics.names()), &error))?;
+        self.assigned = wanted;
+        Ok(())
     }
 
-    /// Finds the partition whose offset is out of range, which librdkafka does not report.
-    fn find_reset(&mut self) -> LogError {
-        for (partition, wanted) in self.next.clone() {
-            let topic = self.topics.name(partition).to_owned();
-            let PartitionBounds { earliest, end } = match bounds(&self.consumer, &topic, partition) {
-                Ok(bounds) => bounds,
-                Err(error) => return error,
-            };
-            let halt = if wanted < earliest {
-                LogError::Retention { topic, partition, wanted, earliest }
-            } else if wanted > end {
-                LogError::Truncated { topic, partition, wanted, end }
-            } else {
-                continue;
-            };
-            self.next.remove(&partition);
-            if let Err(error) = self.assign_all() {
-                return unavailable(|| format!("assignment without {partition}"))(error);
-            }
-            return halt;
+    fn change_to(&self, wanted: &BTreeSet<PartitionId>) -> Result<(), KafkaError> {
+        if !self.assigned.is_subset(wanted) {
+            self.client.incremental_unassign(&self.list(self.assigned.difference(wanted))?)?;
         }
-        // The bounds changed between the failed fetch and this check; fetch again.
-        match self.assign_all() {
-            Ok(()) => LogError::Unavailable { what: self.topics.names(), why: "an offset was out of range".to_owned() },
-            Err(error) => unavailable(|| format!("assignment of {}", self.topics.names()))(error),
+        if !wanted.is_subset(&self.assigned) {
+            self.client.incremental_assign(&self.list(wanted.difference(&self.assigned))?)?;
         }
+        Ok(())
+    }
+
+    fn list<'p>(&self, partitions: impl Iterator<Item = &'p PartitionId>) -> Result<TopicPartitionList, KafkaError> {
+        let mut list = TopicPartitionList::new();
+        for partition in partitions {
+            let offset = self.fetches.get(partition).map_or(0, |fetch| fetch.cursor.fetch_offset());
+            let offset = rdkafka::Offset::Offset(offset as i64);
+            list.add_partition_offset(self.topics.name(*partition), partition.number() as i32, offset)?;
+        }
+        Ok(list)
+    }
+
+    /// Unassigns interrupted partitions, which discards their messages, and assigns those that may start again.
+    fn resume_fetches(&mut self) -> Result<(), LogError> {
+        self.update_client()?;
+        for (&partition, fetch) in &mut self.fetches {
+            fetch.resume(|| {
+                let client = Arc::clone(&self.client);
+                let topic = self.topics.name(partition).to_owned();
+                std::thread::Builder::new()
+                    .name("log-bounds".to_owned())
+                    .spawn(move || bounds(&client, &topic, partition))
+            });
+        }
+        self.update_client()
     }
 }
 
 impl LogConsumer for KafkaConsumer {
     fn assign(&mut self, from: &[(PartitionId, Offset)]) -> Result<(), LogError> {
-        let wanted: NextOffsets = from.iter().copied().collect();
-        let gone = self.only_in(&self.next, &wanted);
-        let new = self.only_in(&wanted, &self.next);
-        self.next = wanted;
-        if self.paused {
-            return Ok(());
-        }
+        let wanted: BTreeMap<PartitionId, Offset> = from.iter().copied().collect();
+        self.fetches.retain(|partition, fetch| {
+            let continues = wanted.get(partition) == Some(&fetch.cursor.next());
+            if !continues {
+                self.idle_cursors.insert(*partition, fetch.cursor);
+            }
+            continues
+        });
         // A partition must be unassigned before it is assigned at another offset.
-        let gone = gone.map_or(Ok(()), |gone| self.consumer.incremental_unassign(&gone));
-        let done = gone.and_then(|()| new.map_or(Ok(()), |new| self.consumer.incremental_assign(&new)));
-        // The incremental change may have been applied partially.
-        let done = done.or_else(|_| self.assign_all());
-        done.map_err(unavailable(|| format!("assignment of {}", self.topics.names())))
+        self.update_client()?;
+        for (partition, next) in wanted {
+            self.fetches.entry(partition).or_insert_with(|| {
+                let known = self.idle_cursors.remove(&partition).filter(|cursor| cursor.next() == next);
+                PartitionFetch::new(self.topics.name(partition), partition, known.unwrap_or(PartitionCursor::at(next)))
+            });
+        }
+        self.update_client()
     }
 
     fn poll(&mut self, wait: Duration, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<(), LogError> {
-        let Self { topics, identities, next, halted, queue, .. } = &mut *self;
-        let mut state = PollState { topics, identities, next, halted, failed: None, sink };
-        queue.poll(wait, &mut state);
-        let failed = state.failed;
-        if let Some(error) = self.halted.pop_front() {
-            self.assign_all().map_err(unavailable(|| format!("assignment of {}", self.topics.names())))?;
-            return Err(error);
-        }
-        match failed {
-            None => Ok(()),
-            Some(RDKafkaErrorCode::AutoOffsetReset) => Err(self.find_reset()),
-            Some(code) => {
-                Err(LogError::Unavailable { what: format!("reading {}", self.topics.names()), why: code.to_string() })
-            }
-        }
+        self.resume_fetches()?;
+        let Self { topics, identities, fetches, polled_at, queue, .. } = self;
+        queue.poll(wait, PollState { topics, identities, fetches, polled_at, sink });
+        self.fetches.values_mut().find_map(|fetch| fetch.error.take()).map_or(Ok(()), Err)
     }
 
     fn pause(&mut self, paused: bool) -> Result<(), LogError> {
-        if paused == self.paused {
-            return Ok(());
-        }
         self.paused = paused;
-        self.assign_all().map_err(unavailable(|| format!("pausing {}", self.topics.names())))
+        self.update_client()
+    }
+
+    fn is_retrying(&self) -> bool {
+        self.fetches.values().any(PartitionFetch::is_retrying)
     }
 }
 
-impl PollHandler for &mut PollState<'_, '_> {
-    fn on_log_line(&mut self, level: i32, text: &str) {
-        batch::log_line(level, text);
-        let Some(TopicIdChange { topic, is }) = identity::parse_id_change(text) else { return };
-        let Some(source) = self.topics.source(topic) else { return };
-        let Some(was) = self.identities.get(&source).filter(|was| **was != is) else { return };
-        let of_topic: Vec<PartitionId> = self.next.keys().copied().filter(|own| own.source() == source).collect();
-        for partition in of_topic {
-            self.next.remove(&partition);
-            self.halted.push_back(LogError::recreated(topic, partition, *was, is));
+impl PollState<'_, '_> {
+    /// Checks the last records of topics without an id, after a time in which they may have been re-created.
+    fn verify_unidentified(&mut self) {
+        for (partition, fetch) in self.fetches.iter_mut() {
+            if !self.identities.contains_key(&partition.source()) {
+                fetch.restart();
+            }
+        }
+    }
+}
+
+impl PollHandler for PollState<'_, '_> {
+    fn on_batch(&mut self) {
+        let previous = std::mem::replace(self.polled_at, Instant::now());
+        if *self.polled_at - previous > POLL_GAP_MAX {
+            self.verify_unidentified();
         }
     }
 
-    fn on_message(&mut self, topic: &CStr, number: i32, found: Result<KafkaMessage<'_>, NoMessage>) {
-        let partition = self.topics.partition(topic.to_bytes(), number);
-        match (found, partition.and_then(|partition| Some((partition, self.next.get_mut(&partition)?)))) {
-            (Ok(message), Some((partition, next))) => {
-                let record = record(&message);
-                if record.offset < *next {
-                    return; // fetched before a pause, and again after it
+    fn on_log_line(&mut self, facility: &str, text: &str) {
+        // A connection was lost, or the number of partitions changed, as it does when a topic is deleted.
+        if matches!(facility, "FAIL" | "PARTCNT") {
+            self.verify_unidentified();
+        }
+        let Some(TopicIdChange { topic, is }) = identity::parse_id_change(text) else { return };
+        let Some(source) = self.topics.source(topic) else { return };
+        let Some(was) = self.identities.get(&source).filter(|was| **was != is) else { return };
+        for (partition, fetch) in self.fetches.iter_mut().filter(|(partition, _)| partition.source() == source) {
+            fetch.halt(LogError::recreated(topic, *partition, *was, is));
+        }
+    }
+
+    fn on_message(&mut self, topic: &CStr, number: i32, found: Result<KafkaMessage<'_>, NoMessage<'_>>) {
+        let Some(partition) = self.topics.partition(topic.to_bytes(), number) else {
+            // These concern the consumer group, which reading does not need.
+            tracing::debug!(error = ?found.err(), "librdkafka");
+            return;
+        };
+        let Some(fetch) = self.fetches.get_mut(&partition).filter(|fetch| fetch.is_fetching()) else { return };
+        match found {
+            Ok(message) if (message.offset as Offset) < fetch.cursor.next() => {
+                if let Err(change) = fetch.cursor.check_repeated(message.fingerprint()) {
+                    fetch.on_change(change);
                 }
-                *next = record.offset + 1;
-                (self.sink)(LogEvent::Record(partition, record));
             }
-            (Err(NoMessage::End(end)), Some((partition, next))) => {
-                *next = (*next).max(end.max(0) as Offset);
-                (self.sink)(LogEvent::End(partition, *next));
+            Ok(message) => {
+                fetch.cursor.advance_to(message.offset as Offset + 1);
+                if message.ends_run {
+                    fetch.cursor.set_last(message.fingerprint());
+                    fetch.mark_progress();
+                }
+                (self.sink)(LogEvent::Record(partition, record(&message)));
             }
-            // Fetched before the partition halted.
-            (Ok(_) | Err(NoMessage::End(_)), None) => {}
-            (Err(NoMessage::Error(code)), _) => self.failed = Some(code),
+            Err(NoMessage::End(end)) => {
+                fetch.cursor.advance_to(end.max(0) as Offset);
+                fetch.mark_progress();
+                (self.sink)(LogEvent::End(partition, fetch.cursor.next()));
+            }
+            Err(NoMessage::Error(code, reason)) => fetch.on_error(code, &reason.to_string_lossy()),
         }
     }
 }
 
 /// A message as a record; payload bytes stay where librdkafka has them.
 fn record<'m>(message: &'m KafkaMessage<'_>) -> RawRecord<'m> {
-    // Only brokers of ten years ago leave the timestamp out; such a record is never in the future.
+    // A producer may leave the timestamp out. The wall clock cannot replace it, because replays must agree.
     let log_timestamp = message.timestamp.map_or(Timestamp::MAX, |ms| Timestamp(ms.saturating_mul(1000)));
     let KafkaMessage { offset, payload, admit, key, .. } = *message;
-    RawRecord {
-        offset: offset as Offset,
-        log_timestamp,
-        admit,
-        payload,
-        key,
-        headers: RecordHeaders::new(&message.headers),
-    }
+    let headers = RecordHeaders::new(&message.headers);
+    RawRecord { offset: offset as Offset, log_timestamp, admit, payload, key, headers }
 }

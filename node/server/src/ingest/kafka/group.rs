@@ -3,11 +3,12 @@
 use std::sync::OnceLock;
 
 use featuregrid_protocol::position::OffsetVector;
-use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
+use rdkafka::consumer::{CommitMode, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::topic_partition_list::TopicPartitionList;
 
-use super::{KafkaCluster, SourceTopics, unavailable};
+use super::client::{ConsumerClient, not_created};
+use super::{KafkaCluster, SourceTopics};
 use crate::clock;
 use crate::ingest::LogError;
 
@@ -24,9 +25,9 @@ pub enum GroupName {
 
 /// The group of one project.
 pub(super) struct ConsumerGroup {
-    name: String,
+    pub(super) name: String,
     /// Made by the first commit.
-    client: OnceLock<BaseConsumer>,
+    client: OnceLock<ConsumerClient>,
 }
 
 impl ConsumerGroup {
@@ -50,11 +51,11 @@ impl ConsumerGroup {
         topics: &SourceTopics,
         next: &OffsetVector,
     ) -> Result<(), LogError> {
-        let what = || format!("offsets of the group `{}` at {}", self.name, cluster.brokers());
+        let what = || format!("a commit to the group `{}` at {}", self.name, cluster.brokers());
         let client = match self.client.get() {
             Some(client) => client,
             None => {
-                let made = cluster.consumer().set("group.id", &self.name).create().map_err(unavailable(what))?;
+                let made = cluster.commit_client(&self.name).map_err(not_created)?;
                 self.client.get_or_init(|| made)
             }
         };
@@ -71,6 +72,6 @@ impl ConsumerGroup {
             }
             client.commit(&offsets, CommitMode::Sync)
         };
-        commit().map_err(unavailable(what))
+        commit().map_err(|error| client.unavailable(what(), &error))
     }
 }

@@ -23,13 +23,15 @@ pub(super) struct TopicIdChange<'t> {
     pub(super) is: TopicId,
 }
 
-/// Parses `... Topic NAME changed id from ID to ID`. The first id is logged as a change from the zero id.
+/// Parses `... Topic NAME changed id from ID to ID`. The first id is logged as a change from the zero id. A
+/// change to the zero id is none: a broker without topic ids has answered.
 pub(super) fn parse_id_change(line: &str) -> Option<TopicIdChange<'_>> {
     let (topic, ids) = line.split_once(" changed id from ")?;
     let (_, topic) = topic.rsplit_once("Topic ")?;
     let (_, is) = ids.split_once(" to ")?;
     let bytes = BASE64_STANDARD_NO_PAD.decode(is.trim()).ok()?;
-    Some(TopicIdChange { topic, is: TopicId(bytes.try_into().ok()?) })
+    let is = TopicId(bytes.try_into().ok()?);
+    (is != TopicId::default()).then_some(TopicIdChange { topic, is })
 }
 
 #[cfg(test)]
@@ -50,6 +52,11 @@ mod tests {
         let line = line.replace("EjRWeJq83vABAgMEBQYH//", "EjRWeJq83vABAgMEBQYHCA").replace("my Topic-1", "payments");
         assert_eq!(parse_id_change(&line), Some(TopicIdChange { topic: "payments", is: id }));
         assert_eq!(parse_id_change("[thrd:main]: Topic payments [0] Leader 1 Epoch 0"), None);
+    }
+
+    #[test]
+    fn zero_id_is_no_change() {
+        assert_eq!(parse_id_change("Topic t changed id from EjRWeJq83vABAgMEBQYHCA to AAAAAAAAAAAAAAAAAAAAAA"), None);
     }
 
     #[test]

@@ -1,7 +1,7 @@
-//! librdkafka calls that the safe binding lacks: the list of setting names, and topic ids.
+//! librdkafka calls that the safe binding lacks: the list of setting names, topic ids, and delivery status.
 //!
-//! This file and `batch` contain the node's `unsafe` code. Soundness: every handle is created and destroyed within one
-//! call, is owned by a guard, and outlives everything borrowed from it.
+//! Soundness: every handle is created and destroyed within one call, is owned by a guard, and outlives everything
+//! borrowed from it.
 
 #![expect(unsafe_code, reason = "librdkafka's list of settings and DescribeTopics have no safe binding")]
 
@@ -15,6 +15,7 @@ use featuregrid_protocol::ids::TopicId;
 use rdkafka::bindings as sys;
 use rdkafka::client::{Client, ClientContext};
 use rdkafka::error::{IsError, KafkaError, RDKafkaErrorCode};
+use rdkafka::message::BorrowedMessage;
 
 /// Runs its function on drop.
 struct Guard<F: FnMut()>(F);
@@ -53,6 +54,13 @@ fn first_column(table: &str) -> Vec<String> {
     let cells = table.lines().filter_map(|line| line.split_once(" | ")).map(|(cell, _)| cell.trim());
     let is_name = |cell: &str| cell.bytes().all(|byte| byte.is_ascii_lowercase() || b"._".contains(&byte));
     cells.filter(|cell| is_name(cell)).map(str::to_owned).collect()
+}
+
+/// Whether a message may be in the log although its delivery failed.
+pub(super) fn may_be_written(message: &BorrowedMessage<'_>) -> bool {
+    // SAFETY: the message is valid while it is borrowed.
+    let status = unsafe { sys::rd_kafka_message_status(message.ptr()) };
+    status != sys::rd_kafka_msg_status_t::RD_KAFKA_MSG_STATUS_NOT_PERSISTED
 }
 
 /// The id of each topic: the default id for brokers before 2.8, which have none; `None` if the topic does not exist.

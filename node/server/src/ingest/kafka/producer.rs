@@ -1,16 +1,20 @@
-//! An idempotent producer that returns the offset of each record. Batching is left to librdkafka.
+//! An idempotent producer that returns the outcome of each record, and is replaced after a fatal error. Batching and
+//! retries are left to librdkafka.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_protocol::ids::Offset;
 use parking_lot::{Condvar, Mutex};
-use rdkafka::ClientConfig;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{DeliveryResult, Header, Message, OwnedHeaders};
-use rdkafka::producer::{BaseRecord, Producer as _, ProducerContext, ThreadedProducer};
+use rdkafka::producer::{BaseRecord, Producer as _, ProducerContext};
 
-/// How long an append may take: millions of records to a busy broker.
+use super::client::{ClientDiagnosis, ProducerClient, not_created};
+use super::{KafkaCluster, native};
+use crate::ingest::{LogError, RecordRefusal};
+
+/// How long an append waits for delivery reports. By default the client fails a record before that.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Timeout for refreshing a topic's partition list.
@@ -23,125 +27,165 @@ pub(super) type HeaderRef<'a> = (&'a str, Option<&'a [u8]>);
 pub(super) struct OutgoingRecord<'a> {
     pub(super) partition: i32,
     pub(super) key: Option<&'a [u8]>,
-    /// Milliseconds since 1970.
+    /// Milliseconds since 1970; 0 is the current time, and -1 none.
     pub(super) timestamp: i64,
     pub(super) payload: Option<&'a [u8]>,
-    pub(super) headers: &'a [HeaderRef<'a>],
+    pub(super) headers: Vec<HeaderRef<'a>>,
 }
 
-/// Delivery results of one append.
-#[derive(Default)]
+/// The offset of an acknowledged record. It is unknown if the reply was lost and a later one implied it.
+pub(super) type RecordDelivery = Result<Option<Offset>, LogError>;
+
+#[derive(Clone, Copy)]
+enum Report {
+    Written(Option<Offset>),
+    NotWritten(RDKafkaErrorCode),
+    Unknown(RDKafkaErrorCode),
+}
+
+/// Delivery reports of one append.
 struct PendingAppend {
     state: Mutex<State>,
     changed: Condvar,
 }
 
-#[derive(Default)]
 struct State {
-    offsets: Vec<Offset>,
+    reports: Vec<Report>,
     open: usize,
-    failed: Option<KafkaError>,
 }
 
 /// Which record of which call was delivered.
-struct Delivery {
+pub(super) struct DeliveryTag {
     at: usize,
     call: Arc<PendingAppend>,
 }
 
-#[derive(Clone)]
-struct Deliveries;
-
-impl rdkafka::ClientContext for Deliveries {}
-
-impl ProducerContext for Deliveries {
-    type DeliveryOpaque = Box<Delivery>;
-
-    fn delivery(&self, result: &DeliveryResult<'_>, delivery: Box<Delivery>) {
-        let mut state = delivery.call.state.lock();
-        match result {
-            Ok(message) => state.offsets[delivery.at] = message.offset().max(0) as Offset,
-            Err((error, _)) => state.failed = Some(error.clone()),
-        }
+impl PendingAppend {
+    fn complete(&self, at: usize, report: Report) {
+        let mut state = self.state.lock();
+        state.reports[at] = report;
         state.open -= 1;
         if state.open == 0 {
-            delivery.call.changed.notify_all();
+            self.changed.notify_all();
         }
     }
 }
 
-pub(super) struct KafkaProducer(ThreadedProducer<Deliveries>);
+impl ProducerContext for ClientDiagnosis {
+    type DeliveryOpaque = Box<DeliveryTag>;
+
+    fn delivery(&self, result: &DeliveryResult<'_>, tag: Box<DeliveryTag>) {
+        let report = match result {
+            Ok(message) => Report::Written(Offset::try_from(message.offset()).ok()),
+            Err((error, message)) if native::may_be_written(message) => Report::Unknown(code_of(error)),
+            Err((error, _)) => Report::NotWritten(code_of(error)),
+        };
+        tag.call.complete(tag.at, report);
+    }
+}
+
+fn code_of(error: &KafkaError) -> RDKafkaErrorCode {
+    error.rdkafka_error_code().unwrap_or(RDKafkaErrorCode::Unknown)
+}
+
+/// The client is created by the first append.
+#[derive(Default)]
+pub(super) struct KafkaProducer(Mutex<Option<Arc<ProducerClient>>>);
 
 impl KafkaProducer {
-    pub(super) fn new(config: &ClientConfig) -> Result<Self, KafkaError> {
-        Ok(Self(config.create_with_context(Deliveries)?))
+    fn client(&self, cluster: &KafkaCluster) -> Result<Arc<ProducerClient>, LogError> {
+        let mut current = self.0.lock();
+        if let Some(producer) = &*current {
+            let Some((_, error)) = producer.client().fatal_error() else { return Ok(Arc::clone(producer)) };
+            tracing::warn!(error, "replacing the Kafka producer after a fatal error");
+        }
+        Ok(Arc::clone(current.insert(Arc::new(cluster.producing_client().map_err(not_created)?))))
     }
 
-    /// Offsets in the order of the records, once every one of them is acknowledged by all in-sync replicas.
-    pub(super) fn append(&self, topic: &str, records: &[OutgoingRecord<'_>]) -> Result<Vec<Offset>, KafkaError> {
-        let call = Arc::new(PendingAppend::default());
-        {
-            let mut state = call.state.lock();
-            state.offsets = vec![0; records.len()];
-            state.open = records.len();
-        }
+    /// Waits until every record has failed or is acknowledged by all in-sync replicas. Results are in input order.
+    ///
+    /// # Errors
+    /// There is no client, so nothing was sent.
+    pub(super) fn append(
+        &self,
+        cluster: &KafkaCluster,
+        topic: &str,
+        records: &[OutgoingRecord<'_>],
+    ) -> Result<Vec<RecordDelivery>, LogError> {
+        let producer = self.client(cluster)?;
+        let reports = vec![Report::Unknown(RDKafkaErrorCode::MessageTimedOut); records.len()];
+        let call = Arc::new(PendingAppend {
+            state: Mutex::new(State { reports, open: records.len() }),
+            changed: Condvar::new(),
+        });
         for (at, record) in records.iter().enumerate() {
-            if let Err(error) = self.send(topic, record, Box::new(Delivery { at, call: Arc::clone(&call) })) {
+            if let Err(error) = send(&producer, topic, record, Box::new(DeliveryTag { at, call: Arc::clone(&call) })) {
                 // Records that were not enqueued get no delivery report.
-                let mut state = call.state.lock();
-                state.open -= records.len() - at;
-                state.failed = Some(error);
+                (at..records.len()).for_each(|at| call.complete(at, Report::NotWritten(code_of(&error))));
                 break;
             }
         }
-        let deadline = Instant::now() + APPEND_TIMEOUT;
         let mut state = call.state.lock();
-        while state.open > 0 {
-            let left = deadline.saturating_duration_since(Instant::now());
-            if left.is_zero() {
-                return Err(KafkaError::MessageProduction(RDKafkaErrorCode::MessageTimedOut));
-            }
-            call.changed.wait_for(&mut state, left);
-        }
-        match state.failed.take() {
-            Some(error) => Err(error),
-            None => Ok(std::mem::take(&mut state.offsets)),
-        }
+        call.changed.wait_while_for(&mut state, |state| state.open > 0, APPEND_TIMEOUT);
+        Ok(state.reports.iter().map(|report| outcome(&producer, topic, *report)).collect())
     }
+}
 
-    fn send(&self, topic: &str, record: &OutgoingRecord<'_>, delivery: Box<Delivery>) -> Result<(), KafkaError> {
-        let mut headers = OwnedHeaders::new();
-        for (key, value) in record.headers {
-            headers = headers.insert(Header { key, value: *value });
-        }
-        let mut waiting = BaseRecord::with_opaque_to(topic, delivery)
-            .partition(record.partition)
-            .timestamp(record.timestamp)
-            .headers(headers);
-        if let Some(key) = record.key {
-            waiting = waiting.key(key);
-        }
-        if let Some(payload) = record.payload {
-            waiting = waiting.payload(payload);
-        }
-        let deadline = Instant::now() + METADATA_TIMEOUT;
-        loop {
-            match self.0.send(waiting) {
-                Ok(()) => return Ok(()),
-                Err((KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull), back)) => {
-                    waiting = back;
-                    std::thread::park_timeout(Duration::from_millis(2));
-                }
-                // The topic has gained partitions since the last metadata refresh.
-                Err((KafkaError::MessageProduction(RDKafkaErrorCode::UnknownPartition), back))
-                    if Instant::now() < deadline =>
-                {
-                    waiting = back;
-                    self.0.client().fetch_metadata(Some(topic), METADATA_TIMEOUT)?;
-                    std::thread::park_timeout(Duration::from_millis(10));
-                }
-                Err((error, _)) => return Err(error),
+fn outcome(producer: &ProducerClient, topic: &str, report: Report) -> RecordDelivery {
+    use RDKafkaErrorCode::{InvalidMessageSize, InvalidTimestamp, MessageBatchTooLarge, MessageSizeTooLarge};
+    let refused = |refusal| Err(LogError::Refused { topic: topic.to_owned(), refusal });
+    match report {
+        Report::Written(offset) => Ok(offset),
+        Report::NotWritten(code) | Report::Unknown(code) => match code {
+            MessageSizeTooLarge | InvalidMessageSize | MessageBatchTooLarge => refused(RecordRefusal::Size),
+            InvalidTimestamp => refused(RecordRefusal::Timestamp),
+            _ => {
+                let fatal = producer.client().fatal_error().map(|(code, _)| code);
+                let cause = KafkaError::MessageProduction(fatal.unwrap_or(code));
+                let error = producer.unavailable(format!("an append to `{topic}`"), &cause);
+                // After a fatal error, client and broker disagree about what was written.
+                let is_unknown = fatal.is_some() || matches!(report, Report::Unknown(_));
+                Err(if is_unknown { error.unconfirmed() } else { error })
             }
+        },
+    }
+}
+
+fn send(
+    producer: &ProducerClient,
+    topic: &str,
+    record: &OutgoingRecord<'_>,
+    tag: Box<DeliveryTag>,
+) -> Result<(), KafkaError> {
+    let mut headers = OwnedHeaders::new();
+    for (key, value) in &record.headers {
+        headers = headers.insert(Header { key, value: *value });
+    }
+    let mut waiting =
+        BaseRecord::with_opaque_to(topic, tag).partition(record.partition).timestamp(record.timestamp).headers(headers);
+    if let Some(key) = record.key {
+        waiting = waiting.key(key);
+    }
+    if let Some(payload) = record.payload {
+        waiting = waiting.payload(payload);
+    }
+    let deadline = Instant::now() + METADATA_TIMEOUT;
+    loop {
+        match producer.send(waiting) {
+            Ok(()) => return Ok(()),
+            Err((KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull), back)) => {
+                waiting = back;
+                std::thread::park_timeout(Duration::from_millis(2));
+            }
+            // The topic has gained partitions since the last metadata refresh.
+            Err((KafkaError::MessageProduction(RDKafkaErrorCode::UnknownPartition), back))
+                if Instant::now() < deadline =>
+            {
+                waiting = back;
+                producer.client().fetch_metadata(Some(topic), METADATA_TIMEOUT)?;
+                std::thread::park_timeout(Duration::from_millis(10));
+            }
+            Err((error, _)) => return Err(error),
         }
     }
 }

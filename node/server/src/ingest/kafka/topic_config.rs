@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use featuregrid_protocol::plan::{Plan, SourcePlan};
-use rdkafka::admin::{AdminClient, AdminOptions, ConfigResource, ResourceSpecifier};
-use rdkafka::client::DefaultClientContext;
+use rdkafka::admin::{AdminOptions, ConfigResource, ResourceSpecifier};
 
 use super::append_time::{AppendTimeError, check_append_time};
 use super::{KafkaCluster, REQUEST_TIMEOUT, advice};
@@ -31,7 +30,7 @@ pub async fn check_topics(cluster: &KafkaCluster, plan: &Plan) -> Result<(), App
 
 /// Fetches the topic settings of `sources`, in their order.
 async fn describe(cluster: &KafkaCluster, sources: &[SourcePlan]) -> anyhow::Result<Vec<TopicConfigResult>> {
-    let admin: AdminClient<DefaultClientContext> = cluster.client().create()?;
+    let admin = cluster.admin_client()?;
     let topics: Vec<ResourceSpecifier<'_>> =
         sources.iter().map(|source| ResourceSpecifier::Topic(&source.topic)).collect();
     let options = AdminOptions::new().request_timeout(Some(REQUEST_TIMEOUT));

@@ -53,7 +53,6 @@ pub(in crate::serve) async fn send_request(server: &FeastServer, line: &str, bod
 fn payment(user: &str, at: Timestamp) -> NewRecord {
     let payload = format!("{{\"user_id\":{user},\"amount\":2.50,\"ts\":\"{at}\"}}");
     NewRecord {
-        admit: false,
         source: SourceId(0),
         key: None,
         timestamp: at,

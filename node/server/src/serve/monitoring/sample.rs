@@ -1,6 +1,7 @@
 //! Samples metrics at scrape time from the same data as `featuregrid status`, so that the two agree.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::position::{PartitionPositions, offsets, t_max};
@@ -17,6 +18,9 @@ use crate::routing::ReplicaState;
 use crate::telemetry::metrics::{ROW_OUTCOMES, SampledMetrics, labels, of, raise, seconds};
 use crate::telemetry::names;
 use crate::telemetry::names::MEMBER_STATES;
+
+/// Metrics matter most while the brokers are away, so a scrape does not wait for them.
+const LOG_ENDS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Fetches the end offsets of the log and the status of the shards, and updates the metrics.
 pub(super) async fn sample(node: &Node) {
@@ -39,7 +43,7 @@ async fn refresh_log_ends(node: &Node) -> Result<(), LogError> {
         Ok(())
     });
     // A panic in the task has already been logged.
-    task.await.unwrap_or(Ok(()))
+    tokio::time::timeout(LOG_ENDS_TIMEOUT, task).await.map_or(Ok(()), |joined| joined.unwrap_or(Ok(())))
 }
 
 impl SampledMetrics {

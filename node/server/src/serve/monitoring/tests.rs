@@ -106,14 +106,7 @@ fn sum(samples: &Samples, name: &str, labels: &[&str]) -> f64 {
 
 fn record(at: Timestamp, payload: Option<&str>) -> NewRecord {
     let payload = payload.map(|payload| payload.as_bytes().to_vec());
-    NewRecord {
-        source: SourceId(0),
-        key: Some(b"u1".to_vec()),
-        timestamp: at,
-        admit: false,
-        payload,
-        ..NewRecord::default()
-    }
+    NewRecord { source: SourceId(0), key: Some(b"u1".to_vec()), timestamp: at, payload, ..NewRecord::default() }
 }
 
 fn event(at: Timestamp, kind: &str) -> NewRecord {

@@ -1,0 +1,132 @@
+//! Creates every librdkafka handle and keeps a list of the live ones. `events` serves their queues, and `diagnosis`
+//! explains their errors.
+
+mod diagnosis;
+mod events;
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use rdkafka::ClientConfig;
+use rdkafka::admin::AdminClient;
+use rdkafka::client::Client;
+use rdkafka::config::{FromClientConfigAndContext, RDKafkaLogLevel};
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::error::KafkaError;
+use rdkafka::producer::{Producer, ThreadedProducer};
+
+pub(super) use self::diagnosis::{ClientDiagnosis, help_for};
+use self::events::ClientRegistration;
+pub(super) use self::events::drain_events;
+use super::{KafkaCluster, identity};
+use crate::ingest::LogError;
+
+pub(super) type ConsumerClient = KafkaClient<BaseConsumer<ClientDiagnosis>>;
+pub(super) type ProducerClient = KafkaClient<ThreadedProducer<ClientDiagnosis>>;
+
+/// A handle of any kind.
+pub(super) trait ClientHandle: Send + Sync + 'static {
+    fn base(&self) -> &Client<ClientDiagnosis>;
+}
+
+impl ClientHandle for BaseConsumer<ClientDiagnosis> {
+    fn base(&self) -> &Client<ClientDiagnosis> {
+        self.client()
+    }
+}
+
+impl ClientHandle for ThreadedProducer<ClientDiagnosis> {
+    fn base(&self) -> &Client<ClientDiagnosis> {
+        self.client()
+    }
+}
+
+impl ClientHandle for AdminClient<ClientDiagnosis> {
+    fn base(&self) -> &Client<ClientDiagnosis> {
+        self.inner()
+    }
+}
+
+/// Which thread takes log lines, statistics and errors from a handle. librdkafka queues them without a bound.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum QueueServer {
+    /// The one that takes its records or delivery reports.
+    Owner,
+    EventThread,
+}
+
+pub(super) struct KafkaClient<H> {
+    /// Dropped first, so that the event thread never has to close a handle.
+    _registration: ClientRegistration,
+    handle: Arc<H>,
+}
+
+impl<H: ClientHandle + FromClientConfigAndContext<ClientDiagnosis>> KafkaClient<H> {
+    fn create(mut config: ClientConfig, server: QueueServer) -> Result<Self, KafkaError> {
+        // Debug lines are produced only for the contexts in the setting `debug`.
+        config.set_log_level(RDKafkaLogLevel::Debug);
+        let handle: Arc<H> = Arc::new(config.create_with_context(ClientDiagnosis::default())?);
+        let registration = ClientRegistration::new(Arc::clone(&handle) as Arc<dyn ClientHandle>, server)?;
+        Ok(Self { _registration: registration, handle })
+    }
+
+    /// Explains why a request for `what` failed.
+    pub(super) fn unavailable(&self, what: String, error: &KafkaError) -> LogError {
+        self.base().context().explain(what, error)
+    }
+}
+
+impl<H> Deref for KafkaClient<H> {
+    type Target = H;
+
+    fn deref(&self) -> &H {
+        &self.handle
+    }
+}
+
+impl KafkaCluster {
+    /// For records. Its owner must poll it, also without an assignment.
+    pub(super) fn reading_client(&self) -> Result<ConsumerClient, KafkaError> {
+        let mut config = self.consumer();
+        identity::enable_metadata_logging(&mut config);
+        KafkaClient::create(config, QueueServer::Owner)
+    }
+
+    /// For metadata and offsets. Its partitions end before the first open transaction.
+    pub(super) fn metadata_client(&self) -> Result<ConsumerClient, KafkaError> {
+        let mut config = self.consumer();
+        config.remove("group.id");
+        KafkaClient::create(config, QueueServer::EventThread)
+    }
+
+    /// Like [`Self::metadata_client`], but its partitions end at the high watermark.
+    pub(super) fn watermark_client(&self) -> Result<ConsumerClient, KafkaError> {
+        let mut config = self.consumer();
+        config.remove("group.id").set("isolation.level", "read_uncommitted");
+        KafkaClient::create(config, QueueServer::EventThread)
+    }
+
+    pub(super) fn commit_client(&self, group: &str) -> Result<ConsumerClient, KafkaError> {
+        let mut config = self.consumer();
+        config.set("group.id", group);
+        KafkaClient::create(config, QueueServer::EventThread)
+    }
+
+    pub(super) fn admin_client(&self) -> Result<KafkaClient<AdminClient<ClientDiagnosis>>, KafkaError> {
+        KafkaClient::create(self.client(), QueueServer::EventThread)
+    }
+
+    /// It has a polling thread of its own, because appends wait for its delivery reports.
+    pub(super) fn producing_client(&self) -> Result<ProducerClient, KafkaError> {
+        KafkaClient::create(self.producer(), QueueServer::Owner)
+    }
+}
+
+/// The error for a client that cannot be created.
+pub(super) fn not_created(error: KafkaError) -> LogError {
+    LogError::Unavailable {
+        what: "a Kafka client".to_owned(),
+        why: super::settings::refused(&error).to_string(),
+        help: "check kafka.settings and the files that they name",
+    }
+}

@@ -1,0 +1,100 @@
+//! A consumer that fails only if the log has changed. It retries every other error, and lists it as an obstacle.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use featuregrid_protocol::ids::{Offset, PartitionId};
+
+use super::backoff::RetryBackoff;
+use super::{EventLog, LogConsumer, LogError, LogEvent};
+use crate::telemetry::obstacles::{ObstacleCause, ObstacleReporter};
+
+/// No call waits longer than a poll: a reader that blocks costs the node its lease.
+pub(super) struct RetryingConsumer {
+    log: Arc<dyn EventLog>,
+    /// Opened by the first poll.
+    consumer: Option<Box<dyn LogConsumer>>,
+    pending_assignment: Option<Vec<(PartitionId, Offset)>>,
+    pending_pause: Option<bool>,
+    backoff: RetryBackoff,
+    /// Set while the obstacle is listed.
+    retry_at: Option<Instant>,
+    obstacle: ObstacleReporter,
+}
+
+impl RetryingConsumer {
+    pub(super) fn new(log: Arc<dyn EventLog>) -> Self {
+        Self {
+            log,
+            consumer: None,
+            pending_assignment: None,
+            pending_pause: None,
+            backoff: RetryBackoff::default(),
+            retry_at: None,
+            obstacle: ObstacleReporter::new(ObstacleCause::Log),
+        }
+    }
+
+    /// Takes effect before the next record is delivered.
+    pub(super) fn assign(&mut self, from: Vec<(PartitionId, Offset)>) {
+        self.pending_assignment = Some(from);
+    }
+
+    pub(super) fn pause(&mut self, paused: bool) {
+        let is_applied = self.consumer.as_mut().is_some_and(|consumer| consumer.pause(paused).is_ok());
+        self.pending_pause = (!is_applied).then_some(paused);
+    }
+
+    /// # Errors
+    /// Only those that [halt](LogError::halted) a partition.
+    pub(super) fn poll(&mut self, wait: Duration, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<(), LogError> {
+        if self.retry_at.is_some_and(|at| Instant::now() < at) {
+            std::thread::park_timeout(wait);
+            return Ok(());
+        }
+        let polled = self.try_poll(wait, sink);
+        let is_retrying = || self.consumer.as_ref().is_some_and(|consumer| consumer.is_retrying());
+        match polled {
+            Err(error) if error.halted().is_some() => return Err(error),
+            Err(error) => {
+                error.report(&self.obstacle);
+                let delay = if is_retrying() { Duration::ZERO } else { self.backoff.next_delay() };
+                self.retry_at = Some(Instant::now() + delay);
+            }
+            Ok(()) if self.retry_at.is_some() && !is_retrying() => {
+                self.retry_at = None;
+                self.backoff.reset();
+                self.obstacle.clear();
+            }
+            Ok(()) => {}
+        }
+        Ok(())
+    }
+
+    fn try_poll(&mut self, wait: Duration, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<(), LogError> {
+        let consumer = match &mut self.consumer {
+            Some(consumer) => {
+                if let Some(from) = &self.pending_assignment {
+                    consumer.assign(from)?;
+                }
+                consumer
+            }
+            None => self.consumer.insert(self.log.open(self.pending_assignment.as_deref().unwrap_or_default())?),
+        };
+        self.pending_assignment = None;
+        if let Some(paused) = self.pending_pause {
+            consumer.pause(paused)?;
+            self.pending_pause = None;
+        }
+        consumer.poll(wait, sink)
+    }
+}
+
+impl Drop for RetryingConsumer {
+    /// Closing a Kafka client takes 100 ms, which would stall reading.
+    fn drop(&mut self) {
+        let consumer = self.consumer.take();
+        // If no thread can be spawned, the consumer is dropped here.
+        drop(std::thread::Builder::new().name("log-end".to_owned()).spawn(move || drop(consumer)));
+    }
+}

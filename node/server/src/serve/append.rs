@@ -1,0 +1,71 @@
+//! Appends a pushed event within the deadline of its call. The status tells the client whether a retry is safe:
+//! after `UNAVAILABLE` the event is not in the log, after `DEADLINE_EXCEEDED` it may be.
+
+use std::sync::{Arc, LazyLock};
+use std::time::{Duration, Instant};
+
+use featuregrid_protocol::row::Position;
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
+use tokio::time::timeout_at;
+use tonic::Status;
+
+use crate::ingest::{EventLog, LogError, NewRecord};
+use crate::telemetry::obstacles::{ObstacleCause, ObstacleReporter};
+
+/// An append occupies a blocking thread, also after its deadline. Half of tokio's 512 remain for the object store.
+static APPENDS: Semaphore = Semaphore::const_new(256);
+
+/// Only clients retry a push, so without further pushes the obstacle ends after this time.
+const OBSTACLE_LIFETIME: Duration = Duration::from_secs(120);
+static OBSTACLE: LazyLock<ObstacleReporter> = LazyLock::new(|| ObstacleReporter::new(ObstacleCause::Append));
+static OBSTACLE_EXPIRY: Mutex<Option<JoinHandle<()>>> = Mutex::new(None);
+
+pub(super) async fn append(log: Arc<dyn EventLog>, record: NewRecord, deadline: Instant) -> Result<Position, Status> {
+    let Ok(Ok(permit)) = timeout_at(deadline.into(), APPENDS.acquire()).await else {
+        return Err(Status::unavailable(
+            "the event was not appended: too many appends wait for the log; try again later",
+        ));
+    };
+    let appending = tokio::task::spawn_blocking(move || {
+        let appended = log.append(&[record]);
+        drop(permit);
+        update_obstacle(appended.as_ref().err());
+        appended
+    });
+    let Ok(appended) = timeout_at(deadline.into(), appending).await else {
+        return Err(unknown_outcome("the log did not acknowledge it within the deadline"));
+    };
+    match appended.map_err(|_| Status::internal("the append panicked"))? {
+        Ok(positions) => positions.first().copied().ok_or_else(|| Status::internal("the log returned no offset")),
+        Err(LogError::Unconfirmed(cause)) => Err(unknown_outcome(&cause.to_string())),
+        Err(error @ LogError::Refused { .. }) => {
+            Err(Status::failed_precondition(format!("the event was not appended: {error}")))
+        }
+        Err(error) => Err(Status::unavailable(format!("the event was not appended: {error}"))),
+    }
+}
+
+fn unknown_outcome(why: &str) -> Status {
+    Status::deadline_exceeded(format!(
+        "the event may be in the log, and without `event_id` a second push may count it twice: {why}"
+    ))
+}
+
+fn update_obstacle(error: Option<&LogError>) {
+    let mut expiry = OBSTACLE_EXPIRY.lock();
+    if let Some(earlier) = expiry.take() {
+        earlier.abort();
+    }
+    match error {
+        None | Some(LogError::Refused { .. }) => OBSTACLE.clear(),
+        Some(error) => {
+            error.report(&OBSTACLE);
+            *expiry = Some(tokio::spawn(async {
+                tokio::time::sleep(OBSTACLE_LIFETIME).await;
+                OBSTACLE.clear();
+            }));
+        }
+    }
+}

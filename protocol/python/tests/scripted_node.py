@@ -7,7 +7,10 @@ from typing import Any
 import grpc
 from harness import DEFINITIONS, PATIENCE
 
-from featuregrid._wire import GET_DEFINITIONS, GET_FEATURES, GET_MEMBERS, PUSH
+from featuregrid._wire import DESCRIBE, GET_FEATURES, PUSH
+from featuregrid.definitions import catalog_of
+
+DESCRIPTION = catalog_of(DEFINITIONS).description
 
 
 class ScriptedNode(grpc.GenericRpcHandler):
@@ -15,7 +18,8 @@ class ScriptedNode(grpc.GenericRpcHandler):
         self.code = grpc.StatusCode.OK
         self.frozen = False
         self.members: list[str] = []
-        self.definitions = DEFINITIONS.read_text()
+        self.details = "scripted failure"
+        self.description = DESCRIPTION
         self.calls: list[dict[str, Any]] = []
         self.cancelled = threading.Event()
         self.server = grpc.server(ThreadPoolExecutor(4), handlers=[self])
@@ -27,17 +31,15 @@ class ScriptedNode(grpc.GenericRpcHandler):
         return grpc.unary_unary_rpc_method_handler(lambda _, context: self._reply(path, context).SerializeToString())
 
     def _reply(self, path: str, context: Any) -> Any:
-        if path == GET_DEFINITIONS.path:
-            return GET_DEFINITIONS.response(versions=[{"text": self.definitions}])
-        if path == GET_MEMBERS.path:
-            return GET_MEMBERS.response(members=[{"address": address, "state": "alive"} for address in self.members])
+        if path == DESCRIBE.path:
+            return DESCRIBE.response(description=self.description, addresses=self.members)
         self.calls.append(dict(context.invocation_metadata()))
         if self.frozen:
             if not context.add_callback(self.cancelled.set):
                 self.cancelled.set()
             self.cancelled.wait(PATIENCE)
         if self.code != grpc.StatusCode.OK:
-            context.abort(self.code, "scripted failure")
+            context.abort(self.code, self.details)
         if path == PUSH.path:
             return PUSH.response()
         column = {"view": "merchant_sales", "feature": "sales_1h", "ints": {"values": [7]}}

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from decimal import Decimal
 from pathlib import Path
@@ -11,7 +12,7 @@ from typing import Any
 import numpy as np
 import pandas as pd
 import pytest
-from harness import DEFINITIONS, PATIENCE, command, payment, serve
+from harness import DEFINITIONS, PATIENCE, command, metrics, payment, serve
 
 import featuregrid as fg
 
@@ -98,11 +99,16 @@ def test_client_follows_changed_definitions(tmp_path: Path) -> None:
         assert client.get("fraud_v2", event).flags == {"visits": ["partial_coverage"]}
 
 
-def test_used_client_is_refused_in_another_process(grid: fg.Client, monkeypatch: pytest.MonkeyPatch) -> None:
-    grid.definitions()
-    monkeypatch.setattr("os.getpid", lambda: -1)
-    with pytest.raises(fg.InvalidRequest, match="forked"):
-        grid.get("user_spend", payment())
+def test_client_works_on_both_sides_of_a_fork(address: str) -> None:
+    subprocess.run([sys.executable, Path(__file__).with_name("forking.py"), address], check=True, timeout=PATIENCE)
+
+
+def test_read_of_three_entity_types_is_one_call(tmp_path: Path) -> None:
+    with serve(DEFINITIONS, tmp_path) as address, fg.Client(address, timeout=PATIENCE) as client:
+        client.get(["fraud_v1", "pair_visits"], payment())
+        series = metrics(tmp_path)
+    assert series['featuregrid_read_seconds_count{api="grpc",outcome="ok"}'] == 1
+    assert series['featuregrid_requests_total{client="python"}'] == 1
 
 
 def test_push_leaves_out_views_that_do_not_accept_the_event(grid: fg.Client) -> None:

@@ -8,12 +8,14 @@ from typing import Any
 
 import pytest
 from grpc import StatusCode
-from harness import PATIENCE, payment, wait_until
+from harness import DEFINITIONS, PATIENCE, payment, wait_until
+from opentelemetry import trace
 from scripted_node import ScriptedNode
 
 import featuregrid as fg
 from featuregrid._credentials import Credentials
 from featuregrid._nodes import NodePool
+from featuregrid.definitions import catalog_of
 
 Nodes = list[ScriptedNode]
 
@@ -52,7 +54,7 @@ def test_read_fails_over_and_avoids_failed_nodes(nodes: Nodes, kind: Any) -> Non
 @pytest.mark.parametrize("kind", [fg.Client, fg.AsyncClient])
 def test_read_is_hedged_and_avoids_a_frozen_node(nodes: Nodes, kind: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     client = connect(nodes, kind)
-    resolve(client.definitions())
+    resolve(client._catalog())
     nodes[0].frozen = True
     nodes[1].code = StatusCode.UNAVAILABLE
     with monkeypatch.context() as patch:
@@ -63,7 +65,7 @@ def test_read_is_hedged_and_avoids_a_frozen_node(nodes: Nodes, kind: Any, monkey
 
 
 def test_one_read_in_ten_is_hedged_after_the_burst(nodes: Nodes) -> None:
-    pool = NodePool([nodes[0].address], Credentials(None, None, None, "", None), discover=False)
+    pool = NodePool([nodes[0].address], Credentials(None, None, None, "", None), discover=False, client_name="python")
     hedged = 0
     for _ in range(10_000):
         pool.earn_credit()
@@ -82,15 +84,17 @@ def test_cancelled_task_cancels_its_call(nodes: Nodes) -> None:
     asyncio.run(cancel())
 
 
-def test_read_fails_over_to_a_discovered_member(nodes: Nodes) -> None:
+def test_read_fails_over_to_a_member_that_joined_later(nodes: Nodes, monkeypatch: pytest.MonkeyPatch) -> None:
     def succeeds() -> bool:
         with suppress(fg.Unavailable):
             return bool(read(client))
         return False
 
+    monkeypatch.setattr("featuregrid._nodes._DISCOVERY_SECONDS", 0.5)
+    client = connect(nodes[:1])
+    read(client)
     nodes[0].members = [node.address for node in nodes]
     nodes[0].code = StatusCode.UNAVAILABLE
-    client = connect(nodes[:1])
     wait_until(succeeds)
 
 
@@ -128,7 +132,7 @@ def test_push_with_event_id_is_retried(nodes: Nodes) -> None:
 def test_push_without_event_id_is_not_retried(nodes: Nodes, reason: str) -> None:
     nodes[0].code = StatusCode.UNAVAILABLE
     if reason == "removed":
-        nodes[1].definitions = nodes[1].definitions.replace("event_id: id", "")
+        nodes[1].description = catalog_of(DEFINITIONS.read_text().replace("event_id: id", "")).description
     event = payment(id=None) if reason == "not set" else payment()
     with pytest.raises(fg.Unavailable, match="unknown whether") as failed:
         connect(nodes).push("logins" if reason == "not declared" else "payments", event)
@@ -138,7 +142,7 @@ def test_push_without_event_id_is_not_retried(nodes: Nodes, reason: str) -> None
 
 def test_push_that_times_out_has_an_unknown_outcome(nodes: Nodes) -> None:
     client = connect(nodes)
-    client.definitions()
+    client._catalog()
     nodes[0].frozen = True
     with pytest.raises(fg.Error) as failed:
         client.push("logins", payment(), timeout=0.1)
@@ -157,3 +161,20 @@ def test_token_without_tls_is_refused_beyond_loopback(nodes: Nodes, monkeypatch:
     monkeypatch.setattr("featuregrid._credentials._is_loopback", lambda _: False)
     with pytest.raises(fg.InvalidRequest, match="unencrypted"):
         connect(nodes, token="secret")
+
+
+def test_read_skips_a_node_of_the_first_release(nodes: Nodes) -> None:
+    nodes[0].code = StatusCode.INVALID_ARGUMENT
+    nodes[0].details = "feature views are missing; name them, or a feature service"
+    assert read(connect(nodes)) == 7
+    with pytest.raises(fg.UnsupportedNode, match="upgrade"):
+        read(connect(nodes[:1]))
+
+
+@pytest.mark.parametrize("kind", [fg.Client, fg.AsyncClient])
+def test_current_span_is_sent_as_traceparent(nodes: Nodes, kind: Any) -> None:
+    client = connect(nodes, kind)
+    read(client)
+    with trace.use_span(trace.NonRecordingSpan(trace.SpanContext(0xAB, 0xC, False, trace.TraceFlags(1)))):
+        read(client)
+    assert [call.get("traceparent") for call in nodes[0].calls] == [None, f"00-{'ab':0>32}-{'c':0>16}-01"]

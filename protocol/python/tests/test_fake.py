@@ -30,6 +30,12 @@ def test_fake_raises_errors_and_records_pushes() -> None:
     assert fake.pushed == [("logins", event)]
 
 
+def test_fake_of_a_saved_report_needs_no_program(monkeypatch: pytest.MonkeyPatch) -> None:
+    report = fg.validate(DEFINITIONS)
+    monkeypatch.setenv("FEATUREGRID_PROGRAM", str(DEFINITIONS))
+    assert Fake(report).get("user_logins", {"user_id": 1}) == {"count_1h": None}
+
+
 def test_tables_are_short_escaped_and_mark_statuses() -> None:
     fake = Fake(DEFINITIONS)
     fake.set("user_logins", {"user_id": "<b>"}, {"count_1h": 4}, status=fg.Status.OUTSIDE_MAX_AGE)

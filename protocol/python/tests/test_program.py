@@ -2,13 +2,16 @@
 
 import os
 import signal
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 import yaml
-from harness import DEFINITIONS, PATIENCE, PROGRAM
+from harness import DEFINITIONS, PATIENCE, PROGRAM, wait_until
 
 import featuregrid as fg
+from featuregrid._scratch import scratch_folder
 
 TEXT = DEFINITIONS.read_text()
 
@@ -52,7 +55,7 @@ def test_interrupt_ends_the_program_and_removes_its_files(script: Path) -> None:
     script.write_text(f"""#!/bin/sh
 [ "$1" = training-set ] || exec "{PROGRAM}" "$@"
 echo $$ "$2" > "$0.started"
-head -c 2000000 /dev/zero
+head -c 2000000 /dev/zero >&2
 kill -INT $PPID
 exec sleep {PATIENCE}
 """)
@@ -64,3 +67,26 @@ exec sleep {PATIENCE}
     assert not Path(file).parent.exists()
     with pytest.raises(ProcessLookupError):
         os.kill(int(pid), 0)
+
+
+def test_killed_python_ends_the_program_and_the_next_removes_its_files(
+    script: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    script.write_text(f'#!/bin/sh\n"{PROGRAM}" "$@"\necho $? > "$0.$1"')
+    # The store is empty, so the program waits.
+    arguments = repr((TEXT, tmp_path.as_uri(), [{"merchant_id": "m", "as_of": 0}]))
+    code = (
+        f"import featuregrid, logging; logging.basicConfig(level=20); featuregrid.training_set(*{arguments}, wait=600)"
+    )
+    with subprocess.Popen([sys.executable, "-c", code], stderr=subprocess.PIPE, text=True) as python:
+        assert any("waiting" in line for line in python.stderr or ())
+        with scratch_folder() as own:
+            (other,) = set(tmp_path.glob("*-scratch")) - {own}
+        python.kill()
+    exit_code = script.with_suffix(".training-set")
+    wait_until(lambda: exit_code.exists() and exit_code.read_text() == "130\n")
+    assert other.stat().st_mode & 0o777 == 0o700
+    fg.validate(TEXT)
+    assert not other.exists()

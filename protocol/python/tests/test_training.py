@@ -1,4 +1,4 @@
-"""Training sets from frames, files and the event history."""
+"""Training sets from frames and files."""
 
 import json
 from datetime import date, datetime, timedelta, timezone
@@ -9,9 +9,8 @@ import duckdb
 import pandas as pd
 import polars as pl
 import pyarrow as pa
-import pyarrow.parquet as pq
 import pytest
-from harness import DEFINITIONS, PATIENCE, payment, serve, wait_until
+from harness import DEFINITIONS, payment
 
 import featuregrid as fg
 
@@ -100,24 +99,8 @@ def test_as_known_ignores_events_that_arrived_later() -> None:
     assert fg.training_set(DEFINITIONS, events, SPINE, features="user_spend")[2]["count_1h"] == 1
 
 
-def test_spine_of_reads_reproduces_served_values(tmp_path: Path) -> None:
-    store = tmp_path / "store"
-    store.mkdir()
-    features = ["fraud_v1", "user_logins"]
-    # All events have one time, so only the tokens distinguish the rows.
-    event = payment()
-    served = []
-    with serve(DEFINITIONS, tmp_path, f"--store={store.as_uri()}", "--history-every=1s") as address:
-        client = fg.Client(address, timeout=PATIENCE)
-        for number in range(3):
-            client.push("payments", event | {"id": number})
-            client.push("logins", {"user": {"id": event["user_id"]}, "ts": event["ts"]})
-            served.append(client.get(features, event))
-        wait_until(lambda: sum(pq.read_metadata(file).num_rows for file in store.rglob("*.parquet")) == 6)
-        spine = json.loads(json.dumps([row.spine()[0] for row in served]))
-        trained = fg.training_set(client, store.as_uri(), spine, features=features)
-    assert [row["count_1h"] for row in trained] == [1, 2, 3]
-    assert [{name: row[name] for name in served[0]} for row in trained] == served
-    records = pq.read_table(store / "history/source=payments")
-    trained = fg.training_set(DEFINITIONS, records, spine, features="merchant_sales")
-    assert [row["sales_1h"] for row in trained] == [1, 2, 3]
+def test_progress_bar_is_shown_on_request(capsys: pytest.CaptureFixture[str]) -> None:
+    evaluate(SPINE)
+    assert capsys.readouterr().err == ""
+    evaluate(SPINE, progress=True)
+    assert "% of rows" in capsys.readouterr().err

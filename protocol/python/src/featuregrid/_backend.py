@@ -1,4 +1,4 @@
-"""Reads and pushes against a cluster, with a cached copy of its definitions."""
+"""Reads and pushes against a cluster, with a cached description of its definitions."""
 
 from typing import Protocol
 
@@ -9,7 +9,7 @@ from ._decoding import decode
 from ._nodes import NodePool
 from ._requests import PushRequest, ReadRequest
 from ._waiting import CallContext, Steps
-from ._wire import GET_DEFINITIONS, GET_FEATURES, PUSH, Message
+from ._wire import DESCRIBE, GET_DEFINITIONS, GET_FEATURES, PUSH, WAIT_DURABLE, Message
 from .errors import Error, InvalidRequest, NotFound, PermissionDenied, Unauthenticated, Unavailable, UnsupportedNode
 from .results import PushResult, Row
 
@@ -20,6 +20,8 @@ _ACTIVATION_POLL_SECONDS = 0.01
 
 class Backend(Protocol):
     def fetch_catalog(self, context: CallContext) -> Steps[Catalog]: ...
+    def fetch_versions(self, context: CallContext) -> Steps[dict[int, str]]: ...
+    def write_history(self, context: CallContext) -> Steps[None]: ...
     def read(self, request: ReadRequest, context: CallContext) -> Steps[Batch]: ...
     def push(self, request: PushRequest, context: CallContext) -> Steps[PushResult]: ...
     def close(self) -> None: ...
@@ -38,27 +40,36 @@ class ClusterBackend:
         self._nodes.close()
 
     def fetch_catalog(self, context: CallContext) -> Steps[Catalog]:
+        reply = yield from ClusterCall(self._nodes, context, DESCRIBE, DESCRIBE.request()).run()
+        self._nodes.set_members(reply.addresses)
+        catalog = self._catalog
+        if catalog is None or (catalog.control_index, catalog.description) != (reply.control_index, reply.description):
+            catalog = self._catalog = Catalog(reply.description, reply.control_index)
+        return catalog
+
+    def fetch_versions(self, context: CallContext) -> Steps[dict[int, str]]:
+        """The text of all definitions that were ever active, by control index."""
         reply = yield from ClusterCall(self._nodes, context, GET_DEFINITIONS, GET_DEFINITIONS.request()).run()
         if not reply.versions:
             raise Unavailable("the node has no active definitions yet; retry when it has started")
-        *earlier, current = reply.versions
-        catalog = self._catalog
-        if catalog is None or (catalog.control_index, catalog.text) != (current.control_index, current.text):
-            catalog = Catalog(current.text, current.control_index, [version.text for version in earlier])
-            self._catalog = catalog
-        return catalog
+        return {version.control_index: version.text for version in reply.versions}
+
+    def write_history(self, context: CallContext) -> Steps[None]:
+        request = WAIT_DURABLE.request(history=True)
+        yield from ClusterCall(self._nodes, context, WAIT_DURABLE, request, repeatable=False).run()
 
     def read(self, request: ReadRequest, context: CallContext) -> Steps[Batch]:
         catalog = self._catalog or (yield from self.fetch_catalog(context))
         while True:
             try:
+                self._nodes.refresh_members()
                 batch = request.empty_batch(catalog, self._exact)
                 parts = list(request.messages(batch))
                 calls = [ClusterCall(self._nodes, context, GET_FEATURES, part) for part in parts]
                 replies = yield from run_parallel(calls)
-                # Keys are sent by position, so a reply under other definitions could describe other entities.
+                # Under other definitions, a service may have other features, and a feature another type.
                 if all(reply.control_index == catalog.control_index for reply in replies):
-                    return decode(batch, zip(replies, (len(part.entities) for part in parts), strict=True))
+                    return decode(batch, zip(replies, (len(part.keys[0].values) for part in parts), strict=True))
             except (InvalidRequest, NotFound, UnsupportedNode) as error:
                 catalog = yield from self._changed_catalog(catalog, error, context)
             else:
@@ -67,6 +78,7 @@ class ClusterBackend:
 
     def push(self, request: PushRequest, context: CallContext) -> Steps[PushResult]:
         catalog = self._catalog or (yield from self.fetch_catalog(context))
+        self._nodes.refresh_members()
         try:
             message = request.message(catalog)
         except (InvalidRequest, NotFound) as error:

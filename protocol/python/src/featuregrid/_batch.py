@@ -1,6 +1,7 @@
 """The content of a result, by column. `Row` and `Rows` present it."""
 
 import json
+from copy import copy
 from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
@@ -39,6 +40,8 @@ class Batch:
         self.tokens: dict[str, list[Token]] = {view.name: [] for view in selection.views}
 
     def retain_views(self, names: set[str]) -> None:
+        # Calls share their selections.
+        self.selection = copy(self.selection)
         columns = self.selection.columns
         self.selection.columns = {
             name: (view, result) for name, (view, result) in columns.items() if view.name in names

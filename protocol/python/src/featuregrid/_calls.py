@@ -10,7 +10,7 @@ import grpc
 from ._diagnostics import log
 from ._nodes import NodePool
 from ._waiting import CallContext, Steps
-from ._wire import ERRORS, Message, Method
+from ._wire import Message, Method, error_of
 from .errors import DeadlineExceeded, Error, Unavailable, UnsupportedNode
 
 HEDGE_SECONDS = 0.05
@@ -64,7 +64,7 @@ class ClusterCall:
         if self._context.remaining() <= 0:
             raise self._timeout()
         for address, future in finished.items():
-            self._fail_over(address, ERRORS.get(future.code(), Error)(f"{address}: {future.details()}"))
+            self._fail_over(address, error_of(address, future.code(), future.details() or ""))
         if time.monotonic() >= self._hedge_at:
             self._hedge()
         return None

@@ -1,15 +1,15 @@
 """The views, services and sources of definitions, and the selection of features by name."""
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeAlias
-
-import yaml
+from functools import lru_cache
+from typing import TypeAlias
 
 from ._diagnostics import suggest
-from ._schema import ResultType, view_results
-from .errors import DefinitionsError, NotFound
+from ._schema import ResultType, types_by_name
+from ._wire import Message
+from .errors import NotFound
 
 Features: TypeAlias = str | Sequence[str]
 
@@ -18,9 +18,9 @@ Features: TypeAlias = str | Sequence[str]
 class Source:
     name: str
     number: int
-    field_paths: dict[str, str]
-    timestamp_path: str
-    event_id_path: str | None
+    field_paths: dict[str, list[str]]
+    timestamp_path: list[str]
+    event_id_path: list[str] | None
 
 
 @dataclass(frozen=True, eq=False)
@@ -43,28 +43,22 @@ class Selection:
         self.views = list(dict.fromkeys(view for view, _ in unique))
         self.keys = list(dict.fromkeys(key for view in self.views for key in view.keys))
         self.request = list(dict.fromkeys(name for view in self.views for name in view.request))
+        self.names = {(view.name, result): name for name, (view, result) in self.columns.items()}
+        # For requests: the name of a view stands for all its results.
+        counts = Counter(view for view, _ in unique)
+        entries = (view.name if counts[view] == len(view.results) else f"{view.name}:{name}" for view, name in unique)
+        self.references = list(dict.fromkeys(entries))
 
 
 class Catalog:
-    def __init__(self, text: str, control_index: int = 0, earlier_versions: Sequence[str] = ()) -> None:
-        self.text = text
+    def __init__(self, description: Message, control_index: int = 0) -> None:
+        self.description = description
         self.control_index = control_index
-        try:
-            document = _parse(text)
-            # Sources are numbered by name, and those of later versions follow.
-            versions = [*map(_parse, earlier_versions), document]
-            names = dict.fromkeys(name for version in versions for name in sorted(version["sources"]))
-            self.sources = {name: _source(name, at, document["sources"][name]) for at, name in enumerate(names)}
-            self.views = {name: self._view(name, document) for name in document["feature_views"]}
-            self.project: str = document["project"]
-            self.services: dict[str, list[str]] = dict(document.get("feature_services", {}))
-            for name in self.services:
-                self.services[name] = [f"{view.name}:{result}" for view, result in self.select(name).columns.values()]
-        except (yaml.YAMLError, LookupError, TypeError, ValueError, AttributeError) as error:
-            raise DefinitionsError(
-                f"cannot read the definitions ({type(error).__name__}: {error}); check them with `validate`, "
-                "quote their expressions, and use the package of the node's release"
-            ) from error
+        self.project: str = description.project
+        self.sources: dict[str, Source] = {source.name: _source(source) for source in description.sources}
+        self.views: dict[str, View] = {view.name: self._view(view) for view in description.views}
+        self.services: dict[str, list[str]] = {it.name: list(it.features) for it in description.services}
+        self._select_cached = lru_cache(self._select)
 
     def source(self, name: str) -> Source:
         if name not in self.sources:
@@ -73,7 +67,9 @@ class Catalog:
 
     def select(self, features: Features) -> Selection:
         """Resolves services, views and `VIEW:RESULT`. A service takes precedence over a view of the same name."""
-        names = [features] if isinstance(features, str) else features
+        return self._select_cached((features,) if isinstance(features, str) else tuple(features))
+
+    def _select(self, names: tuple[str, ...]) -> Selection:
         entries = (entry for name in names for entry in self.services.get(name, [name]))
         return Selection(result for entry in entries for result in self._resolve(entry))
 
@@ -92,20 +88,13 @@ class Catalog:
             raise NotFound(f"view `{name}` has no feature `{result}`; {suggest(result, view.results)}")
         return [(view, result)]
 
-    def _view(self, name: str, document: Mapping[str, Any]) -> View:
-        view = document["feature_views"][name]
-        keys = document["entities"][view["entity"]]["join_keys"]
-        results = view_results(view, document["sources"][view["source"]]["fields"])
-        request = {name: ResultType(kind.partition("(")[0]) for name, kind in view.get("request", {}).items()}
-        return View(name, self.sources[view["source"]], view["entity"], keys, request, results)
+    def _view(self, view: Message) -> View:
+        request = types_by_name(view.request)
+        results = types_by_name(view.features)
+        return View(view.name, self.sources[view.source], view.entity, list(view.join_keys), request, results)
 
 
-def _parse(text: str) -> Any:
-    # The base loaders return every scalar as text. Others would turn a field called `on` into True.
-    return yaml.load(text, getattr(yaml, "CBaseLoader", yaml.BaseLoader))
-
-
-def _source(name: str, number: int, source: Mapping[str, Any]) -> Source:
-    fields = {name: {"path": field} if isinstance(field, str) else field for name, field in source["fields"].items()}
-    paths = {name: field["path"] for name, field in fields.items() if "path" in field}
-    return Source(name, number, paths, source["event_timestamp"], source.get("event_id"))
+def _source(source: Message) -> Source:
+    paths = {field.name: list(field.path) for field in source.fields}
+    event_id = list(source.event_id.path) if source.HasField("event_id") else None
+    return Source(source.name, source.id, paths, list(source.event_timestamp.path), event_id)

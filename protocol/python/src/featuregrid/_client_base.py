@@ -67,7 +67,8 @@ class ClientBase:
             token or os.environ.get("FEATUREGRID_TOKEN"),
         )
         self._timeout = to_seconds(timeout, "timeout")
-        self._backend: Backend = ClusterBackend(NodePool(addresses, credentials, discover), is_exact(decimals))
+        nodes = NodePool(addresses, credentials, discover, self._client_name)
+        self._backend: Backend = ClusterBackend(nodes, is_exact(decimals))
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}({self._backend!r})"

@@ -1,7 +1,6 @@
 """A typed column of feature values, and its form in each frame library."""
 
 from dataclasses import dataclass
-from decimal import Decimal
 from typing import Any
 
 from ._diagnostics import optional_import
@@ -20,6 +19,9 @@ class Column:
     exact: bool
     values: list[Any]
 
+    def to_list(self) -> list[Any]:
+        return self.values
+
     def to_pandas(self) -> Any:
         item, values = self._typed()
         dtype = _PANDAS_TYPES.get(item, "object") if self.type.shape == "scalar" else "object"
@@ -30,25 +32,21 @@ class Column:
         item, values = self._typed()
         if self.type.shape == "counts":
             return pa.array(values, pa.map_(pa.string(), pa.int64()))
-        if item == "decimal":
-            kind = pa.decimal128(_DECIMAL_DIGITS, self.type.scale)
-        elif item in _ARROW_TYPES:
-            kind = pa.type_for_alias(_ARROW_TYPES[item])
-        else:
-            return pa.array(values)
+        kind = (
+            pa.decimal128(_DECIMAL_DIGITS, self.type.scale)
+            if item == "decimal"
+            else pa.type_for_alias(_ARROW_TYPES[item])
+        )
         return pa.array(values, pa.list_(kind) if self.type.shape == "list" else kind)
 
     def to_floats(self) -> list[float]:
-        is_text = self.type.item == "text" or any(isinstance(value, str) for value in self.values)
-        if is_text or self.type.shape != "scalar":
+        if self.type.item == "text" or self.type.shape != "scalar":
             raise InvalidRequest(f"feature `{self.name}` is not a number; select other features, or use `to_pandas()`")
         return [float("nan") if value is None else float(value) for value in self.values]
 
     def _typed(self) -> tuple[str, list[Any]]:
         """The item type in frames, and the values for it."""
         item = self.type.item
-        if item == "number" and not (self.exact and any(isinstance(value, Decimal) for value in self.values)):
-            return "float", [None if value is None else float(value) for value in self.values]
         if item == "int" and self.type.shape == "scalar":
             self._check_int64()
         return "float" if item == "decimal" and not self.exact else item, self.values

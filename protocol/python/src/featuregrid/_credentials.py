@@ -41,8 +41,12 @@ class Credentials:
         """A token is sent only over TLS or to this machine."""
         return not self._token or self._tls is not None or _is_loopback(address)
 
-    def open_channel(self, address: str) -> grpc.Channel:
-        options = [*_CHANNEL_OPTIONS, ("grpc.enable_http_proxy", int(not _is_loopback(address)))]
+    def open_channel(self, address: str, client_name: str) -> grpc.Channel:
+        options: list[tuple[str, int | str]] = [
+            *_CHANNEL_OPTIONS,
+            ("grpc.enable_http_proxy", int(not _is_loopback(address))),
+        ]
+        options.append(("grpc.primary_user_agent", f"featuregrid-{client_name}/v1"))
         if self._tls is None:
             return grpc.insecure_channel(address, options)
         return grpc.secure_channel(address, self._tls, [*options, ("grpc.ssl_target_name_override", self._tls_name)])

@@ -1,11 +1,11 @@
-"""Decodes replies of nodes into a batch."""
+"""Decodes replies of nodes into a batch. Repeated fields are sliced, which is much faster than iterating over them."""
 
 import json
 from collections.abc import Iterable, Sequence
 from typing import Any
 
 from ._batch import Batch, ServedColumn
-from ._values import Status, number
+from ._values import Status, number, scaled
 from ._wire import Message
 from .errors import UnsupportedNode
 
@@ -14,16 +14,15 @@ _STATUSES = dict(enumerate(Status, start=1))
 
 
 def decode(batch: Batch, replies: Iterable[tuple[Message, int]]) -> Batch:
-    """Fills the batch from replies and their row counts. The replies of an entity type must be in row order."""
-    columns = {(view.name, result): batch.columns[name] for name, (view, result) in batch.selection.columns.items()}
+    """Fills the batch from replies and their row counts. The replies must be in row order."""
     for reply, rows in replies:
         for feature in reply.features:
-            if column := columns.get((feature.view, feature.feature)):
+            if column := batch.columns.get(batch.selection.names.get((feature.view, feature.feature), "")):
                 _append(column, feature, rows)
         tokens = [dict(token.offsets) for token in reply.tokens]
         for view in reply.views:
             batch.times[view.view] += _per_row(view.effective_instants_micros, rows)
-            batch.newest_events[view.view] += view.newest_events_micros
+            batch.newest_events[view.view] += view.newest_events_micros[:]
             batch.tokens[view.view] += [tokens[index] for index in _per_row(view.tokens, rows)]
     for name, column in batch.columns.items():
         if len(column.values) != batch.size:
@@ -32,15 +31,20 @@ def decode(batch: Batch, replies: Iterable[tuple[Message, int]]) -> Batch:
 
 
 def _append(column: ServedColumn, feature: Message, rows: int) -> None:
-    flags = _per_row(feature.flags, rows)
+    flags = feature.flags[:]
     values = _values(column, feature, rows)
     if len(values) != rows:
         raise _unsupported(f"{len(values)} values of `{column.name}` for {rows} rows")
-    if unknown := set(feature.statuses) - _STATUSES.keys():
-        raise _unsupported(f"the unknown status {min(unknown)}")
-    column.values += [None if bits & _NO_VALUE else value for value, bits in zip(values, flags, strict=True)]
-    column.statuses += _per_row([_STATUSES[status] for status in feature.statuses], rows)
-    column.flags += flags
+    try:
+        column.statuses += _per_row([_STATUSES[status] for status in feature.statuses[:]], rows)
+    except KeyError as status:
+        raise _unsupported(f"the unknown status {status}") from None
+    column.flags += _per_row(flags, rows)
+    if len(flags) > 1 or flags[0] & _NO_VALUE:
+        values = [
+            None if bits & _NO_VALUE else value for value, bits in zip(values, _per_row(flags, rows), strict=True)
+        ]
+    column.values += values
 
 
 def _values(column: ServedColumn, feature: Message, rows: int) -> list[Any]:
@@ -50,12 +54,13 @@ def _values(column: ServedColumn, feature: Message, rows: int) -> list[Any]:
         case None:
             raise _unsupported(f"an unknown type of `{column.name}`")
         case "decimals":
-            exponent = f"e-{feature.decimals.scale}"
-            return [number(f"{digits}{exponent}", column.type, column.exact) for digits in feature.decimals.unscaled]
+            return scaled(feature.decimals.unscaled[:], feature.decimals.scale, column.type, column.exact)
+        case "ints" if column.type.item != "int":
+            return scaled(feature.ints.values[:], 0, column.type, column.exact)
         case "mixed":
             return [_value(column, value) for value in feature.mixed.values]
         case kind:
-            return list(getattr(feature, kind).values)
+            return list(getattr(feature, kind).values[:])
 
 
 def _value(column: ServedColumn, value: Message) -> Any:
@@ -64,6 +69,8 @@ def _value(column: ServedColumn, value: Message) -> Any:
             return None
         case "decimal":
             return number(value.decimal, column.type, column.exact)
+        case "int":
+            return number(str(value.int), column.type, column.exact)
         case "list":
             return [_value(column, item) for item in value.list.values]
         case "counts":
@@ -82,7 +89,7 @@ def _category(value: Message) -> str:
 def _per_row(items: Sequence[Any], rows: int) -> list[Any]:
     if len(items) not in (1, rows):
         raise _unsupported(f"{len(items)} items for {rows} rows")
-    return list(items) if len(items) == rows else [items[0]] * rows
+    return list(items[:]) if len(items) == rows else [items[0]] * rows
 
 
 def _unsupported(found: str) -> UnsupportedNode:

@@ -5,13 +5,14 @@ import re
 import threading
 import time
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import Any
+from weakref import WeakSet
 
 import grpc
 
 from ._credentials import Credentials
-from ._wire import GET_MEMBERS, Message, Method
+from ._tracing import trace_metadata
+from ._wire import DESCRIBE, Message, Method
 from .errors import InvalidRequest
 
 _DISCOVERY_SECONDS = 10.0
@@ -21,7 +22,7 @@ _CREDITS_MAX = 200 * _HEDGE_COST
 
 
 class NodePool:
-    def __init__(self, addresses: Sequence[str], credentials: Credentials, discover: bool) -> None:
+    def __init__(self, addresses: Sequence[str], credentials: Credentials, discover: bool, client_name: str) -> None:
         for address in addresses or [""]:
             if not re.fullmatch(r"[^/\s]+:\d+", address):
                 raise InvalidRequest(f"`{address}` is not an address; write HOST:PORT, for example 127.0.0.1:7450")
@@ -31,33 +32,38 @@ class NodePool:
         self._order = list(self.seeds)
         self._credentials = credentials
         self._credits = _CREDITS_MAX
-        self._next_discovery = 0.0 if discover else float("inf")
+        self._client_name = client_name
+        self._discover = discover
+        self._next_discovery = 0.0
         self._closed = False
-        self._process: int | None = None
         self._lock = threading.RLock()
         self._channels: dict[str, grpc.Channel] = {}
         self._discovery: Any = None
+        _POOLS.add(self)
 
     def addresses(self) -> list[str]:
-        # Connections and locks of gRPC do not survive a fork reliably, and an error is better than a hang.
-        self._process = self._process or os.getpid()
-        if self._process != os.getpid():
-            raise InvalidRequest("the client was used before this process forked; make the first call after the fork")
+        with self._lock:
+            return list(self._order)
+
+    def refresh_members(self) -> None:
+        """Asks for the members every few seconds, without waiting. A later call takes the reply."""
         with self._lock:
             if self._discovery is not None and self._discovery.done():
                 if self._discovery.code() == grpc.StatusCode.OK:
-                    self._set_members(self._discovery.result().members)
+                    self.set_members(self._discovery.result().addresses)
                 self._discovery = None
-            return list(self._order)
+            if self._discover and time.monotonic() >= self._next_discovery:
+                self._next_discovery = time.monotonic() + _DISCOVERY_SECONDS
+                self._discovery = self.start(self._order[0], DESCRIBE, DESCRIBE.request(), _DISCOVERY_SECONDS)
 
     def start(self, address: str, method: Method, request: Message, timeout: float) -> Any:
         """Starts a call without blocking, and returns its gRPC future."""
-        metadata = self._credentials.metadata()
+        metadata = self._credentials.metadata() + trace_metadata()
         with self._lock:
             if self._closed:
                 raise InvalidRequest("the client is closed; create a new one")
             if address not in self._channels:
-                self._channels[address] = self._credentials.open_channel(address)
+                self._channels[address] = self._credentials.open_channel(address, self._client_name)
             channel = self._channels[address]
             call = channel.unary_unary(method.path, method.request.SerializeToString, method.response.FromString)
             return call.future(request, timeout=timeout, metadata=metadata)
@@ -65,11 +71,6 @@ class NodePool:
     def mark_responsive(self, address: str) -> None:
         with self._lock:
             self._order.sort(key=lambda other: other != address)
-            if time.monotonic() >= self._next_discovery:
-                self._next_discovery = time.monotonic() + _DISCOVERY_SECONDS
-                # Discovery must not fail the call that has just succeeded.
-                with suppress(InvalidRequest):
-                    self._discovery = self.start(address, GET_MEMBERS, GET_MEMBERS.request(), _DISCOVERY_SECONDS)
 
     def mark_unresponsive(self, address: str) -> None:
         with self._lock:
@@ -92,10 +93,32 @@ class NodePool:
             while self._channels:
                 self._channels.popitem()[1].close()
 
-    def _set_members(self, members: Sequence[Message]) -> None:
+    def set_members(self, members: Sequence[str]) -> None:
         # A single node is a seed already. Behind a tunnel, the address that it reports may belong to something else.
-        found = [member.address for member in members if member.address and member.state != "down" and len(members) > 1]
+        found = members if self._discover and (len(members) > 1 or len(self._order) > len(self.seeds)) else ()
         current = self.seeds + [address for address in found if self._credentials.allows(address)]
-        self._order = [address for address in dict.fromkeys(self._order + current) if address in current]
-        # Channels are dropped and not closed, so that their calls can finish.
-        self._channels = {address: channel for address, channel in self._channels.items() if address in current}
+        with self._lock:
+            self._next_discovery = time.monotonic() + _DISCOVERY_SECONDS
+            self._order = [address for address in dict.fromkeys(self._order + current) if address in current]
+            # Channels are dropped and not closed, so that their calls can finish.
+            self._channels = {address: channel for address, channel in self._channels.items() if address in current}
+
+    def reset_after_fork(self) -> None:
+        # The connections belong to the parent, and even their destructors could wait for threads that the child lacks.
+        _INHERITED.append((self._channels, self._discovery))
+        self._lock = threading.RLock()
+        self._channels = {}
+        self._discovery = None
+
+
+_POOLS: WeakSet[NodePool] = WeakSet()
+_INHERITED: list[object] = []
+
+
+def _reset_pools() -> None:
+    for pool in _POOLS:
+        pool.reset_after_fork()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_reset_pools)

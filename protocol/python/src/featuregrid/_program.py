@@ -5,11 +5,14 @@ import os
 import shutil
 import subprocess
 import sysconfig
+import tempfile
+from collections.abc import Callable
 from importlib import metadata
 from typing import Any
 
-from ._diagnostics import log
-from .errors import ProgramFailed, ProgramNotFound
+from ._diagnostics import log, warn
+from ._times import from_micros, to_micros
+from .errors import IncompleteHistory, ProgramFailed, ProgramNotFound
 
 _ADVICE = "install the platform wheel, run `cargo install --path node` in a clone, or set FEATUREGRID_PROGRAM"
 
@@ -31,33 +34,52 @@ def find_program() -> str:
     return program
 
 
-def run_program(command: str, *arguments: str) -> dict[str, Any]:
+def run_program(command: str, *arguments: str, on_line: Callable[[str], None] | None = None) -> dict[str, Any]:
     """Returns the command's JSON report. A report of mistakes in definitions is returned too."""
-    process = _execute(find_program(), command, *arguments)
+    process = _execute(find_program(), command, *arguments, on_line=on_line)
     try:
         report: dict[str, Any] = json.loads(process.stdout)
     except ValueError:
         report = {}
     if report and (process.returncode == 0 or "mistakes" in report):
         for line in process.stderr.splitlines():
-            log.info("%s", line)
+            if line.startswith("warning: ") and command == "training-set":
+                warn(line.removeprefix("warning: "))
         return report
+    if report.get("error", {}).get("code") == "incomplete_history":
+        raise _incomplete_history(report["error"])
     if process.returncode < 0:
         raise ProgramFailed(f"`featuregrid {command}` ended by signal {-process.returncode}; check for lack of memory")
     raise ProgramFailed(f"`featuregrid {command}` failed: {process.stderr.strip().removeprefix('error: ')}")
 
 
-def _execute(*command: str) -> subprocess.CompletedProcess[str]:
+def _incomplete_history(error: dict[str, Any]) -> IncompleteHistory:
+    message = error["message"].replace("--wait 10m", "wait=600").replace("--incomplete allow", 'incomplete="allow"')
+    until = error["complete_until"] and from_micros(to_micros(error["complete_until"], "complete_until"))
+    return IncompleteHistory(message, error["rows"], until)
+
+
+def _execute(*command: str, on_line: Callable[[str], None] | None = None) -> subprocess.CompletedProcess[str]:
     pipe = subprocess.PIPE
-    try:
-        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe, encoding="utf-8")
-    except OSError as error:
-        raise ProgramNotFound(f"cannot start {command[0]}: {error.strerror}; {_ADVICE}") from error
-    with process:
+    messages = []
+    with tempfile.TemporaryFile("w+", encoding="utf-8") as stdout:
         try:
-            stdout, stderr = process.communicate()
-        finally:
-            # After an interrupt, the program must have ended before its folder is removed.
-            process.kill()
-            process.wait()
-    return subprocess.CompletedProcess(command, process.returncode, stdout, stderr)
+            # Nothing is written to stdin. It closes if this process is killed, which `--end-with-stdin` waits for.
+            process = subprocess.Popen(command, stdin=pipe, stdout=stdout, stderr=pipe, encoding="utf-8")
+        except OSError as error:
+            raise ProgramNotFound(f"cannot start {command[0]}: {error.strerror}; {_ADVICE}") from error
+        with process:
+            try:
+                for line in process.stderr or ():
+                    if on_line:
+                        on_line(line)
+                    if not line.startswith('{"progress"'):
+                        log.info("%s", line.rstrip())
+                        messages.append(line)
+                process.wait()
+            finally:
+                # After an interrupt, the program must have ended before its folder is removed.
+                process.kill()
+                process.wait()
+        stdout.seek(0)
+        return subprocess.CompletedProcess(command, process.returncode, stdout.read(), "".join(messages))

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any, TypeAlias
 
 from ._batch import Batch, Token
-from ._catalog import Catalog, Features, Selection, View
+from ._catalog import Catalog, Features, Selection
 from ._diagnostics import suggest
 from ._encoding import convert_column, event_json, key_text, plain, request_texts
 from ._tables import InputTable, library_of
@@ -43,16 +43,14 @@ class ReadRequest:
         return Batch(selection, len(table), inputs, catalog.control_index, exact)
 
     def messages(self, batch: Batch) -> Iterator[Message]:
-        """A call has entities of one type, and a limited number of them."""
+        """A call has a limited number of rows."""
         options = self._options()
         step = min(_ENTITIES_MAX, _REQUEST_VALUES_MAX // len(batch.inputs))
-        for entity in dict.fromkeys(view.entity for view in batch.selection.views):
-            views = [view for view in batch.selection.views if view.entity == entity]
-            for start in range(0, batch.size, step):
-                inputs = {name: values[start : start + step] for name, values in batch.inputs.items()}
-                keys = zip(*(inputs[key] for key in views[0].keys), strict=True)
-                entities = [{"parts": parts} for parts in keys]
-                yield GET_FEATURES.request(entities=entities, **_view_fields(views, inputs), **options)
+        for start in range(0, batch.size, step):
+            inputs = {name: values[start : start + step] for name, values in batch.inputs.items()}
+            keys = [{"name": key, "values": inputs[key]} for key in batch.selection.keys]
+            request = _request_columns(batch.selection, inputs)
+            yield GET_FEATURES.request(keys=keys, features=batch.selection.references, request=request, **options)
 
     def _options(self) -> dict[str, Any]:
         options: dict[str, Any] = {}
@@ -86,7 +84,8 @@ class PushRequest:
             source=catalog.source(self.source).name,
             payload=self.payload(),
             key=self.key.encode() if isinstance(self.key, str) else self.key,
-            **_view_fields(batch.selection.views, batch.inputs),
+            views=[view.name for view in batch.selection.views],
+            request=_request_columns(batch.selection, batch.inputs),
         )
 
     def payload(self) -> bytes:
@@ -99,11 +98,11 @@ class PushRequest:
         event_id = self.value_at(path) if path else None
         return type(event_id) in (str, int) and event_id != ""
 
-    def value_at(self, path: str) -> Any:
+    def value_at(self, path: Sequence[str]) -> Any:
         try:
             value = json.loads(self.payload())
-            for name in path.split("."):
-                value = value[name]
+            for name in path:
+                value = value[int(name) if isinstance(value, list) else name]
         except (ValueError, LookupError, TypeError):
             return None
         return value
@@ -121,14 +120,13 @@ def _request_values(request: Mapping[str, Any] | None, selection: Selection, row
     return columns
 
 
-def _view_fields(views: Sequence[View], inputs: Mapping[str, list[Any]]) -> dict[str, Any]:
-    columns = [
+def _request_columns(selection: Selection, inputs: Mapping[str, list[Any]]) -> list[dict[str, Any]]:
+    return [
         {
             "name": name,
             "texts": {"values": [text or "" for text in texts]},
             "nulls": [row for row, text in enumerate(texts) if text is None],
         }
         for name, texts in inputs.items()
-        if any(name in view.request for view in views)
+        if name in selection.request
     ]
-    return {"views": [view.name for view in views], "request": columns}

@@ -41,6 +41,14 @@ def number(digits: str, result: ResultType, exact: bool) -> int | float | Decima
     return Decimal(digits) if exact and result.item != "float" else float(digits)
 
 
+def scaled(unscaled: list[int], scale: int, result: ResultType, exact: bool) -> list[Any]:
+    """`number` for a column. The quotient of two Python integers is also the nearest double."""
+    if exact or result.item == "int":
+        return [number(f"{digits}e-{scale}" if scale else str(digits), result, exact) for digits in unscaled]
+    divisor = 10**scale
+    return [digits / divisor for digits in unscaled]
+
+
 def from_json(text: str, result: ResultType, exact: bool) -> Any:
     if result.shape == "counts":
         return json.loads(text)
@@ -48,4 +56,4 @@ def from_json(text: str, result: ResultType, exact: bool) -> Any:
     def parse(digits: str) -> object:
         return number(digits, result, exact)
 
-    return json.loads(text, parse_float=parse, parse_int=int if result.item == "unknown" else parse)
+    return json.loads(text, parse_float=parse, parse_int=parse)

@@ -41,10 +41,11 @@ def _method(service: str, name: str) -> Method:
 _POOL = _load_pool()
 GET_FEATURES = _method("FeatureGrid", "GetFeatures")
 PUSH = _method("FeatureGrid", "Push")
+DESCRIBE = _method("FeatureGrid", "Describe")
 GET_DEFINITIONS = _method("Admin", "GetDefinitions")
-GET_MEMBERS = _method("Admin", "GetMembers")
+WAIT_DURABLE = _method("Admin", "WaitDurable")
 
-ERRORS: dict[StatusCode, type[errors.Error]] = {
+_ERRORS: dict[StatusCode, type[errors.Error]] = {
     StatusCode.INVALID_ARGUMENT: errors.InvalidRequest,
     StatusCode.NOT_FOUND: errors.NotFound,
     StatusCode.DEADLINE_EXCEEDED: errors.DeadlineExceeded,
@@ -55,5 +56,11 @@ ERRORS: dict[StatusCode, type[errors.Error]] = {
     StatusCode.PERMISSION_DENIED: errors.PermissionDenied,
     StatusCode.OUT_OF_RANGE: errors.LimitExceeded,
     StatusCode.RESOURCE_EXHAUSTED: errors.LimitExceeded,
-    StatusCode.UNIMPLEMENTED: errors.UnsupportedNode,
 }
+
+
+def error_of(address: str, code: StatusCode, details: str) -> errors.Error:
+    # A node without `Describe` also ignores the field `features`, which every read has, and refuses with these words.
+    if code == StatusCode.UNIMPLEMENTED or details.startswith("feature views are missing"):
+        return errors.UnsupportedNode(f"{address}: {details or 'unknown method'} (upgrade it to the package's release)")
+    return _ERRORS.get(code, errors.Error)(f"{address}: {details}")

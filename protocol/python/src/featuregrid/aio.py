@@ -46,7 +46,8 @@ class AsyncClient(ClientBase):
 
     async def definitions(self) -> str:
         """Returns the active definitions of the cluster, as YAML."""
-        return (await run_async(self._backend.fetch_catalog, self._timeout)).text
+        versions = await run_async(self._backend.fetch_versions, self._timeout)
+        return versions[max(versions)]
 
     async def _catalog(self) -> Catalog:
         return await run_async(self._backend.fetch_catalog, self._timeout)

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class Client(ClientBase):
-    """Reads features and pushes events. Threads can share a client."""
+    """Reads features and pushes events. Threads can share a client, and it can be used after a fork."""
 
     @overload
     def get(self, features: Features, entities: Mapping[str, Any], **options: Unpack[ReadOptions]) -> Row: ...
@@ -29,7 +29,8 @@ class Client(ClientBase):
         """Returns a `Row` for a dict, and `Rows` for a list of dicts or a frame.
 
         A read fails over if a node is unavailable. After 50 ms it is also sent to a second node, in the long run for
-        at most one read in ten. Each entity type, and each 4,096 rows, is a call with its own evaluation time.
+        at most one read in ten. It is one call, also with several entity types. Beyond 4,096 rows it is split, and
+        each part has its own evaluation time.
 
         Args:
             features: One or several of SERVICE, VIEW and VIEW:FEATURE. A feature name that several of the views
@@ -65,7 +66,14 @@ class Client(ClientBase):
 
     def definitions(self) -> str:
         """Returns the active definitions of the cluster, as YAML."""
-        return run_blocking(self._backend.fetch_catalog, self._timeout).text
+        versions = self._versions()
+        return versions[max(versions)]
+
+    def _versions(self) -> dict[int, str]:
+        return run_blocking(self._backend.fetch_versions, self._timeout)
+
+    def _write_history(self, timeout: float) -> None:
+        run_blocking(self._backend.write_history, timeout)
 
     def _catalog(self) -> Catalog:
         return run_blocking(self._backend.fetch_catalog, self._timeout)

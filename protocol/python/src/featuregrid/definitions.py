@@ -5,11 +5,14 @@ import os
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any, TypeAlias
+
+from google.protobuf import json_format
 
 from ._catalog import Catalog
 from ._program import run_program
+from ._scratch import scratch_folder
+from ._wire import DESCRIBE
 from .client import Client
 from .errors import DefinitionsError, Mistake
 
@@ -36,7 +39,13 @@ def plan(old: Definitions, new: Definitions) -> dict[str, Any]:
 
 
 def catalog_of(definitions: Definitions) -> Catalog:
-    return definitions._catalog() if isinstance(definitions, Client) else Catalog(load(definitions).text)
+    return definitions._catalog() if isinstance(definitions, Client) else catalog_in(validate(definitions))
+
+
+def catalog_in(report: Mapping[str, Any]) -> Catalog:
+    """Reads a report of `validate`. Only the program interprets definitions."""
+    description = DESCRIBE.response().description
+    return Catalog(json_format.ParseDict(report["description"], description, ignore_unknown_fields=True))
 
 
 def load(definitions: Definitions) -> DefinitionsText:
@@ -57,7 +66,7 @@ def load(definitions: Definitions) -> DefinitionsText:
 
 def run_check(command: str, *versions: DefinitionsText) -> dict[str, Any]:
     """Runs a command on definitions. Mistakes are attributed to the last version."""
-    with TemporaryDirectory(prefix="featuregrid-") as folder:
+    with scratch_folder() as folder:
         paths = [Path(folder, f"{number}.yaml") for number in range(len(versions))]
         for path, version in zip(paths, versions, strict=True):
             path.write_text(version.text, encoding="utf-8")

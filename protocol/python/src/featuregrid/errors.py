@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Literal
 
 
@@ -41,7 +42,7 @@ class LimitExceeded(Error):
 
 
 class UnsupportedNode(Error):
-    """The server lacks a method, or sent a reply that this release cannot read."""
+    """The nodes are older than the package, or sent a reply that it cannot read."""
 
 
 class MissingValue(Error):
@@ -54,6 +55,15 @@ class ProgramNotFound(Error):
 
 class ProgramFailed(Error):
     """The `featuregrid` program refused its input or was killed."""
+
+
+class IncompleteHistory(Error):
+    """Rows of a spine are newer than the event history. `complete_until` is None if no node has stored such a time."""
+
+    def __init__(self, message: str, rows: int = 0, complete_until: datetime | None = None) -> None:
+        super().__init__(message)
+        self.rows = rows
+        self.complete_until = complete_until
 
 
 @dataclass(frozen=True)

@@ -86,9 +86,7 @@ class Row(_BatchSlice, Mapping[str, Any]):
 class Rows(_BatchSlice):
     """The features of several rows, in the order of the request.
 
-    Column types follow the operator and the declared `type` of its field, also if no row has a value. Numbers from
-    expressions and untyped fields are doubles in frames. Two cases follow the data: such numbers with
-    `decimals="exact"`, and operators like `last` over an expression.
+    Column types follow the definitions, also if no row has a value.
     """
 
     def __init__(self, batch: Batch, pandas_index: Any = None) -> None:

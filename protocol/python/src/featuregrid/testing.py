@@ -1,4 +1,4 @@
-"""Clients for tests of applications. They need no network and no program."""
+"""Clients for tests of applications. They need no network."""
 
 import json
 import time
@@ -18,16 +18,21 @@ from ._values import Decimals, Status, is_exact, number
 from ._waiting import CallContext, Steps
 from .aio import AsyncClient
 from .client import Client
-from .definitions import Definitions, load
-from .errors import Error, NotFound
+from .definitions import Definitions, catalog_in, catalog_of, load
+from .errors import Error, InvalidRequest, NotFound
 from .results import PushResult, Row
 
 __all__ = ["AsyncFake", "Fake"]
 
 
 class _FakeBackend:
-    def __init__(self, catalog: Catalog, exact: bool) -> None:
-        self.catalog = catalog
+    def __init__(self, definitions: Definitions, exact: bool) -> None:
+        if isinstance(definitions, Mapping) and "valid" in definitions:
+            self.text = None
+            self.catalog = catalog_in(definitions)
+        else:
+            self.text = load(definitions).text
+            self.catalog = catalog_of(definitions)
         self.exact = exact
         self.entities: dict[tuple[str, ...], dict[str, tuple[Any, Status]]] = {}
         self.errors: list[Error] = []
@@ -46,6 +51,15 @@ class _FakeBackend:
             raise self.errors.pop(0)
         return self.catalog
 
+    def fetch_versions(self, context: CallContext) -> Steps[dict[int, str]]:
+        catalog = yield from self.fetch_catalog(context)
+        if self.text is None:
+            raise InvalidRequest("a report of `validate` lacks the text of the definitions; create the fake from them")
+        return {catalog.control_index: self.text}
+
+    def write_history(self, context: CallContext) -> Steps[None]:
+        yield 0
+
     def read(self, request: ReadRequest, context: CallContext) -> Steps[Batch]:
         batch = request.empty_batch((yield from self.fetch_catalog(context)), self.exact)
         as_of = time.time_ns() // 1000 if request.as_of is None else to_micros(request.as_of, "as_of")
@@ -58,6 +72,7 @@ class _FakeBackend:
                 column.statuses.append(status)
                 column.flags.append(0)
             batch.times[view.name] = [as_of] * batch.size
+            batch.newest_events[view.name] = [as_of] * batch.size
             batch.tokens[view.name] = [{0: len(self.pushed)}] * batch.size
         return batch
 
@@ -66,7 +81,7 @@ class _FakeBackend:
         paths = catalog.source(request.source).field_paths
         batch = request.empty_batch(catalog, self.exact)
         if batch.columns:
-            keys = {key: request.value_at(paths.get(key, key)) for key in batch.selection.keys}
+            keys = {key: request.value_at(paths.get(key, [key])) for key in batch.selection.keys}
             read = ReadRequest(request.features, InputTable([keys], "event"), request.request)
             batch = yield from self.read(read, context)
         offset = len(self.pushed)
@@ -76,7 +91,7 @@ class _FakeBackend:
 
 class _FakeControls(ClientBase):
     def __init__(self, definitions: Definitions, *, decimals: Decimals = "float") -> None:
-        self._fake = _FakeBackend(Catalog(load(definitions).text), is_exact(decimals))
+        self._fake = _FakeBackend(definitions, is_exact(decimals))
         self._backend = self._fake
         self._timeout = 1.0
 
@@ -108,6 +123,8 @@ class Fake(_FakeControls, Client):
 
     Other entities are NOT_FOUND, and other features of a known entity are NULL_VALUE. Nothing is computed: a push is
     recorded in `pushed` and changes no value.
+
+    The program reads the definitions. Where it is not installed, pass a saved report of `validate` in their place.
     """
 
 

@@ -73,15 +73,15 @@ def _records(table: InputTable) -> Any:
 
 
 def _fields(table: InputTable, source: Source, catalog: Catalog) -> Any:
-    def find(name: str, path: str) -> str:
-        return name if name in table.names else path
+    def find(name: str, path: list[str]) -> str:
+        return name if name in table.names or not path else ".".join(path)
 
     keys = {key for view in catalog.views.values() if view.source is source for key in view.keys}
     columns = {}
     for name, path in source.field_paths.items():
         convert = key_array if name in keys else field_array
         columns[name] = convert(table, find(name, path))
-    if source.event_id_path:
+    if source.event_id_path is not None:
         columns["event_id"] = key_array(table, find("event_id", source.event_id_path))
     columns["event_timestamp"] = time_array(table, find("event_timestamp", source.timestamp_path))
     # The program reads rows as a log, in which events that are out of order are late.

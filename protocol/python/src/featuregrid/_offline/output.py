@@ -1,6 +1,7 @@
 """Reads the program's output, and adds its columns to the caller's spine."""
 
 import json
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -12,11 +13,30 @@ from .._columns import Column
 from .._diagnostics import optional_import
 from .._schema import ResultType
 from .._tables import InputTable
-from .._values import from_json, number
+from .._values import from_json
 from ..errors import InvalidRequest, ProgramFailed
 from .spine import Spine
 
 _TEXT = ResultType("text")
+
+
+@dataclass
+class _ScalarColumn:
+    """A `Column` that stays in Arrow. A Python object for each value would take longer than the program."""
+
+    name: str
+    array: Any
+
+    def to_list(self) -> Any:
+        return self.array.to_pylist()
+
+    def to_arrow(self) -> Any:
+        return self.array
+
+    def to_pandas(self) -> Any:
+        pandas = optional_import("pandas")
+        types = {pa.int64(): pandas.Int64Dtype(), pa.bool_(): pandas.BooleanDtype(), pa.string(): pandas.StringDtype()}
+        return self.array.to_pandas(types_mapper=types.get)
 
 
 def check_names(table: InputTable, selection: Selection, prefix: str) -> None:
@@ -25,29 +45,29 @@ def check_names(table: InputTable, selection: Selection, prefix: str) -> None:
             raise InvalidRequest(f"spine: column `{prefix}{name}` would be overwritten; rename it, or pass `prefix`")
 
 
-def read_columns(path: Path | None, spine: Spine, exact: bool, prefix: str) -> list[Column]:
+def read_columns(path: Path | None, spine: Spine, exact: bool, prefix: str) -> list[Column | _ScalarColumn]:
     """`path` is None for an empty spine, for which the program would write no columns."""
     output = pq.read_table(path) if path else pa.table({})
-    if len(output) != spine.output_size:
-        raise ProgramFailed(f"the program returned {len(output)} rows instead of {spine.output_size}; report this bug")
-    indexes = {view: pa.array(rows, pa.int64()) for view, rows in spine.output_rows.items()}
+    if len(output) != spine.size:
+        raise ProgramFailed(f"the program returned {len(output)} rows instead of {spine.size}; report this bug")
     columns = []
     for name, (view, result) in spine.selection.columns.items():
         for suffix, kind in (("", view.results[result]), ("__status", _TEXT)):
             stored = spine.output_names[view, result] + suffix
-            values = _values(output[stored].take(indexes[view.name]), kind, exact) if path else []
-            columns.append(Column(prefix + name + suffix, kind, exact, values))
+            added = prefix + name + suffix
+            columns.append(_column(added, output[stored], kind, exact) if path else Column(added, kind, exact, []))
     flags = _flags(output["flags"].to_pylist(), spine, prefix) if path else []
     return [*columns, Column(f"{prefix}flags", _TEXT, exact, flags)]
 
 
-def attach(table: InputTable, columns: list[Column]) -> Any:
+def attach(table: InputTable, columns: list[Column | _ScalarColumn]) -> Any:
     data = table.data
     if table.library == "dicts":
-        return [{**row, **{column.name: column.values[at] for column in columns}} for at, row in enumerate(data)]
+        lists = {column.name: column.to_list() for column in columns}
+        return [{**row, **{name: values[at] for name, values in lists.items()}} for at, row in enumerate(data)]
     if table.library == "pandas":
         pandas = optional_import("pandas")
-        added = pandas.DataFrame({column.name: column.to_pandas() for column in columns})
+        added = pandas.DataFrame({column.name: column.to_pandas() for column in columns}, copy=False)
         return pandas.concat([data.reset_index(drop=True), added], axis=1).set_axis(data.index)
     arrays = {column.name: column.to_arrow() for column in columns}
     if table.library == "polars":
@@ -57,26 +77,22 @@ def attach(table: InputTable, columns: list[Column]) -> Any:
     return optional_import("duckdb").from_arrow(data) if table.library == "duckdb" else data
 
 
-def _values(array: Any, result: ResultType, exact: bool) -> list[Any]:
-    if pa.types.is_dictionary(array.type):
-        # Rows share the few names of statuses, instead of having a string each.
-        array = array.combine_chunks()
-        names = dict(enumerate(array.dictionary.to_pylist()))
-        return list(map(names.get, array.indices.to_pylist()))
-    if pa.types.is_decimal(array.type):
-        return [text and number(text, result, exact) for text in array.cast(pa.string()).to_pylist()]
-    values: list[Any] = array.to_pylist()
-    return values if result.shape == "scalar" else [text and from_json(text, result, exact) for text in values]
+def _column(name: str, array: Any, result: ResultType, exact: bool) -> Column | _ScalarColumn:
+    if result.shape != "scalar":
+        return Column(name, result, exact, [text and from_json(text, result, exact) for text in array.to_pylist()])
+    if result.item == "decimal" and not exact:
+        # As in `number`, parsing the digits returns the nearest double, which a direct cast can miss.
+        return _ScalarColumn(name, array.cast(pa.string()).cast(pa.float64()))
+    return _ScalarColumn(name, array.cast(pa.string()) if result.item == "text" else array)
 
 
 def _flags(stored: list[str | None], spine: Spine, prefix: str) -> list[str | None]:
     """For each row, the flags of the selected features as JSON; None if there are none."""
-    parsed = {at: json.loads(text) for at, text in enumerate(stored) if text}
-    if not parsed:
-        return [None] * spine.size
-    rows: list[dict[str, list[str]]] = [{} for _ in range(spine.size)]
-    for name, (view, result) in spine.selection.columns.items():
-        for row, at in zip(rows, spine.output_rows[view.name], strict=True):
-            if at in parsed and (flags := parsed[at].get(spine.output_names[view, result])):
-                row[prefix + name] = flags
-    return [json.dumps(row) if row else None for row in rows]
+    names = {spine.output_names[result]: prefix + name for name, result in spine.selection.columns.items()}
+
+    def rename(text: str | None) -> str | None:
+        flags = {names[name]: flags for name, flags in json.loads(text or "{}").items() if name in names and flags}
+        return json.dumps(flags) if flags else None
+
+    renamed = {text: rename(text) for text in set(stored)}
+    return [renamed[text] for text in stored]

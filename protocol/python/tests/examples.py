@@ -1,0 +1,22 @@
+"""examples.py FOLDER: writes the code of the README and of the notebook as modules, for the type checkers."""
+
+import json
+import re
+import sys
+from pathlib import Path
+
+PACKAGE = Path(__file__).resolve().parents[1]
+
+
+def readme_code() -> str:
+    return "\n".join(re.findall(r"```python\n(.*?)```", (PACKAGE / "README.md").read_text(), re.DOTALL))
+
+
+def notebook_code() -> str:
+    cells = json.loads((PACKAGE / "tour.ipynb").read_text())["cells"]
+    return "\n".join("".join(cell["source"]) for cell in cells if cell["cell_type"] == "code")
+
+
+if __name__ == "__main__":
+    Path(sys.argv[1], "readme.py").write_text(readme_code())
+    Path(sys.argv[1], "tour.py").write_text(f"# pyright: reportUnusedExpression=false\n{notebook_code()}")

@@ -34,6 +34,7 @@ mod status;
 mod store;
 mod style;
 mod training_set;
+mod upgrade;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -72,7 +73,7 @@ enum CliCommand {
     /// Show what a change of definitions does and how much memory it takes.
     ///
     /// Each changed feature either has its whole history at once, starts empty when the change is applied, or is
-    /// refused.
+    /// refused. With one file, it is compared with a running cluster, and refused if `apply` would refuse it.
     Plan(definitions::PlanArguments),
     /// Evaluate definitions on files of events, without a node.
     ///
@@ -141,6 +142,11 @@ enum CliCommand {
     Apply(apply::ApplyArguments),
     /// Print the definitions of a running cluster.
     Definitions(apply::DefinitionsArguments),
+    /// Raise the format level of a cluster, after all nodes run this release.
+    ///
+    /// Until then, nodes write only what the previous release reads, and each can go back. Afterwards the previous
+    /// release cannot start. Refused while a node is too old. Ingest pauses as for `apply`; reads continue.
+    Upgrade(upgrade::UpgradeArguments),
     /// List, show and replay dead-letter records.
     #[command(subcommand)]
     Dlq(dlq::DlqCommand),
@@ -215,7 +221,7 @@ fn run(command: CliCommand) -> anyhow::Result<ExitCode> {
         CliCommand::Eval(arguments) => eval::run(&arguments),
         CliCommand::Feast(arguments) => feast::run(&arguments),
         CliCommand::Validate(arguments) => definitions::validate(&arguments),
-        CliCommand::Plan(arguments) => definitions::plan(&arguments),
+        CliCommand::Plan(arguments) => block_on(definitions::plan(arguments)),
         CliCommand::Schema => Ok(definitions::schema()),
         CliCommand::Config(command) => config::run(&command),
         CliCommand::Sim(command) => sim::run(&command),
@@ -232,6 +238,7 @@ fn run(command: CliCommand) -> anyhow::Result<ExitCode> {
         CliCommand::Load(arguments) => block_on(load::run(arguments)),
         CliCommand::Apply(arguments) => block_on(apply::run(arguments)),
         CliCommand::Definitions(arguments) => block_on(apply::definitions(arguments)),
+        CliCommand::Upgrade(arguments) => block_on(upgrade::run(arguments)),
         CliCommand::Members(arguments) => block_on(members::members(arguments)),
         CliCommand::Ranges(arguments) => block_on(members::ranges(arguments)),
         CliCommand::Move(arguments) => block_on(members::move_range(arguments)),

@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use thiserror::Error;
 
 use crate::control::{ControlDecision, ControlEntry, PartitionStart};
+use crate::format_level::FormatLevel;
 use crate::history::{HistoryBookmark, HistoryCoverage};
 use crate::lease::Lease;
 use crate::limits::OBJECT_BYTES_MAX;
@@ -27,6 +28,12 @@ pub trait StoredRecord: Serialize + DeserializeOwned {
     const VERSION: u16;
     /// For error messages.
     const NAME: &'static str;
+
+    /// The version in the header. A type that gained variants returns the lowest one that has this variant, so that
+    /// older releases still read what they know.
+    fn version(&self) -> u16 {
+        Self::VERSION
+    }
 }
 
 macro_rules! stored {
@@ -42,13 +49,36 @@ macro_rules! stored {
 stored! {
     1 1 Manifest, "manifest";
     2 2 Lease, "lease";
-    3 1 ControlEntry, "control entry";
-    4 1 ControlDecision, "control decision";
     5 1 PartitionStart, "beginning of a partition";
     16 1 KnownTopic, "identity of a topic";
     17 1 HistoryBookmark, "bookmark of the event history";
     18 1 LogEnds, "ends of the log";
     19 1 HistoryCoverage, "coverage of the event history";
+}
+
+// The version of a control log record is its format level. Every node reads the control log before it acts, so a
+// release that is too old for the cluster stops there.
+impl StoredRecord for ControlEntry {
+    const KIND: u16 = 3;
+    const VERSION: u16 = FormatLevel::NEWEST.0 as u16;
+    const NAME: &'static str = "control entry";
+
+    fn version(&self) -> u16 {
+        self.change.level().0 as u16
+    }
+}
+
+impl StoredRecord for ControlDecision {
+    const KIND: u16 = 4;
+    const VERSION: u16 = FormatLevel::NEWEST.0 as u16;
+    const NAME: &'static str = "control decision";
+
+    fn version(&self) -> u16 {
+        match self {
+            Self::Active(_) | Self::Aborted => 1,
+            Self::ActiveAt { level, .. } => level.0 as u16,
+        }
+    }
 }
 
 /// A record cannot be encoded or decoded. The caller reads the object again or treats it as corrupt.
@@ -83,7 +113,7 @@ pub fn encode<T: StoredRecord>(record: &T) -> Result<Vec<u8>, CodecError> {
     let mut bytes = Vec::with_capacity(HEADER + body.len());
     bytes.extend_from_slice(&MAGIC);
     bytes.extend_from_slice(&T::KIND.to_le_bytes());
-    bytes.extend_from_slice(&T::VERSION.to_le_bytes());
+    bytes.extend_from_slice(&record.version().to_le_bytes());
     bytes.extend_from_slice(&(body.len() as u32).to_le_bytes());
     bytes.extend_from_slice(&crc32c::crc32c(&body).to_le_bytes());
     bytes.extend_from_slice(&body);
@@ -139,6 +169,17 @@ mod tests {
         let bytes = encode(&ControlDecision::Aborted).unwrap();
         assert_eq!(bytes[..12], *b"FGR1\x04\0\x01\0\x01\0\0\0");
         assert_eq!(decode::<Lease>(&bytes), Err(CodecError::Kind { name: "lease", found: 4 }));
+    }
+
+    #[test]
+    fn decision_has_the_version_of_its_level_and_a_newer_one_is_refused() {
+        for level in 1..=FormatLevel::NEWEST.0 + 1 {
+            let decision = ControlDecision::active(FormatLevel(level), OffsetVector::default().into());
+            let bytes = encode(&decision).unwrap();
+            assert_eq!(bytes[6..8], [level as u8, 0]);
+            let refused = CodecError::Version { name: "control decision", found: level as u16 };
+            assert_eq!(decode(&bytes), if level <= FormatLevel::NEWEST.0 { Ok(decision) } else { Err(refused) });
+        }
     }
 
     proptest! {

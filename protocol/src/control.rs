@@ -1,8 +1,12 @@
 //! Stored formats of the control log: entries, decisions, and start offsets of partitions discovered later. Each object
 //! is written once.
 
+mod point;
+
 use serde::{Deserialize, Serialize};
 
+pub use self::point::ActivationPoint;
+use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, Incarnation, Nonce, Offset, PartitionId};
 use crate::position::OffsetVector;
 
@@ -19,7 +23,7 @@ pub struct ControlEntry {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ControlChange {
-    /// Entry 0: the permanent cluster parameters and the first definitions.
+    /// Entry 0 of a cluster that began at format level 1: the permanent cluster parameters and the first definitions.
     Genesis {
         /// Number of ranges, a power of two.
         ranges: u32,
@@ -35,20 +39,44 @@ pub enum ControlChange {
         /// Earliest offsets, at the time of the entry, of the partitions of the sources that it adds.
         start_offsets: OffsetVector,
     },
+    /// Entry 0 of a cluster that begins above format level 1; otherwise like [`Self::Genesis`].
+    GenesisAt { level: FormatLevel, ranges: u32, v0: OffsetVector, definitions: String },
 }
 
 impl ControlChange {
+    /// Entry 0 of a cluster at `level`.
+    #[must_use]
+    pub fn genesis(level: FormatLevel, ranges: u32, v0: OffsetVector, definitions: String) -> Self {
+        match level {
+            FormatLevel::ONE => Self::Genesis { ranges, v0, definitions },
+            _ => Self::GenesisAt { level, ranges, v0, definitions },
+        }
+    }
+
+    /// The lowest level that can store the change. A cluster begins at that of its genesis.
+    #[must_use]
+    pub fn level(&self) -> FormatLevel {
+        match self {
+            Self::Genesis { .. } | Self::Definitions { .. } => FormatLevel::ONE,
+            Self::GenesisAt { level, .. } => *level,
+        }
+    }
+
     /// Text of the definitions.
     #[must_use]
     pub fn definitions(&self) -> &str {
-        let (Self::Genesis { definitions, .. } | Self::Definitions { definitions, .. }) = self;
+        let (Self::Genesis { definitions, .. }
+        | Self::GenesisAt { definitions, .. }
+        | Self::Definitions { definitions, .. }) = self;
         definitions
     }
 
     /// Start offsets of the partitions that this entry introduces.
     #[must_use]
     pub fn start_offsets(&self) -> &OffsetVector {
-        let (Self::Genesis { v0: start_offsets, .. } | Self::Definitions { start_offsets, .. }) = self;
+        let (Self::Genesis { v0: start_offsets, .. }
+        | Self::GenesisAt { v0: start_offsets, .. }
+        | Self::Definitions { start_offsets, .. }) = self;
         start_offsets
     }
 }
@@ -56,10 +84,33 @@ impl ControlChange {
 /// The outcome of an entry. Only one decision per index is ever written.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ControlDecision {
-    /// The entry applies from these offsets on.
+    /// The entry applies from these offsets on, at format level 1.
     Active(OffsetVector),
     /// The entry is a no-op.
     Aborted,
+    /// The entry applies from this point on, and the cluster is at `level`, which is above 1.
+    ActiveAt { level: FormatLevel, at: ActivationPoint },
+}
+
+impl ControlDecision {
+    /// An activation in the form that `level` can store.
+    #[must_use]
+    pub fn active(level: FormatLevel, at: ActivationPoint) -> Self {
+        match level {
+            FormatLevel::ONE => Self::Active(at.offsets),
+            _ => Self::ActiveAt { level, at },
+        }
+    }
+
+    /// The level from this decision on and the activation point; `None` if the entry was aborted.
+    #[must_use]
+    pub fn activation(&self) -> Option<(FormatLevel, ActivationPoint)> {
+        match self {
+            Self::Active(offsets) => Some((FormatLevel::ONE, offsets.clone().into())),
+            Self::ActiveAt { level, at } => Some((*level, at.clone())),
+            Self::Aborted => None,
+        }
+    }
 }
 
 /// The start offset of a partition that was discovered after its source was added, and so is in no entry.

@@ -2,17 +2,19 @@
 //!
 //! The stages are `yaml` (a tree with locations), `draft` (syntax checks, using `shape`) and `compile` (names, types,
 //! columns, ladders). Each continues after an error where possible, so that one run reports all errors. `change`
-//! compares two plans.
+//! compares two plans, and `running` checks a change for a running cluster.
 
 mod change;
 mod compile;
 mod draft;
+mod running;
 mod shape;
 mod warnings;
 mod yaml;
 
 pub use self::change::{ChangeEffect, ChangeKind, PlanChange, changes};
 pub use self::warnings::warnings;
+pub use self::running::{ChangeRefusal, compile_change};
 use crate::diagnostics::errors::{DefinitionErrors, ErrorCollector};
 use crate::diagnostics::location::{SourceText, TextLocation};
 use crate::format_level::FormatLevel;

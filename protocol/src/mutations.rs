@@ -53,6 +53,8 @@ mutations! {
     B8OnlyCoordinatorAborts => "b8_only_coordinator_aborts",
     /// The activation offsets ignore the previous activation.
     B9WithoutPrevious => "b9_without_previous",
+    /// The format level is raised although a node has not confirmed that it reads the new level.
+    B10UnconfirmedNode => "b10_unconfirmed_node",
     /// A release with an unknown outcome is treated as failed if the old nonce is read back.
     C1UnknownRelease => "c1_unknown_release",
     /// A commit with an unknown outcome treats its part as garbage.

@@ -1,11 +1,12 @@
 //! The plan: compiled definitions with fields by slot, measures by index and windows by ladder level. Its parts are
-//! `operator`, `calendar` and `session` windows, `derived` features, and entity size bounds in `entity_size`.
+//! `operator`, `calendar` and `session` windows, `derived` features, `coverage`, and size bounds in `entity_size`.
 //!
 //! A plan depends only on the control log: `compile(definitions n, plan n - 1)`. A measure of plan n - 1 keeps its
 //! column; a new one starts at the activation of n (`since`). Windows that the ladders of n - 1 do not cover get their
 //! own ladder, so that adding a feature never changes another and no state depends on when a node switched.
 
 mod calendar;
+mod coverage;
 mod derived;
 mod entity_size;
 mod field;
@@ -16,6 +17,7 @@ mod session;
 use std::collections::BTreeMap;
 
 pub use calendar::{CalendarUnit, CalendarWindow, ZoneName};
+pub use coverage::CoverageStart;
 pub use derived::{DerivedFeature, FormulaInput, RequestValue};
 pub use entity_size::{LargestEntity, LargestPage};
 pub use field::{ErrorPolicy, FieldEncoding, FieldPlan, FieldRules, PathStep, ReadingVersion, RecordPart};
@@ -49,6 +51,9 @@ pub struct Plan {
     pub views: Vec<ViewPlan>,
     /// Named ordered lists of features.
     pub services: Vec<ServicePlan>,
+    /// What the columns lack that began at an activation, where it is known: see [`Plan::activated_at`].
+    #[serde(default)]
+    pub coverage: Vec<CoverageStart>,
 }
 
 impl Plan {

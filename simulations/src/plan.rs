@@ -49,6 +49,12 @@ pub struct ClusterPlan {
     pub snapshot_ms: u32,
     /// Silence after which a node is suspected, milliseconds.
     pub suspect_ms: u32,
+    /// Whether the cluster begins at format level 1 instead of the newest.
+    #[serde(default)]
+    pub begins_at_level_one: bool,
+    /// Nodes that stand for the previous release: they never confirm a higher level.
+    #[serde(default)]
+    pub old_nodes: Vec<u32>,
 }
 
 /// The generated events and reads.
@@ -114,6 +120,8 @@ pub enum SimFaultKind {
     Write { rule: StoreRule, for_ms: u32 },
     /// The next definitions are applied at a node.
     Apply { node: u32 },
+    /// A node makes one attempt to raise the format level.
+    Upgrade { node: u32 },
     /// A range is moved to a node.
     Move {
         /// Index of the range.
@@ -154,6 +162,7 @@ impl SimFaultKind {
             Self::StoreCut { .. } => "store_cut",
             Self::Write { .. } => "write",
             Self::Apply { .. } => "apply",
+            Self::Upgrade { .. } => "upgrade",
             Self::Move { .. } => "move",
             Self::Join { .. } => "join",
             Self::AddPartition => "add_partition",

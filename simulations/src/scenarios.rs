@@ -86,6 +86,8 @@ impl RunPlanBuilder {
             fetch_records: *random.pick(&[4, 32, 500]).unwrap_or(&32),
             snapshot_ms: *random.pick(&[1_500, 4_000, 9_000]).unwrap_or(&4_000),
             suspect_ms: *random.pick(&[700, 1_500]).unwrap_or(&1_500),
+            begins_at_level_one: false,
+            old_nodes: Vec::new(),
         };
         let workload = WorkloadPlan {
             events_per_s: random.between(55, 120) as u32,

@@ -13,6 +13,7 @@ pub mod plan_cache;
 pub mod log;
 pub mod message;
 pub mod node;
+mod activation;
 pub mod clients;
 pub mod inspection;
 pub mod producer;
@@ -26,7 +27,8 @@ use clock::SimClock;
 use durable::DurabilityTracker;
 use featuregrid_actors::ports::{ObjectKey, PutOutcome, StoreReply, StoreRequest};
 use featuregrid_protocol::codec;
-use featuregrid_protocol::control::{ControlChange, ControlDecision, ControlEntry};
+use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlDecision, ControlEntry};
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, NodeId, PartitionId, TopicId};
 use featuregrid_protocol::lease::Lease;
 use featuregrid_protocol::manifest::Manifest;
@@ -140,6 +142,8 @@ struct SimWorld<'p, 't> {
     /// Owners and durable offsets of the ranges.
     durable: DurabilityTracker,
     entries: BTreeMap<ControlIndex, ControlEntry>,
+    /// The format level according to the store.
+    level: FormatLevel,
     /// Index of the next definitions to apply.
     text: usize,
     /// No records are produced before this time.
@@ -192,6 +196,7 @@ impl<'p, 't> SimWorld<'p, 't> {
             observer: RunObserver::new(trace),
             durable: DurabilityTracker::default(),
             entries: BTreeMap::new(),
+            level: FormatLevel::ONE,
             text: 1,
             quiet_until: 0,
             short_retention_until: 0,
@@ -297,7 +302,8 @@ impl<'p, 't> SimWorld<'p, 't> {
         let process = machine.process;
         let v0 =
             OffsetVector(self.log.partitions().iter().map(|(partition, log)| (*partition, log.earliest())).collect());
-        let genesis = ControlChange::Genesis { ranges: self.plan.cluster.ranges, v0, definitions: TEXTS[0].to_owned() };
+        let level = if self.plan.cluster.begins_at_level_one { FormatLevel::ONE } else { FormatLevel::NEWEST };
+        let genesis = ControlChange::genesis(level, self.plan.cluster.ranges, v0, TEXTS[0].to_owned());
         let stream =
             RandomStream::new(self.plan.seed).fork(&self.plan.scenario).fork(&format!("node {node} {process}"));
         machine.node = Some(SimNode::new(node, stream, genesis, &self.plan.cluster));
@@ -449,9 +455,9 @@ impl<'p, 't> SimWorld<'p, 't> {
         match key {
             ObjectKey::Control(index) => {
                 let Ok(entry) = codec::decode::<ControlEntry>(body) else { return };
-                if let ControlChange::Genesis { v0, .. } = &entry.change {
-                    let v0 = v0.clone();
-                    self.activate(&entry, v0);
+                if *index == ControlIndex(0) {
+                    self.level = entry.change.level();
+                    self.activate(&entry, self.level, &ActivationPoint::start(entry.change.start_offsets().clone()));
                 }
                 self.entries.insert(*index, entry);
             }
@@ -459,9 +465,11 @@ impl<'p, 't> SimWorld<'p, 't> {
                 let Ok(decision) = codec::decode::<ControlDecision>(body) else { return };
                 self.observer.note(now, 0, "decided", index.0, || format!("{index} {decision:?}"));
                 self.observer.observe(now, &ObservedFact::Decided { index: *index, decision: &decision });
-                if let (ControlDecision::Active(at), Some(entry)) = (decision, self.entries.get(index).cloned()) {
+                if let Some((level, at)) = decision.activation()
+                    && let Some(entry) = self.entries.get(index).cloned()
+                {
                     self.observer.mark("activations");
-                    self.activate(&entry, at);
+                    self.activate(&entry, level, &at);
                 }
             }
             ObjectKey::Manifest(range) => {
@@ -514,14 +522,6 @@ impl<'p, 't> SimWorld<'p, 't> {
         let current = self.store.object(&ObjectKey::Manifest(*range)).map(|object| &object.etag);
         let manifests = self.durable.live_or_in_flight(*range, current);
         self.observer.observe(self.heap.now(), &ObservedFact::Removed { part, manifests: &manifests });
-    }
-
-    fn activate(&mut self, entry: &ControlEntry, at: OffsetVector) {
-        let previous = self.reference.latest().cloned();
-        // A unit test checks that each text compiles after every other.
-        if let Ok(plan) = self.plan_cache.plan(entry.change.definitions(), previous.as_deref(), entry.index) {
-            self.reference.activate(at, plan);
-        }
     }
 
     fn produce(&mut self) {

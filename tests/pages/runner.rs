@@ -7,6 +7,8 @@ use featuregrid_actors::decode::{DecodedChunk, RawRecord, RecordDecoder, RecordO
 use featuregrid_actors::shard::{RangeSnapshot, RowCounts, Shard, ViewReading};
 use featuregrid_actors::training::{TrainingHistory, TrainingMode, TrainingQueries, VisibilityCutoff};
 use featuregrid_actors::window::AsOf;
+use featuregrid_protocol::control::ActivationPoint;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, PartitionCounters, PartitionPosition, PartitionPositions, offsets};
@@ -171,15 +173,15 @@ impl ScriptRunner {
         let next = ControlIndex(self.plan.index.0 + 1);
         let plan =
             definition::compile(&text, "the example", Some(&*self.plan), next).map_err(|error| error.to_string())?;
-        self.plan = Arc::new(plan);
-        let mut at = OffsetVector::default();
-        for (partition, decoder) in &mut self.decoders {
+        let at =
+            ActivationPoint::furthest(self.decoders.iter().map(|(partition, decoder)| (partition, decoder.position())));
+        self.plan = Arc::new(plan.activated_at(FormatLevel::NEWEST, &at));
+        for decoder in self.decoders.values_mut() {
             if decoder.switch(Arc::clone(&self.plan)).is_some() {
                 return Err("a chunk was open".to_owned());
             }
-            at.0.insert(*partition, decoder.position().next);
         }
-        let past = self.shard.switch(Arc::clone(&self.plan), &at);
+        let past = self.shard.switch(Arc::clone(&self.plan), &at.offsets);
         if past.is_empty() { Ok(()) } else { Err("a range was past the change".to_owned()) }
     }
 

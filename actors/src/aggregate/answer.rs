@@ -22,8 +22,6 @@ pub struct AnswerSpec {
     pub decay: Option<ExponentialDecay>,
     /// Replaces a null result.
     pub default: Option<Value>,
-    /// Whether the column was added by an activation and lacks earlier rows.
-    pub partial_coverage: bool,
 }
 
 /// Computes the feature from `rows` and their collection at the evaluation time. An empty sum is 0; an empty mean, min
@@ -38,9 +36,7 @@ pub(crate) fn answer(
     let Some(collected) = collected else { return read(answer, value(answer, rows, evaluation_time), rows.bad > 0) };
     match collected::value(answer.operator, answer.items, rows.n, collected) {
         Ok(value) => read(answer, value, rows.bad > 0),
-        Err(CategoryOverflow(known)) => {
-            FeatureReading { value: known, ..answer.absent(ValueStatus::Overflow, rows.bad > 0) }
-        }
+        Err(CategoryOverflow(known)) => FeatureReading { value: known, ..absent(ValueStatus::Overflow, rows.bad > 0) },
     }
 }
 
@@ -61,13 +57,11 @@ pub(crate) fn compare_with_baseline(
 #[inline]
 fn read(answer: &AnswerSpec, value: Value, inexact_input: bool) -> FeatureReading {
     if !matches!(value, Value::Null) {
-        return FeatureReading { value, ..answer.absent(ValueStatus::Present, inexact_input) };
+        return FeatureReading { value, ..absent(ValueStatus::Present, inexact_input) };
     }
     match &answer.default {
-        Some(default) => {
-            FeatureReading { value: default.clone(), ..answer.absent(ValueStatus::Defaulted, inexact_input) }
-        }
-        None => answer.absent(ValueStatus::NullValue, inexact_input),
+        Some(default) => FeatureReading { value: default.clone(), ..absent(ValueStatus::Defaulted, inexact_input) },
+        None => absent(ValueStatus::NullValue, inexact_input),
     }
 }
 
@@ -127,18 +121,9 @@ fn variance(rows: &MeasureAccumulator, spread: VarianceKind, domain: NumericDoma
     (divisor > 0).then(|| moments::variance(rows, divisor, domain.scale()))
 }
 
-impl AnswerSpec {
-    /// A null result with the given status.
-    #[must_use]
-    pub fn null_with_status(&self, status: ValueStatus) -> FeatureReading {
-        self.absent(status, false)
-    }
-
-    #[inline]
-    fn absent(&self, status: ValueStatus, inexact_input: bool) -> FeatureReading {
-        let partial_coverage = self.partial_coverage;
-        FeatureReading { value: Value::Null, status, inexact_input, partial_coverage, rounded: false }
-    }
+#[inline]
+fn absent(status: ValueStatus, inexact_input: bool) -> FeatureReading {
+    FeatureReading { value: Value::Null, status, inexact_input, partial_coverage: false, rounded: false }
 }
 
 fn number(unscaled: i128, domain: NumericDomain) -> Value {
@@ -194,7 +179,7 @@ mod tests {
     fn plain(operator: Operator) -> AnswerSpec {
         let span = Some(Span::seconds(4));
         let items = MeasureType::Numbers(NumericDomain::Decimal(1));
-        AnswerSpec { operator, items, span, decay: None, default: None, partial_coverage: false }
+        AnswerSpec { operator, items, span, decay: None, default: None }
     }
 
     fn read(operator: Operator, accumulator: &MeasureAccumulator) -> (Value, ValueStatus) {
@@ -288,12 +273,8 @@ mod tests {
         assert_eq!(read(Operator::Mean, &tenths).0, Value::Float(0.1));
         assert_eq!(read(Operator::Sum, &tenths).0, Value::Decimal { unscaled: 10, scale: 1 });
         tenths.bad = 1;
-        let whole = AnswerSpec {
-            items: MeasureType::Numbers(NumericDomain::Int),
-            partial_coverage: true,
-            ..plain(Operator::Max)
-        };
+        let whole = AnswerSpec { items: MeasureType::Numbers(NumericDomain::Int), ..plain(Operator::Max) };
         let reading = answer(&whole, &tenths, None, NOW);
-        assert!(reading.inexact_input && reading.partial_coverage);
+        assert!(reading.inexact_input);
     }
 }

@@ -14,6 +14,6 @@ pub mod coordinator;
 pub mod history;
 pub mod participant;
 
-pub use coordinator::{ControlCoordinator, ControlProposal};
+pub use coordinator::{ControlCoordinator, ControlProposal, LevelUpgrade};
 pub use history::{ActivationHistory, PlanActivation};
 pub use participant::ControlParticipant;

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::codec::CodecError;
-use featuregrid_protocol::control::{ControlDecision, ControlEntry};
+use featuregrid_protocol::control::{ActivationPoint, ControlDecision, ControlEntry};
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation};
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::OffsetVector;
@@ -39,7 +40,8 @@ pub enum OwnershipEffect {
     Hold { index: ControlIndex },
     /// The entry is in force from `at` on: compile it, add it to the
     /// [`ActivationHistory`](crate::ownership::control::ActivationHistory), and switch at these offsets. Ends its hold.
-    Activate { entry: ControlEntry, at: OffsetVector },
+    /// `level` is the format level from now on.
+    Activate { entry: ControlEntry, at: ActivationPoint, level: FormatLevel },
     /// The entry was aborted. Ends its hold.
     Abort { index: ControlIndex },
     /// This node's proposal ended, or will be tried again.

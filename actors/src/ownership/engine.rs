@@ -15,7 +15,7 @@ mod dispatch;
 
 use std::collections::BTreeMap;
 
-use featuregrid_protocol::control::ControlChange;
+use featuregrid_protocol::control::{ActivationPoint, ControlChange};
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Offset, PartitionId};
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::OffsetVector;
@@ -24,7 +24,7 @@ pub use idle_ranges::IdleAdvanceError;
 pub use start::{BootPlan, BootProgress, BootStep};
 use thiserror::Error;
 
-use super::control::{ControlCoordinator, ControlParticipant};
+use super::control::{ControlCoordinator, ControlParticipant, LevelUpgrade};
 use super::garbage::{GarbageCollector, GarbageSettings};
 use super::{OwnershipEffect, OwnershipMessage};
 use crate::ownership::{
@@ -67,6 +67,8 @@ pub struct OwnershipEngine {
     participant: Option<ControlParticipant>,
     proposal: Option<PendingProposal>,
     coordinator: Option<ControlCoordinator>,
+    /// The incarnations whose reports the last attempt of a proposal waited for in vain.
+    unreported: Vec<Incarnation>,
     /// By index; empty until genesis is known.
     ownerships: Vec<RangeOwnership>,
     v0: OffsetVector,
@@ -90,6 +92,7 @@ struct PendingProposal {
     /// The active entry that the change is based on.
     after: ControlIndex,
     overridden: bool,
+    upgrade: Option<LevelUpgrade>,
     due: MonotonicTime,
 }
 
@@ -112,6 +115,7 @@ impl OwnershipEngine {
             participant: None,
             proposal: None,
             coordinator: None,
+            unreported: Vec::new(),
             ownerships: Vec::new(),
             v0: OffsetVector::default(),
             takeovers: BTreeMap::new(),
@@ -210,6 +214,17 @@ impl OwnershipEngine {
         self.participant.as_ref().and_then(ControlParticipant::held_by)
     }
 
+    /// Whether a proposal of this node is still being tried.
+    #[must_use]
+    pub fn is_proposing(&self) -> bool {
+        self.proposal.is_some()
+    }
+
+    /// The incarnations that made this node abort an entry, and will do so again until their leases are fenced.
+    pub fn blocking_proposals(&self) -> impl Iterator<Item = Incarnation> {
+        self.unreported.iter().filter(|incarnation| !self.fenced.contains_key(incarnation)).copied()
+    }
+
     // Inputs.
 
     pub fn tick(&mut self, now: MonotonicTime) -> Vec<OwnershipEffect> {
@@ -246,7 +261,12 @@ impl OwnershipEngine {
     }
 
     /// Confirms [`OwnershipEffect::Hold`]: nothing is sent or applied past these next offsets.
-    pub fn on_held(&mut self, now: MonotonicTime, index: ControlIndex, frontier: OffsetVector) -> Vec<OwnershipEffect> {
+    pub fn on_held(
+        &mut self,
+        now: MonotonicTime,
+        index: ControlIndex,
+        frontier: ActivationPoint,
+    ) -> Vec<OwnershipEffect> {
         self.dispatch(now, |engine, out| {
             if let Some(participant) = &mut engine.participant {
                 participant.on_held(now, index, frontier, out);
@@ -271,13 +291,34 @@ impl OwnershipEngine {
         change: ControlChange,
         overridden: bool,
     ) -> Result<Vec<OwnershipEffect>, ProposeError> {
+        self.begin_proposal(now, PendingProposal { change, after: self.index(), overridden, upgrade: None, due: now })
+    }
+
+    /// Proposes a higher format level, with an entry that repeats the `definitions` in force. It is not retried after
+    /// an abort, because the caller must first ask the nodes that have started since.
+    pub fn propose_upgrade(
+        &mut self,
+        now: MonotonicTime,
+        definitions: String,
+        upgrade: LevelUpgrade,
+    ) -> Result<Vec<OwnershipEffect>, ProposeError> {
+        let change = ControlChange::Definitions { definitions, start_offsets: OffsetVector::default() };
+        let upgrade = Some(upgrade);
+        self.begin_proposal(now, PendingProposal { change, after: self.index(), overridden: false, upgrade, due: now })
+    }
+
+    fn begin_proposal(
+        &mut self,
+        now: MonotonicTime,
+        proposal: PendingProposal,
+    ) -> Result<Vec<OwnershipEffect>, ProposeError> {
         if !self.is_running() {
             return Err(ProposeError::NotRunning);
         }
         if self.proposal.is_some() {
             return Err(ProposeError::Busy);
         }
-        self.proposal = Some(PendingProposal { change, after: self.index(), overridden, due: now });
+        self.proposal = Some(proposal);
         Ok(self.tick(now))
     }
 

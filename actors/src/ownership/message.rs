@@ -1,6 +1,7 @@
 //! The messages of protocols B and C. They may be lost, duplicated or delayed: each is either repeated or only a hint,
 //! and none decides ownership (law 5).
 
+use featuregrid_protocol::control::ActivationPoint;
 use featuregrid_protocol::ids::{ControlIndex, Epoch};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
@@ -48,4 +49,6 @@ pub enum OwnershipMessage {
         /// The source's epoch.
         epoch: Epoch,
     },
+    /// Replaces [`Self::Report`] from format level 2 on.
+    ReportAt { index: ControlIndex, frontier: ActivationPoint },
 }

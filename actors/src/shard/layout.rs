@@ -52,6 +52,8 @@ pub(crate) struct FeatureLayout {
     /// The baseline window of an anomaly feature.
     pub(crate) baseline: Option<WindowAccess>,
     pub(crate) answer: AnswerSpec,
+    /// Values at earlier evaluation times have partial coverage.
+    pub(crate) whole_from: Timestamp,
 }
 
 /// A window that a feature reads.
@@ -76,7 +78,7 @@ impl PlanLayout {
             let source = plan.source_of(view);
             shapes.extend((0..view.ladders.len()).map(|ladder| LadderShape::new(source, view, ladder)));
             places.extend((0..view.ladders.len()).map(|ladder| (view.id, ladder as u16)));
-            let features = features(view, &shapes[first..]);
+            let features = features(&plan, view, &shapes[first..]);
             let id = view.id;
             let source = view.source;
             let max_age = view.max_age;
@@ -142,7 +144,7 @@ fn dependencies(view: &ViewPlan) -> Vec<Vec<usize>> {
     dependencies
 }
 
-fn features(view: &ViewPlan, shapes: &[LadderShape]) -> Vec<FeatureLayout> {
+fn features(plan: &Plan, view: &ViewPlan, shapes: &[LadderShape]) -> Vec<FeatureLayout> {
     let layout = |feature: &featuregrid_protocol::plan::FeaturePlan| {
         let column = view.ladders[feature.ladder].columns[feature.column];
         let items = view.measures[column.measure].items();
@@ -178,8 +180,8 @@ fn features(view: &ViewPlan, shapes: &[LadderShape]) -> Vec<FeatureLayout> {
                     (ResultType::Scalar(of), Some(constant)) => Some(aggregate::default(of, constant)),
                     _ => None,
                 },
-                partial_coverage: column.since.0 > 0,
             },
+            whole_from: plan.whole_from(view, feature),
         }
     };
     view.features.iter().map(layout).collect()

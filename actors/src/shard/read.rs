@@ -119,9 +119,10 @@ impl Shard {
         let absent = if evaluation_time.is_none() { ValueStatus::OutOfRange } else { ValueStatus::NotFound };
         let is_outside =
             found.is_some_and(|evaluation_time| self.is_outside_max_age(at, &layout, plan, evaluation_time));
+        let time = evaluation_time.map_or_else(|| nominal_time(as_of), |evaluation_time| evaluation_time.at);
         let of_feature = |shard: &Self, feature: &FeatureLayout| match found {
-            None => feature.answer.null_with_status(absent),
-            Some(_) => shard.reading(&layout, plan, feature, before),
+            None => feature.null_with_status(absent, time),
+            Some(_) => shard.reading(&layout, plan, feature, time, before),
         };
         let mut readings = Vec::with_capacity(results.len());
         for result in results {
@@ -135,7 +136,7 @@ impl Shard {
         }
         let shown = match evaluation_time {
             Some(evaluation_time) => EvaluationTime { edge: plan.edge(evaluation_time, before), ..evaluation_time },
-            None => EvaluationTime { at: nominal_time(as_of), edge: EdgePrecision::Exact },
+            None => EvaluationTime { at: time, edge: EdgePrecision::Exact },
         };
         Some(ViewReading {
             evaluation_time: shown.at,
@@ -301,10 +302,11 @@ impl Shard {
         layout: &PlanLayout,
         view: &ViewLayout,
         feature: &FeatureLayout,
+        evaluation_time: Timestamp,
         before: Option<EvaluationTime>,
     ) -> FeatureReading {
         if feature.shift == WindowShift::Current && before.is_none() {
-            return feature.answer.null_with_status(ValueStatus::OutOfRange);
+            return feature.null_with_status(ValueStatus::OutOfRange, evaluation_time);
         }
         let shape = &layout.shapes[view.ladders.start + feature.ladder];
         let seen = |access: &WindowAccess| &self.scratch.window_results[access.group];
@@ -325,9 +327,16 @@ impl Shard {
                 answer(&feature.answer, &rows, collected.as_deref(), head)
             }
         };
-        reading.partial_coverage |= is_cut;
+        reading.partial_coverage = is_cut | (evaluation_time < feature.whole_from);
         reading.rounded = rounded;
         reading
+    }
+}
+
+impl FeatureLayout {
+    fn null_with_status(&self, status: ValueStatus, evaluation_time: Timestamp) -> FeatureReading {
+        let partial_coverage = evaluation_time < self.whole_from;
+        FeatureReading { value: Value::Null, status, inexact_input: false, partial_coverage, rounded: false }
     }
 }
 

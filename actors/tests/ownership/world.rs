@@ -263,7 +263,7 @@ impl EngineTestWorld {
         }
         if let Some(index) = self.nodes[node].holding.take() {
             let frontier = self.nodes[node].next.clone();
-            let effects = self.nodes[node].engine.on_held(clock, index, frontier);
+            let effects = self.nodes[node].engine.on_held(clock, index, frontier.into());
             self.perform(node, effects);
         }
         // Provisional processing continues until the new incarnation restores, unless the node has lost its state.
@@ -380,7 +380,8 @@ impl EngineTestWorld {
                     self.perform(node, effects);
                 }
                 OwnershipEffect::Hold { index } => self.nodes[node].holding = Some(index),
-                OwnershipEffect::Activate { entry, at } => {
+                OwnershipEffect::Activate { entry, at, .. } => {
+                    let at = at.offsets;
                     self.nodes[node].active.insert(entry.index, at.clone());
                     if entry.index > ControlIndex(0) {
                         self.check_decision(entry.index, ControlDecision::Active(at));
@@ -440,6 +441,7 @@ impl EngineTestWorld {
         if let ControlDecision::Active(at) = &decision {
             let earlier = self.decisions.range(..index).filter_map(|(_, decision)| match decision {
                 ControlDecision::Active(at) => Some(at),
+                ControlDecision::ActiveAt { at, .. } => Some(&at.offsets),
                 ControlDecision::Aborted => None,
             });
             if earlier.clone().any(|earlier| !at.covers(earlier)) {

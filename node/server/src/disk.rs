@@ -5,6 +5,7 @@
 //! DIR/log.redb           the embedded log, without Kafka
 //! DIR/dead_letters.redb  dead-letter records
 //! DIR/parts.redb         the snapshot cache, with a remote object store
+//! DIR/definitions.hash   identifies the definitions file of the last start
 //! (unnamed files)        evicted entities, for the lifetime of the process
 //! DIR/objects/           the default object store: control log, start offsets, leases, manifests
 //! ```
@@ -121,6 +122,11 @@ impl DataDir {
     #[must_use]
     pub fn dead_letters(&self) -> PathBuf {
         self.path("dead_letters.redb")
+    }
+
+    #[must_use]
+    pub fn definitions_hash(&self) -> PathBuf {
+        self.path("definitions.hash")
     }
 
     /// Free disk space plus the size of the existing snapshot cache, in bytes.

@@ -16,6 +16,7 @@ mod push;
 mod response;
 mod service;
 mod requested;
+mod upgrade;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

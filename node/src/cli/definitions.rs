@@ -1,20 +1,24 @@
-//! `featuregrid validate`, `plan` and `schema`: check definitions and report their memory cost without a node.
+//! `featuregrid validate`, `plan` and `schema`: check definitions and report their memory cost.
 //! `largest_entity` prints the size bound of an entity.
 
 mod largest_entity;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
-use featuregrid_protocol::definition;
+use featuregrid_protocol::definition::{self, ChangeRefusal};
 use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
 use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::wire::v1::Description;
+use featuregrid_protocol::wire::v1::GetDefinitionsRequest;
 use featuregrid_server::files;
 use serde_json::json;
 
+use super::client;
 use super::output::{OutputFormat, say, table};
 
 /// `featuregrid validate`
@@ -30,10 +34,14 @@ pub(super) struct ValidateArguments {
 /// `featuregrid plan`
 #[derive(Debug, clap::Args)]
 pub(super) struct PlanArguments {
-    /// Definitions file in use (YAML).
-    old: PathBuf,
+    /// Definitions file in use (YAML); or, without NEW, the new file, which is compared with the running cluster.
+    #[arg(value_name = "FILE")]
+    first: PathBuf,
     /// New definitions file.
-    new: PathBuf,
+    new: Option<PathBuf>,
+    /// Address of any node of the cluster.
+    #[arg(long, default_value = super::ADDRESS, conflicts_with = "new")]
+    address: String,
     /// Output format.
     #[arg(short, long, visible_alias = "report", value_enum, default_value = "table")]
     output: OutputFormat,
@@ -41,7 +49,7 @@ pub(super) struct PlanArguments {
 
 /// Exit code 0 only if the definitions can be used.
 pub(super) fn validate(arguments: &ValidateArguments) -> anyhow::Result<ExitCode> {
-    match compile(&arguments.definitions, None)? {
+    match compile(&arguments.definitions)? {
         Ok(plan) => match arguments.output {
             OutputFormat::Json => say!("{}", as_json(&plan)),
             OutputFormat::Table => show(&plan),
@@ -52,14 +60,21 @@ pub(super) fn validate(arguments: &ValidateArguments) -> anyhow::Result<ExitCode
 }
 
 /// Exit code 0 only if the change is possible.
-pub(super) fn plan(arguments: &PlanArguments) -> anyhow::Result<ExitCode> {
-    let old = match compile(&arguments.old, None)? {
-        Ok(plan) => plan,
-        Err(mistakes) => return Ok(print_errors(&mistakes, "possible", arguments.output)),
+pub(super) async fn plan(arguments: PlanArguments) -> anyhow::Result<ExitCode> {
+    let path = arguments.new.as_ref().unwrap_or(&arguments.first);
+    let text = files::definitions(path)?;
+    let (old, level) = match arguments.new {
+        None => running(&arguments.address).await?,
+        Some(_) => match compile(&arguments.first)? {
+            Ok(plan) => (plan, FormatLevel::NEWEST),
+            Err(mistakes) => return Ok(print_errors(&mistakes, "possible", arguments.output)),
+        },
     };
-    let new = match compile(&arguments.new, Some(&old))? {
+    let new = match definition::compile_change(&text, &path.display().to_string(), &old, level) {
         Ok(plan) => plan,
-        Err(mistakes) => return Ok(print_errors(&mistakes, "possible", arguments.output)),
+        Err(ChangeRefusal::Invalid(mistakes) | ChangeRefusal::NewSource(mistakes)) => {
+            return Ok(print_errors(&mistakes, "possible", arguments.output));
+        }
     };
     let changes = definition::changes(&old, &new);
     let memory = memory(&old, &new);
@@ -106,10 +121,20 @@ pub(super) fn schema() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn compile(path: &Path, previous: Option<&Plan>) -> anyhow::Result<Result<Plan, DefinitionErrors>> {
+fn compile(path: &Path) -> anyhow::Result<Result<Plan, DefinitionErrors>> {
     let text = files::definitions(path)?;
-    let index = ControlIndex(u64::from(previous.is_some()));
-    Ok(definition::compile(&text, &path.display().to_string(), previous, index))
+    Ok(definition::compile(&text, &path.display().to_string(), None, ControlIndex(0)))
+}
+
+/// The plan and format level of a cluster. The plan depends on all earlier versions, not only on the last text.
+async fn running(address: &str) -> anyhow::Result<(Plan, FormatLevel)> {
+    let mut client = client::admin(address, Duration::ZERO).await?;
+    let reply = match client.get_definitions(GetDefinitionsRequest {}).await {
+        Ok(reply) => reply.into_inner(),
+        Err(status) => anyhow::bail!("{address}: {}", status.message()),
+    };
+    let history = featuregrid_lab::load::definitions::history(&reply.versions)?;
+    Ok((Plan::clone(&history.latest().plan), FormatLevel(reply.format_level).max(FormatLevel::ONE)))
 }
 
 fn print_errors(mistakes: &DefinitionErrors, result_key: &str, output: OutputFormat) -> ExitCode {
@@ -148,6 +173,7 @@ fn as_json(plan: &Plan) -> serde_json::Value {
             "request": request.collect::<Vec<_>>(), "name": view.name, "entity": view.entity, "keys": key_names(view), "source": plan.source_of(view).name,
             "features": view.results().count(), "tiles": largest.tiles(), "largest_entity_bytes": largest.bytes(),
             "largest_entity": largest_entity::as_json(plan, view),
+            "column_ids": view.measures.iter().map(|measure| format!("{:016x}", measure.id.0)).collect::<Vec<_>>(),
         })
     });
     let services = plan.services.iter().map(|service| json!({"name": service.name, "features": service.results.len()}));

@@ -1,5 +1,7 @@
 //! `featuregrid status`: prints the ingest progress, state size and accounting of a running node.
 
+mod definitions;
+
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -64,7 +66,8 @@ fn as_json(state: &GetStatusResponse) -> serde_json::Value {
     json!({
         "project": state.project, "control_index": state.control_index, "accounting": accounting(state),
         "partitions": partitions.collect::<Vec<_>>(), "views": views.collect::<Vec<_>>(), "ranges": state.ranges,
-        "held_ranges": state.held_ranges,
+        "held_ranges": state.held_ranges, "format_level": definitions::format_level(state),
+        "partial_features": definitions::partial_as_json(&state.partial_features),
         "obstacles": state.obstacles.iter().map(obstacle_as_json).collect::<Vec<_>>(),
         "keys": state.keys, "state_bytes": state.state_bytes, "memory_budget_bytes": state.memory_budget_bytes,
         "passivated_keys": state.passivated_keys, "passivated_bytes": state.passivated_bytes,
@@ -208,6 +211,7 @@ fn show(state: &GetStatusResponse) {
     if let (Some(p50), Some(p99)) = (state.freshness_micros_p50, state.freshness_micros_p99) {
         say!("freshness p50 {:.1} ms, p99 {:.1} ms", p50 as f64 / 1000.0, p99 as f64 / 1000.0);
     }
+    say!("{}", definitions::level_line(state));
     if let Some(store) = &state.store {
         say!("{}", store_line(store));
     }
@@ -258,6 +262,7 @@ fn show(state: &GetStatusResponse) {
         &["view", "rows", "applied", "duplicate", "rejected"],
         &state.views.iter().map(row).collect::<Vec<Vec<String>>>(),
     );
+    definitions::show_partial(&state.partial_features);
 }
 
 #[cfg(test)]

@@ -90,6 +90,7 @@ def test_client_follows_changed_definitions(tmp_path: Path) -> None:
     changed.write_text(DEFINITIONS.read_text().replace("[user_id, merchant_id]", "[merchant_id, user_id]"))
     with serve(DEFINITIONS, tmp_path) as address, fg.Client(address, timeout=PATIENCE) as client:
         event = payment()
+        client.push("payments", payment())
         client.get("pair_visits", event)
         command("apply", changed, "--address", address)
         client.push("payments", event)

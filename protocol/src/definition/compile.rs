@@ -54,7 +54,8 @@ pub(super) fn plan(
     });
     let views: Vec<_> = views.collect();
     let services = draft.services.iter().map(|service| service::resolve(service, &views, errors)).collect();
-    Some(Plan { index, project: draft.project.as_ref()?.value.clone(), sources, views, services })
+    let coverage = previous.map(|previous| previous.coverage.clone()).unwrap_or_default();
+    Some(Plan { index, project: draft.project.as_ref()?.value.clone(), sources, views, services, coverage })
 }
 
 /// Orders sources by id: existing sources keep their index, new ones follow by name. An invalid or removed source is

@@ -12,6 +12,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 
 use crate::ReferenceError;
+use crate::coverage::is_partial;
 use crate::derived;
 use crate::feature;
 use crate::fold::ReferenceFold;
@@ -202,8 +203,8 @@ impl<'a> ReferenceState<'a> {
         let source = &self.plan.sources[usize::from(view.source.0)];
         // Without compaction, no evaluation time is out of range or rounded.
         let t_max = if is_exact { Timestamp::MIN } else { self.t_max(view.source) };
-        let without_value = |status| {
-            let partial = view.features.iter().map(|feature| is_partial(view, feature));
+        let without_value = |status, t| {
+            let partial = view.features.iter().map(|feature| is_partial(self.plan, view, feature, t));
             with_derived(view, partial.map(|partial| without_value(status, partial)).collect(), request_values)
         };
         let requested = requested(&ladders, as_of, source.max_skew);
@@ -213,7 +214,7 @@ impl<'a> ReferenceState<'a> {
             return Ok(ReferenceAnswer {
                 evaluation_time,
                 edge: EdgePrecision::Exact,
-                readings: without_value(ValueStatus::OutOfRange),
+                readings: without_value(ValueStatus::OutOfRange, evaluation_time),
             });
         }
         let raw_for = limits::SLACK_EXACT.min(source.slack);
@@ -242,7 +243,7 @@ impl<'a> ReferenceState<'a> {
             return Ok(ReferenceAnswer {
                 evaluation_time,
                 edge: shown_edge,
-                readings: without_value(ValueStatus::NotFound),
+                readings: without_value(ValueStatus::NotFound, evaluation_time),
             });
         };
         // Only tiles are known at a rounded evaluation time, so the maximum age is not checked.
@@ -268,9 +269,10 @@ impl<'a> ReferenceState<'a> {
         let readings = view.features.iter().map(|feature| {
             let rows = ladders.get(feature.ladder).map_or(&[][..], Vec::as_slice);
             let baseline = feature.operator.baseline().and_then(|baseline| bounds(feature, baseline.window));
+            let partial = is_partial(self.plan, view, feature, evaluation_time);
             let reading = match bounds(feature, feature.window) {
-                None => self::without_value(ValueStatus::OutOfRange, is_partial(view, feature)),
-                Some(own) => self.feature(view, feature, rows, own, baseline),
+                None => self::without_value(ValueStatus::OutOfRange, partial),
+                Some(own) => self.feature(view, feature, rows, own, baseline, partial),
             };
             defaulted(reading, feature)
         });
@@ -308,6 +310,7 @@ impl<'a> ReferenceState<'a> {
         rows: &[&ReferenceRow],
         own: WindowBounds,
         baseline: Option<WindowBounds>,
+        partial: bool,
     ) -> FeatureReading {
         let column = view.ladders[feature.ladder].columns[feature.column];
         let measure = &view.measures[column.measure];
@@ -318,13 +321,18 @@ impl<'a> ReferenceState<'a> {
                 .collect()
         };
         let reaches = || [own].into_iter().chain(baseline);
+        // Implied by `partial` if the rule for coverage is sound. If it is not, the product's flag differs.
+        let lacks_row = |WindowBounds { start, end, .. }: WindowBounds| {
+            column.since > ControlIndex(0)
+                && rows.iter().any(|row| start <= row.ts && row.ts < end && !self.follows(row, column.since))
+        };
         let query = feature::FeatureQuery {
             operator: feature.operator,
             items: measure.items(),
             window: feature.window,
             end: own.end,
             baseline: baseline.map_or((own.end, Vec::new()), |baseline| (baseline.end, inputs(baseline))),
-            partial_coverage: is_partial(view, feature) || reaches().any(|reach| reach.is_truncated),
+            partial_coverage: partial || reaches().any(|reach| reach.is_truncated || lacks_row(reach)),
             rounded: reaches().any(|reach| reach.rounded),
         };
         feature::answer(&query, inputs(own))
@@ -340,11 +348,6 @@ fn requested(ladders: &[Vec<&ReferenceRow>], as_of: ReferenceAsOf, max_skew: Spa
             _ => clock,
         },
     }
-}
-
-/// Whether a feature's column began at an activation, so that earlier rows are not in it.
-fn is_partial(view: &ViewPlan, feature: &FeaturePlan) -> bool {
-    view.ladders[feature.ladder].columns[feature.column].since > ControlIndex(0)
 }
 
 /// Appends the derived features to the readings.

@@ -34,6 +34,7 @@ mod feature;
 mod calendar;
 mod session;
 mod window;
+mod coverage;
 mod derived;
 pub mod expression;
 mod cut;

@@ -28,11 +28,12 @@ impl SimInvariant for DecisionsAgree {
                 {
                     return Err(format!("{index}: {before:?} became {decision:?}"));
                 }
-                if let ControlDecision::Active(at) = decision {
+                if let Some((_, point)) = decision.activation() {
+                    let at = point.offsets;
                     if !at.covers(&self.at) {
                         return Err(format!("{index}: A fell from {:?} to {at:?}", self.at));
                     }
-                    self.at = at.clone();
+                    self.at = at;
                 }
                 Ok(())
             }

@@ -7,7 +7,7 @@ use crate::environment::net::{MessageClass, NetRuleAction};
 use crate::environment::store::{StoreRuleAction, WriteClass};
 use crate::plan::{RunPlan, SimFaultKind};
 
-/// One scenario per trace.
+/// At least one scenario per trace.
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         name: "b1_decision_lands_late",
@@ -62,6 +62,18 @@ pub(super) const ALL: &[Scenario] = &[
         about: "the node that was ahead at one activation is dead at the next",
         mutations: &[Mutation::B9WithoutPrevious],
         expand: b9,
+    },
+    Scenario {
+        name: "b10_old_node_joins",
+        about: "a node of the previous release starts during an upgrade, which is repeated after it has gone",
+        mutations: &[Mutation::B10UnconfirmedNode],
+        expand: b10,
+    },
+    Scenario {
+        name: "upgrade_with_crash",
+        about: "a node dies during an upgrade, and definitions change before and after it",
+        mutations: &[],
+        expand: upgrade_with_crash,
     },
 ];
 
@@ -178,5 +190,34 @@ fn b9(seed: u64) -> RunPlan {
     draft.at(apply, SimFaultKind::Apply { node: 0 });
     draft.at(apply + 800, SimFaultKind::Crash { node: 1, for_ms: 20_000 });
     draft.at(apply + 5_000, SimFaultKind::Apply { node: 2 });
+    draft.finish()
+}
+
+fn b10(seed: u64) -> RunPlan {
+    let mut draft = RunPlanBuilder::script("b10_old_node_joins", seed, [0, 1, 2, 0], [0, 1]);
+    let old = draft.spare();
+    draft.plan().cluster.begins_at_level_one = true;
+    draft.plan().cluster.old_nodes = vec![old];
+    let upgrade = draft.jittered(6_000, "upgrade");
+    draft.from(upgrade - 100, 1_500, MessageClass::Report, 1, NetRuleAction::Drop);
+    draft.at(upgrade, SimFaultKind::Upgrade { node: 0 });
+    draft.at(upgrade + 150, SimFaultKind::Join { node: old });
+    draft.at(9_000, SimFaultKind::Upgrade { node: 1 });
+    draft.at(10_000, SimFaultKind::Crash { node: old, for_ms: 16_000 });
+    draft.at(18_000, SimFaultKind::Upgrade { node: 2 });
+    draft.at(21_000, SimFaultKind::Apply { node: 0 });
+    draft.finish()
+}
+
+fn upgrade_with_crash(seed: u64) -> RunPlan {
+    let mut draft = RunPlanBuilder::script("upgrade_with_crash", seed, [0, 1, 2, 0], [0, 1]);
+    draft.plan().cluster.begins_at_level_one = true;
+    draft.plan().cluster.snapshot_ms = 1_500;
+    draft.at(4_000, SimFaultKind::Apply { node: 1 });
+    draft.at(8_000, SimFaultKind::Upgrade { node: 0 });
+    let crash = draft.jittered(8_000, "crash");
+    draft.at(crash, SimFaultKind::Crash { node: (seed % 3) as u32, for_ms: 2_000 });
+    draft.at(17_000, SimFaultKind::Upgrade { node: 1 });
+    draft.at(20_000, SimFaultKind::Apply { node: 2 });
     draft.finish()
 }

@@ -93,7 +93,14 @@ pub fn draw(random: &mut RandomStream, extent: &CaseParameters) -> Vec<Arc<Plan>
             features: Vec::new(),
         });
     }
-    let mut plan = Plan { index: ControlIndex(0), project: "p".into(), sources, views, services: Vec::new() };
+    let mut plan = Plan {
+        index: ControlIndex(0),
+        project: "p".into(),
+        sources,
+        views,
+        services: Vec::new(),
+        coverage: Vec::new(),
+    };
     let mut plans = Vec::new();
     for index in 0..3 {
         plan.index = ControlIndex(index);

@@ -64,6 +64,7 @@ impl SimWorld<'_, '_> {
                 ends = Some(for_ms);
             }
             SimFaultKind::Apply { node } => self.apply_next(NodeId(*node)),
+            SimFaultKind::Upgrade { node } => self.upgrade(NodeId(*node)),
             SimFaultKind::Move { range, to } => {
                 let ranges = RangeId::split_evenly(self.plan.cluster.ranges);
                 if let Some(range) = ranges.get(*range as usize) {

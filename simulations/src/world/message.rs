@@ -44,9 +44,9 @@ impl SimMessage {
     pub fn class(&self) -> MessageClass {
         match self {
             Self::Ownership { message, .. } => match message {
-                ownership::OwnershipMessage::PollControlLog { .. } | ownership::OwnershipMessage::Report { .. } => {
-                    MessageClass::Report
-                }
+                ownership::OwnershipMessage::PollControlLog { .. }
+                | ownership::OwnershipMessage::Report { .. }
+                | ownership::OwnershipMessage::ReportAt { .. } => MessageClass::Report,
                 _ => MessageClass::Move,
             },
             Self::ToReader(ToReader::Subscribe(_) | ToReader::Unsubscribe(_)) => MessageClass::Subscribe,

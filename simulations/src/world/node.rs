@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use featuregrid_actors::feed::receiver::FeedReceiver;
 use featuregrid_actors::ownership::ProgressSource;
-use featuregrid_actors::ownership::control::ActivationHistory;
+use featuregrid_actors::ownership::control::{ActivationHistory, LevelUpgrade};
 use featuregrid_actors::ownership::engine::OwnershipEngine;
 use featuregrid_actors::ownership::garbage::GarbageSettings;
 use featuregrid_actors::ports::{MonotonicTime, StoreReply, StoreRequest};
@@ -229,6 +229,13 @@ impl SimNode {
             {
                 context.actions.push(SimAction::Output(*range, manifest.epoch));
             }
+        }
+    }
+
+    /// Makes one attempt to raise the format level, unless the node is starting or has another proposal.
+    pub fn upgrade(&mut self, context: &mut SimNodeContext<'_>, definitions: String, upgrade: LevelUpgrade) {
+        if let Ok(effects) = self.engine.propose_upgrade(context.mono, definitions, upgrade) {
+            self.perform(context, effects);
         }
     }
 

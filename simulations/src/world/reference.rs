@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_oracle::{ReferenceAnswer, ReferenceAsOf, ReferenceError, ReferenceModel, ReferenceRecord};
-use featuregrid_protocol::ids::{ControlIndex, PartitionId};
+use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, PartitionCounters};
 use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::time::Timestamp;
 
 use super::log::SimLogRecord;
 
@@ -45,6 +46,12 @@ impl ReferenceAdapter {
     #[must_use]
     pub fn plan(&self, index: ControlIndex) -> Option<&Arc<Plan>> {
         self.plans.get(&index)
+    }
+
+    /// The maximum event time of a source before `v`; `None` before genesis.
+    pub fn max_event_time(&mut self, source: SourceId, v: &OffsetVector) -> Option<Timestamp> {
+        let index = self.latest()?.index;
+        Some(self.reference.state_at(index, v).ok()?.t_max(source))
     }
 
     /// The expected result of a read.

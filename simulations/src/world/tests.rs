@@ -34,6 +34,16 @@ fn invariants_hold_in_every_scenario() {
     }
 }
 
+#[test]
+fn format_level_rises_despite_an_old_node_or_a_crash() {
+    for (name, seed) in [("b10_old_node_joins", 1), ("upgrade_with_crash", 1), ("upgrade_with_crash", 3)] {
+        let run = super::run(&(scenarios::find(name).unwrap().expand)(seed), None);
+        assert_eq!(run.violation, None, "{name} {seed}");
+        assert_eq!(run.marks.get("upgrades"), Some(&1), "{name} {seed}");
+        assert!(run.marks.contains_key("known_maxima"), "{name} {seed}");
+    }
+}
+
 /// Seeds that found bugs in earlier versions of the protocols.
 #[test]
 fn regression_seeds_pass() {

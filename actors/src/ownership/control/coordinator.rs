@@ -7,13 +7,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use featuregrid_protocol::control::{ControlDecision, ControlEntry};
+use featuregrid_protocol::control::{ActivationPoint, ControlDecision, ControlEntry};
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation};
 use featuregrid_protocol::lease::{Lease, LeaseState};
 use featuregrid_protocol::limits::HOLD_MAX;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::mutations::{Mutation, enabled};
-use featuregrid_protocol::position::{OffsetVector, offsets};
 use featuregrid_protocol::range::RangeId;
 
 use super::participant::{decode_or_report, encode_or_report};
@@ -27,11 +27,23 @@ pub struct ControlProposal {
     /// The entry; its index is the first free one.
     pub entry: ControlEntry,
     /// The latest active entry and its activation offsets.
-    pub active: (ControlIndex, OffsetVector),
+    pub active: (ControlIndex, ActivationPoint),
+    /// The format level in force.
+    pub level: FormatLevel,
+    pub upgrade: Option<LevelUpgrade>,
     /// All ranges of the cluster.
     pub ranges: Vec<RangeId>,
     /// Operator override: accept manifests with an older index, for example because a partition is halted.
     pub overridden: bool,
+}
+
+/// Raises the format level with an entry. Only its decision names the new level, so an aborted attempt leaves nothing
+/// that the previous release cannot read.
+#[derive(Clone, Debug)]
+pub struct LevelUpgrade {
+    pub to: FormatLevel,
+    /// The incarnations that are known to read that level.
+    pub confirmed: BTreeSet<Incarnation>,
 }
 
 /// Drives one proposal to its outcome.
@@ -44,7 +56,7 @@ pub struct ControlCoordinator {
     listed: BTreeSet<Incarnation>,
     /// The subset of `listed` that must report.
     expected: BTreeSet<Incarnation>,
-    reports: BTreeMap<Incarnation, OffsetVector>,
+    reports: BTreeMap<Incarnation, ActivationPoint>,
 }
 
 #[derive(Clone, Debug)]
@@ -104,6 +116,12 @@ impl ControlCoordinator {
         }
     }
 
+    /// The incarnations with an active lease that have not reported.
+    #[must_use]
+    pub fn unreported(&self) -> Vec<Incarnation> {
+        self.expected.iter().filter(|incarnation| !self.reports.contains_key(incarnation)).copied().collect()
+    }
+
     /// Records the offsets that a held node has sent or applied. Only its first report counts, since it cannot advance
     /// during the hold.
     pub fn report(
@@ -111,7 +129,7 @@ impl ControlCoordinator {
         now: MonotonicTime,
         from: Incarnation,
         index: ControlIndex,
-        frontier: OffsetVector,
+        frontier: ActivationPoint,
         out: &mut Vec<OwnershipEffect>,
     ) {
         if index == self.index() {
@@ -249,15 +267,24 @@ impl ControlCoordinator {
         if !manifests.values().filter_map(|manifest| manifest.owner).all(|owner| held(&owner)) {
             return ControlDecision::Aborted;
         }
-        let mut at = OffsetVector::default();
+        let mut level = self.proposal.level;
+        if let Some(LevelUpgrade { to, confirmed }) = &self.proposal.upgrade {
+            // A node that cannot read the decision would be held for ever, and would keep its ranges.
+            let are_confirmed = self.expected.is_subset(confirmed) && joined.is_subset(confirmed);
+            if !are_confirmed && !enabled(Mutation::B10UnconfirmedNode) {
+                return ControlDecision::Aborted;
+            }
+            level = level.max(*to);
+        }
+        let mut at = ActivationPoint::default();
         self.reports.values().for_each(|frontier| at.raise(frontier));
         if !enabled(Mutation::B5DeadOwnerAhead) {
-            manifests.values().for_each(|manifest| at.raise(&offsets(&manifest.positions)));
+            manifests.values().for_each(|manifest| at.raise(&ActivationPoint::furthest(&manifest.positions)));
         }
         if !enabled(Mutation::B9WithoutPrevious) {
             at.raise(&self.proposal.active.1);
         }
-        ControlDecision::Active(at)
+        ControlDecision::active(level, at)
     }
 
     fn decide(&self, decision: ControlDecision, out: &mut Vec<OwnershipEffect>) -> Option<CoordinatorPhase> {

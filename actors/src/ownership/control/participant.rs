@@ -4,7 +4,8 @@
 //! Invariant: only the object `n.decision` ends a hold (trace B1), so all nodes end it with the same decision.
 
 use featuregrid_protocol::codec::{self, CodecError};
-use featuregrid_protocol::control::{ControlChange, ControlDecision, ControlEntry};
+use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlDecision, ControlEntry};
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, Offset, PartitionId};
 use featuregrid_protocol::limits::{CONTROL_POLL_EVERY, HOLD_MAX, REPORT_EVERY};
 use featuregrid_protocol::mutations::{Mutation, enabled};
@@ -27,7 +28,8 @@ pub struct ControlParticipant {
     creating: Option<ConditionalWrite>,
     /// The first entry without a known decision.
     next: ControlIndex,
-    active: Option<(ControlIndex, OffsetVector)>,
+    active: Option<(ControlIndex, ActivationPoint)>,
+    level: FormatLevel,
     genesis_layout: Option<(u32, OffsetVector)>,
     state: ParticipantState,
     caught_up: bool,
@@ -52,7 +54,7 @@ struct Hold {
     /// The offsets that the node must not pass; set once the data path has stopped.
     frontier: Option<OffsetVector>,
     /// The offsets reported to the coordinator.
-    report: OffsetVector,
+    report: ActivationPoint,
     report_due: MonotonicTime,
     abort: Option<ConditionalWrite>,
     /// Whether the node ignores the hold: the mutations of traces B1 and B4.
@@ -71,6 +73,7 @@ impl ControlParticipant {
             creating: None,
             next: ControlIndex(0),
             active: None,
+            level: FormatLevel::ONE,
             genesis_layout: None,
             state: ParticipantState::Watching,
             caught_up: false,
@@ -93,8 +96,14 @@ impl ControlParticipant {
 
     /// The latest active entry and its activation offsets.
     #[must_use]
-    pub fn active(&self) -> Option<&(ControlIndex, OffsetVector)> {
+    pub fn active(&self) -> Option<&(ControlIndex, ActivationPoint)> {
         self.active.as_ref()
+    }
+
+    /// The format level in force.
+    #[must_use]
+    pub fn level(&self) -> FormatLevel {
+        self.level
     }
 
     /// The number of ranges and their start offsets, as fixed by genesis.
@@ -133,7 +142,7 @@ impl ControlParticipant {
         &mut self,
         now: MonotonicTime,
         index: ControlIndex,
-        frontier: OffsetVector,
+        frontier: ActivationPoint,
         out: &mut Vec<OwnershipEffect>,
     ) {
         if let ParticipantState::Holding(hold) = &mut self.state
@@ -142,9 +151,9 @@ impl ControlParticipant {
         {
             hold.report = frontier.clone();
             if enabled(Mutation::B2ReportsLargest) {
-                hold.report.0.values_mut().for_each(|next| *next = next.saturating_sub(1));
+                hold.report.offsets.0.values_mut().for_each(|next| *next = next.saturating_sub(1));
             }
-            hold.frontier = Some(frontier);
+            hold.frontier = Some(frontier.offsets);
         }
         self.advance(now, out);
     }
@@ -161,7 +170,11 @@ impl ControlParticipant {
         if let ParticipantState::Holding(hold) = &mut self.state {
             if hold.frontier.is_some() && hold.report_due <= now {
                 hold.report_due = now + REPORT_EVERY;
-                let message = OwnershipMessage::Report { index: hold.entry.index, frontier: hold.report.clone() };
+                let index = hold.entry.index;
+                let message = match self.level {
+                    FormatLevel::ONE => OwnershipMessage::Report { index, frontier: hold.report.offsets.clone() },
+                    _ => OwnershipMessage::ReportAt { index, frontier: hold.report.clone() },
+                };
                 out.push(OwnershipEffect::Send { to: hold.entry.coordinator, message });
             }
             if !hold.ignored && now - hold.since >= HOLD_MAX {
@@ -283,11 +296,13 @@ impl ControlParticipant {
     fn on_entry(&mut self, now: MonotonicTime, entry: ControlEntry, out: &mut Vec<OwnershipEffect>) {
         match &entry.change {
             // Genesis needs no decision, because nothing ran before it.
-            ControlChange::Genesis { ranges, v0, .. } if entry.index == ControlIndex(0) => {
-                let at = v0.clone();
-                self.genesis_layout = Some((*ranges, at.clone()));
+            ControlChange::Genesis { ranges, v0, .. } | ControlChange::GenesisAt { ranges, v0, .. }
+                if entry.index == ControlIndex(0) =>
+            {
+                let decision = ControlDecision::active(entry.change.level(), ActivationPoint::start(v0.clone()));
+                self.genesis_layout = Some((*ranges, v0.clone()));
                 self.state = ParticipantState::Seen(entry);
-                self.apply_decision(now, ControlDecision::Active(at), out);
+                self.apply_decision(now, decision, out);
             }
             _ => self.state = ParticipantState::Seen(entry),
         }
@@ -303,7 +318,7 @@ impl ControlParticipant {
             entry,
             since: now,
             frontier: None,
-            report: OffsetVector::default(),
+            report: ActivationPoint::default(),
             report_due: now,
             abort: None,
             ignored,
@@ -319,11 +334,12 @@ impl ControlParticipant {
         self.next = ControlIndex(entry.index.0 + 1);
         self.reading = None;
         self.due = now;
-        match decision {
-            ControlDecision::Aborted => out.push(OwnershipEffect::Abort { index: entry.index }),
-            ControlDecision::Active(at) => {
+        match decision.activation() {
+            None => out.push(OwnershipEffect::Abort { index: entry.index }),
+            Some((level, at)) => {
+                self.level = level;
                 self.active = Some((entry.index, at.clone()));
-                out.push(OwnershipEffect::Activate { entry, at });
+                out.push(OwnershipEffect::Activate { entry, at, level });
             }
         }
     }

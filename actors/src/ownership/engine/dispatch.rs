@@ -174,6 +174,11 @@ impl OwnershipEngine {
             }
             OwnershipMessage::Report { index, frontier } => {
                 if let Some(coordinator) = &mut self.coordinator {
+                    coordinator.report(now, from, *index, frontier.clone().into(), out);
+                }
+            }
+            OwnershipMessage::ReportAt { index, frontier } => {
+                if let Some(coordinator) = &mut self.coordinator {
                     coordinator.report(now, from, *index, frontier.clone(), out);
                 }
             }
@@ -301,9 +306,14 @@ impl OwnershipEngine {
             coordinator.advance(now, out);
         }
         let Some(conclusion) = self.coordinator.as_ref().and_then(ControlCoordinator::outcome).cloned() else { return };
-        let index = self.coordinator.take().map(|coordinator| coordinator.index()).unwrap_or_default();
+        let Some(coordinator) = self.coordinator.take() else { return };
+        let index = coordinator.index();
+        self.unreported = coordinator.unreported();
+        let is_upgrade = self.proposal.as_ref().is_some_and(|proposed| proposed.upgrade.is_some());
         match &conclusion {
-            ProposalOutcome::Decided(ControlDecision::Active(_)) | ProposalOutcome::Superseded => self.proposal = None,
+            ProposalOutcome::Decided(ControlDecision::Active(_) | ControlDecision::ActiveAt { .. })
+            | ProposalOutcome::Superseded => self.proposal = None,
+            ProposalOutcome::Decided(ControlDecision::Aborted) if is_upgrade => self.proposal = None,
             ProposalOutcome::Decided(ControlDecision::Aborted) | ProposalOutcome::NotReady(_) => {
                 if let Some(proposed) = &mut self.proposal {
                     proposed.due = now + PROPOSE_RETRY_AFTER;
@@ -324,7 +334,14 @@ impl OwnershipEngine {
         let ranges = self.ranges();
         let overridden = proposed.overridden;
         self.coordinator = Some(ControlCoordinator::new(
-            ControlProposal { entry, active, ranges, overridden },
+            ControlProposal {
+                entry,
+                active,
+                level: participant.level(),
+                upgrade: proposed.upgrade,
+                ranges,
+                overridden,
+            },
             self.new_request_ids(),
         ));
     }

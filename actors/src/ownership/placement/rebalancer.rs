@@ -28,7 +28,7 @@ pub struct Rebalancer {
     changed: MonotonicTime,
     /// Departed members that may return, with their last state and departure time.
     absent: BTreeMap<NodeId, (PlacementMember, MonotonicTime)>,
-    /// Incarnations that block a claim and are not live members, and since when.
+    /// Incarnations that block a claim or a proposal and are not live members, and since when.
     unknown_blockers: BTreeMap<Incarnation, MonotonicTime>,
     /// Ranges without a known live owner, and since when.
     orphans: BTreeMap<RangeId, MonotonicTime>,
@@ -174,6 +174,8 @@ impl Rebalancer {
             }
         }
         let blocking = engine.ranges().into_iter().filter_map(|range| engine.ownership(range)?.blocked_by());
+        // A process that ended during its start has an active lease, although it never became a member.
+        let blocking = blocking.chain(engine.blocking_proposals());
         let blocking: Vec<Incarnation> =
             blocking.filter(|incarnation| incarnation.node != self.me && !self.is_alive(*incarnation)).collect();
         self.unknown_blockers.retain(|incarnation, _| blocking.contains(incarnation));

@@ -288,14 +288,7 @@ fn decayed(
 ) -> Value {
     let Some(decay) = feature.window.decay() else { return Value::Null };
     let total = weighed(Some(decay), end, rows, measure);
-    let plain = AnswerSpec {
-        operator: feature.operator,
-        items,
-        span: None,
-        decay: Some(decay),
-        default: None,
-        partial_coverage: false,
-    };
+    let plain = AnswerSpec { operator: feature.operator, items, span: None, decay: Some(decay), default: None };
     answer(&plain, &total, None, end).value
 }
 
@@ -340,7 +333,7 @@ fn collected(
     }
     let operator = feature.operator;
     let decay = feature.operator.decay(feature.window);
-    let plain = AnswerSpec { operator, items, span: None, decay, default: None, partial_coverage: false };
+    let plain = AnswerSpec { operator, items, span: None, decay, default: None };
     let counted = MeasureAccumulator { n: rows.len() as u64, ..MeasureAccumulator::default() };
     match baseline {
         Some(baseline) => compare_with_baseline(&plain, &counted, &collection, baseline),

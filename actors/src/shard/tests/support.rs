@@ -295,6 +295,7 @@ pub(super) fn plan(index: u64, source: SourcePlan, views: Vec<ViewPlan>) -> Arc<
         sources: vec![source],
         views,
         services: Vec::new(),
+        coverage: Vec::new(),
     })
 }
 

@@ -7,10 +7,11 @@ use anyhow::{Context, bail};
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::{CoverageStart, Plan};
 use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
-use featuregrid_protocol::wire::v1::{ActivationOffset, Definitions, GetDefinitionsRequest};
+use featuregrid_protocol::wire::v1::{self, ActivationOffset, Definitions, GetDefinitionsRequest};
 use featuregrid_server::tls::NodeDialer;
 use tonic::transport::Endpoint;
 
@@ -32,18 +33,29 @@ pub async fn fetch(dial: &NodeDialer, addresses: &[String]) -> anyhow::Result<Ac
     bail!("no node returns its definitions{why}")
 }
 
-fn history(versions: &[Definitions]) -> anyhow::Result<ActivationHistory> {
+/// Compiles the versions as the nodes did.
+pub fn history(versions: &[Definitions]) -> anyhow::Result<ActivationHistory> {
     let mut history = None::<ActivationHistory>;
     for version in versions {
         let index = ControlIndex(version.control_index);
         let previous = history.as_ref().map(|it| &*it.latest().plan);
-        let plan = Arc::new(definition::compile(&version.text, "definitions of the cluster", previous, index)?);
+        let plan = definition::compile(&version.text, "definitions of the cluster", previous, index)?;
+        let coverage = version.coverage.iter().filter_map(|start| coverage(&plan, start)).collect();
+        let plan = Arc::new(Plan { coverage, ..plan });
         match &mut history {
             Some(history) => history.activate(index, offsets(&plan, &version.at), plan),
             None => history = Some(ActivationHistory::new(plan)),
         }
     }
     history.context("the cluster has no definitions")
+}
+
+fn coverage(plan: &Plan, start: &v1::CoverageStart) -> Option<CoverageStart> {
+    Some(CoverageStart {
+        since: ControlIndex(start.control_index),
+        source: plan.source_id(&start.source)?,
+        newest_missing: start.newest_missing_micros.map_or(Timestamp::MIN, Timestamp),
+    })
 }
 
 fn offsets(plan: &Plan, at: &[ActivationOffset]) -> OffsetVector {

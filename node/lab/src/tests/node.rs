@@ -10,6 +10,7 @@ use featuregrid_protocol::key;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{Value, ValueStatus};
+use featuregrid_server::cluster::ownership::{ApplyError, RequestedChange};
 use featuregrid_server::disk::DataDir;
 use featuregrid_server::ingest::embedded::EmbeddedLog;
 use featuregrid_server::ingest::{EventLog, LogError, NewRecord, OpenLog};
@@ -170,9 +171,10 @@ async fn definitions_change_during_ingest() {
     let node = fixture.start(DEFINITIONS).await;
     let more = format!("{DEFINITIONS}      views: {{ count: true, where: type == \"view\", windows: [1h, 7d] }}\n");
     let mut before = OffsetVector::default();
+    let change = |text: &str, after| RequestedChange::Definitions { text: text.to_owned(), after: ControlIndex(after) };
     for index in 1..6 {
         let definitions = if index % 2 == 1 { more.as_str() } else { DEFINITIONS };
-        let applying = node.ownership.apply(definitions.to_owned(), TIMEOUT);
+        let applying = node.ownership.apply(change(definitions, index - 1), TIMEOUT);
         let appending = async {
             for _ in 0..20 {
                 fixture.append(50);
@@ -186,7 +188,8 @@ async fn definitions_change_during_ingest() {
         before = applied.at;
         assert_eq!(fixture.differing(&node).await, 0);
     }
-    let same = node.ownership.apply(more.clone(), TIMEOUT).await.unwrap();
+    assert_eq!(node.ownership.apply(change(DEFINITIONS, 4), TIMEOUT).await, Err(ApplyError::Superseded));
+    let same = node.ownership.apply(change(&more, 5), TIMEOUT).await.unwrap();
     assert_eq!(same.index, ControlIndex(5), "equal definitions are no change");
     let digest = fixture.digest(&node).await;
     node.stop().await;

@@ -6,11 +6,12 @@
 //! slow one delays no other.
 //!
 //! `event_loop` is the event loop and `cluster_view` its view of the cluster. `pending_apply` tracks a pending
-//! definitions change and `transfers` the transfers in progress.
+//! definitions change and `transfers` the transfers in progress. `start_file` decides whether a start applies its file.
 
 mod pending_apply;
 mod cluster_view;
 mod transfers;
+mod start_file;
 mod event_loop;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +27,7 @@ use featuregrid_actors::ownership::placement::Placement;
 use featuregrid_actors::ownership::{CommitError, EncodedSnapshot, LeaseLoss, OwnershipMessage, TransferError};
 use featuregrid_actors::ports::StoreReply;
 use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Incarnation, NodeId};
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::plan::Plan;
@@ -37,7 +39,9 @@ use tokio::sync::{oneshot, watch};
 
 pub use self::cluster_view::{ClusterView, SingleNode};
 use self::event_loop::OwnershipEventLoop;
-pub use self::pending_apply::{AppliedDefinitions, ApplyError};
+use self::pending_apply::PendingApply;
+pub use self::pending_apply::{AppliedDefinitions, ApplyError, RequestedChange};
+pub use self::start_file::LastStart;
 pub use self::transfers::TransferTracker;
 use crate::ingest::LogError;
 use crate::ingest::barrier::ReaderBarrier;
@@ -61,6 +65,10 @@ pub enum OwnershipTaskError {
     /// Something stored does not decode.
     #[error("stored object {0}: {1}; restore it from a copy of the object store, or start with a new one")]
     Damaged(String, String),
+    #[error(
+        "the cluster is at format level {0}, which this release cannot read; start this node with the release that ran `featuregrid upgrade`, or a later one"
+    )]
+    ReleaseTooOld(FormatLevel),
     /// The lease was lost during startup.
     #[error(
         "another process has taken over the lease of this node ({0:?}); stop that process, then start this one again"
@@ -96,6 +104,7 @@ pub struct OwnershipSettings {
     pub definitions: String,
     /// Name of the definitions file in error messages.
     pub file: String,
+    pub last_start: Option<LastStart>,
 }
 
 /// The result of starting an incarnation.
@@ -264,11 +273,7 @@ enum TaskInput {
         to: Incarnation,
         done: oneshot::Sender<Result<(), TransferError>>,
     },
-    Apply {
-        definitions: String,
-        timeout: Duration,
-        done: oneshot::Sender<Result<AppliedDefinitions, ApplyError>>,
-    },
+    Apply(PendingApply),
     Stop,
 }
 
@@ -348,11 +353,10 @@ impl OwnershipHandle {
         result.await.unwrap_or(Err(refused))
     }
 
-    /// Activates definitions in the whole cluster and returns their activation offsets. They must compile against the
-    /// current ones.
-    pub async fn apply(&self, definitions: String, timeout: Duration) -> Result<AppliedDefinitions, ApplyError> {
+    /// Activates a change in the whole cluster and returns its activation offsets.
+    pub async fn apply(&self, change: RequestedChange, timeout: Duration) -> Result<AppliedDefinitions, ApplyError> {
         let (done, applied) = oneshot::channel();
-        self.inputs.send(TaskInput::Apply { definitions, timeout, done }).map_err(|_| ApplyError::Ended)?;
+        self.inputs.send(TaskInput::Apply(PendingApply::new(change, timeout, done))).map_err(|_| ApplyError::Ended)?;
         applied.await.unwrap_or(Err(ApplyError::Ended))
     }
 

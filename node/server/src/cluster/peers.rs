@@ -31,6 +31,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use self::links::PeerLinks;
 pub use self::membership::ClusterMember;
 use self::membership::Membership;
+pub use self::message::SupportedLevel;
 use self::message::{Heartbeat, PeerMessage};
 use self::read_client::PeerReadClient;
 use self::server::{PeerServer, PeerService};
@@ -280,6 +281,11 @@ impl ClusterMembers {
         } else {
             self.links.send(node, PeerMessage::SetIntent(intent))
         }
+    }
+
+    /// Asks a member for the newest format level that it reads.
+    pub async fn supported_level(&self, member: Incarnation) -> anyhow::Result<SupportedLevel> {
+        self.read_client.level(member).await
     }
 
     /// Asks the owner of a range to move it.

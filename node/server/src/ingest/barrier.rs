@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::control::ActivationPoint;
 use parking_lot::{Condvar, Mutex};
 
 /// A stopped thread wakes at this interval to report liveness.
@@ -21,7 +21,7 @@ struct State {
     is_closed: bool,
     joined: u64,
     /// Per thread, while it is stopped: the next offsets after everything it has read or its shards have applied.
-    threads: BTreeMap<u64, Option<OffsetVector>>,
+    threads: BTreeMap<u64, Option<ActivationPoint>>,
 }
 
 /// A thread's registration with the barrier. Deregisters on drop.
@@ -49,9 +49,9 @@ impl ReaderBarrier {
 
     /// The highest next offsets that any thread has read or applied; `None` until all threads have stopped.
     #[must_use]
-    pub fn reached(&self) -> Option<OffsetVector> {
+    pub fn reached(&self) -> Option<ActivationPoint> {
         let state = self.state.lock();
-        let mut reached = OffsetVector::default();
+        let mut reached = ActivationPoint::default();
         for thread in state.threads.values() {
             reached.raise(thread.as_ref()?);
         }
@@ -70,7 +70,7 @@ impl ReaderBarrier {
 impl BarrierParticipant {
     /// If the barrier is closed, records `reached`, waits briefly and returns `true`: the thread must skip this
     /// iteration.
-    pub fn is_stopped(&self, reached: impl FnOnce() -> OffsetVector) -> bool {
+    pub fn is_stopped(&self, reached: impl FnOnce() -> ActivationPoint) -> bool {
         let mut state = self.barrier.state.lock();
         if !state.is_closed {
             return false;
@@ -91,11 +91,12 @@ impl Drop for BarrierParticipant {
 #[cfg(test)]
 mod tests {
     use featuregrid_protocol::ids::PartitionId;
+    use featuregrid_protocol::position::OffsetVector;
 
     use super::*;
 
-    fn at(partition: u32, next: u64) -> OffsetVector {
-        OffsetVector([(PartitionId(partition), next)].into())
+    fn at(partition: u32, next: u64) -> ActivationPoint {
+        OffsetVector([(PartitionId(partition), next)].into()).into()
     }
 
     #[test]

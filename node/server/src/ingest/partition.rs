@@ -128,10 +128,11 @@ impl PartitionFeed {
         self.receiver.reader().is_some_and(|reader| reader != self.me.node)
     }
 
-    /// The next offset after all that was read or applied here.
+    /// The position after all that was read or applied here.
     #[must_use]
-    pub fn reached(&self) -> Offset {
-        self.next().unwrap_or(0).max(self.receiver.next_offset())
+    pub fn reached(&self) -> Option<&PartitionPosition> {
+        let read = self.local_reader.as_ref().map(|local_reader| local_reader.decoder.position());
+        self.receiver.groups().map(|(_, _, applied)| applied).chain(read).max_by_key(|position| position.next)
     }
 
     /// Activates new definitions. The decoder switches at their activation offset, which is never before

@@ -16,9 +16,10 @@ use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::host::{ShardHandle, ShardStopped, SharedFrame};
 use featuregrid_actors::ownership::control::{ActivationHistory, PlanActivation};
 use featuregrid_actors::ports::MonotonicTime;
+use featuregrid_protocol::control::ActivationPoint;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::IDLE_FRAME_EVERY;
-use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
+use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::time::Timestamp;
 
@@ -224,8 +225,8 @@ impl IngestWorker {
     /// Whether this iteration must be skipped because definitions are about to change.
     fn is_stopped(&self) -> bool {
         let begin = clock::monotonic();
-        let reached = || self.feeds.iter().map(|(partition, state)| (*partition, state.feed.reached())).collect();
-        let is_stopped = self.barrier.is_stopped(|| OffsetVector(reached()));
+        let reached = self.feeds.iter().filter_map(|(partition, state)| Some((partition, state.feed.reached()?)));
+        let is_stopped = self.barrier.is_stopped(|| ActivationPoint::furthest(reached));
         if is_stopped {
             self.context.metrics.record_backpressure(BackpressureCause::Definitions, clock::monotonic() - begin);
         }

@@ -16,7 +16,8 @@ use super::observer::{ShardObserver, liveness_check};
 use super::{DeadLetterTopicName, Node, NodeSettings, NodeStartError, bounds};
 use crate::clock;
 use crate::cluster::ownership::{
-    ClusterView, OwnershipHandle, OwnershipSettings, OwnershipTask, OwnershipTaskError, SingleNode, StartedIncarnation,
+    ClusterView, LastStart, OwnershipHandle, OwnershipSettings, OwnershipTask, OwnershipTaskError, SingleNode,
+    StartedIncarnation,
 };
 use crate::cluster::peers::ClusterMembers;
 use crate::cluster::replicas::ReplicaManager;
@@ -146,8 +147,18 @@ async fn acquire_lease(
         ranges: settings.ranges,
         definitions: settings.definitions.clone(),
         file: settings.file.clone(),
+        last_start: LastStart::load(&settings.data.definitions_hash()),
     };
-    ownership::start(Arc::clone(objects), arguments).await
+    let (started, ownership_task) = ownership::start(Arc::clone(objects), arguments).await?;
+    // Only now, so that a start that crashes before it has applied an edited file is repeated.
+    let path = settings.data.definitions_hash();
+    if let Err(error) =
+        LastStart::record(&path, &settings.definitions, &started.plans.text(started.plans.latest().index))
+    {
+        let path = path.display();
+        tracing::warn!(%path, %error, "cannot record the definitions file; the next start may take it as edited");
+    }
+    Ok((started, ownership_task))
 }
 
 struct OpenedLog {

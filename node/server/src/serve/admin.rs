@@ -3,6 +3,7 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::limits::PENDING_UPLOAD_BYTES_MAX;
 use featuregrid_protocol::position::OffsetVector;
@@ -13,7 +14,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::service::{deadline, event_micros, read_status};
-use super::{actor, apply, members};
+use super::{actor, apply, members, upgrade};
 use crate::clock;
 use crate::cluster::snapshots::SnapshotStats;
 use crate::convert::encode;
@@ -151,6 +152,9 @@ impl Admin for AdminService {
         Ok(Response::new(v1::GetStatusResponse {
             project: state.project,
             control_index: state.index.0,
+            format_level: self.node.plans.format_level().0,
+            newest_format_level: FormatLevel::NEWEST.0,
+            partial_features: apply::partial_features(&plan),
             partitions: partitions.collect(),
             views: views.collect(),
             ranges: state.ranges,
@@ -290,6 +294,10 @@ impl Admin for AdminService {
     async fn apply(&self, request: Request<v1::ApplyRequest>) -> Result<Response<v1::ApplyResponse>, Status> {
         let deadline = deadline(&request);
         apply::apply(&self.node, request.into_inner(), deadline).await.map(Response::new)
+    }
+
+    async fn upgrade(&self, request: Request<v1::UpgradeRequest>) -> Result<Response<v1::UpgradeResponse>, Status> {
+        upgrade::upgrade(&self.node, deadline(&request)).await.map(Response::new)
     }
 
     async fn get_definitions(

@@ -3,13 +3,17 @@
 use std::time::Instant;
 
 use featuregrid_actors::ownership::control::PlanActivation;
-use featuregrid_protocol::definition;
-use featuregrid_protocol::ids::{ControlIndex, PartitionId};
+use featuregrid_protocol::definition::{self, ChangeRefusal};
+use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::plan::{CoverageStart, Plan};
 use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
-use crate::cluster::ownership::{AppliedDefinitions, ApplyError};
+use super::service::event_micros;
+use crate::clock;
+use crate::cluster::ownership::{AppliedDefinitions, ApplyError, RequestedChange};
 use crate::node::Node;
 
 pub(super) async fn apply(
@@ -17,25 +21,22 @@ pub(super) async fn apply(
     request: v1::ApplyRequest,
     deadline: Instant,
 ) -> Result<v1::ApplyResponse, Status> {
-    let before = node.router.plan();
+    let before = node.plans.latest();
     // Applying identical definitions is a no-op, so a repeated deployment does not pause ingest.
     if let Some(now) = node.plans.history().iter().find(|it| it.index == before.index)
         && *node.plans.text(now.index) == *request.definitions
     {
         return Ok(v1::ApplyResponse { control_index: now.index.0, at: offsets(node, &now.at), paused_micros: 0 });
     }
-    let next = ControlIndex(before.index.0 + 1);
-    let after = definition::compile(&request.definitions, &request.file, Some(&before), next)
-        .map_err(|errors| Status::invalid_argument(errors.to_string()))?;
-    if let Some(source) = after.sources.get(before.sources.len()) {
-        return Err(Status::failed_precondition(format!(
-            "source `{}` is new, and a running cluster cannot add a source; stop all nodes, then start them with this file",
-            source.name
-        )));
+    match definition::compile_change(&request.definitions, &request.file, &before, node.plans.format_level()) {
+        Ok(_) => {}
+        Err(ChangeRefusal::Invalid(errors)) => return Err(Status::invalid_argument(errors.to_string())),
+        Err(refusal) => return Err(Status::failed_precondition(refusal.to_string())),
     }
+    let change = RequestedChange::Definitions { text: request.definitions, after: before.index };
     let within = deadline.saturating_duration_since(Instant::now());
     let AppliedDefinitions { index, at, paused: stood } =
-        node.ownership.apply(request.definitions, within).await.map_err(to_status)?;
+        node.ownership.apply(change, within).await.map_err(to_status)?;
     Ok(v1::ApplyResponse { control_index: index.0, at: offsets(node, &at), paused_micros: stood.0 })
 }
 
@@ -45,8 +46,35 @@ pub(super) fn definitions(node: &Node) -> v1::GetDefinitionsResponse {
         control_index: it.index.0,
         text: node.plans.text(it.index).to_string(),
         at: offsets(node, &it.at),
+        coverage: it.plan.coverage.iter().map(|start| coverage(&it.plan, start)).collect(),
     };
-    v1::GetDefinitionsResponse { versions: node.plans.history().iter().map(version).collect() }
+    v1::GetDefinitionsResponse {
+        versions: node.plans.history().iter().map(version).collect(),
+        format_level: node.plans.format_level().0,
+    }
+}
+
+fn coverage(plan: &Plan, start: &CoverageStart) -> v1::CoverageStart {
+    v1::CoverageStart {
+        control_index: start.since.0,
+        source: plan.source(start.source).map_or_else(String::new, |source| source.name.clone()),
+        newest_missing_micros: event_micros(start.newest_missing),
+    }
+}
+
+/// The features that have partial coverage if they are read now.
+pub(super) fn partial_features(plan: &Plan) -> Vec<v1::PartialFeature> {
+    let now = clock::wall();
+    let features = plan.views.iter().flat_map(|view| view.features.iter().map(move |feature| (view, feature)));
+    let partial = features.filter_map(|(view, feature)| {
+        let whole_from = plan.whole_from(view, feature);
+        (now < whole_from).then(|| v1::PartialFeature {
+            view: view.name.clone(),
+            feature: feature.name.clone(),
+            whole_from_micros: (whole_from < Timestamp::MAX).then_some(whole_from.0),
+        })
+    });
+    partial.collect()
 }
 
 /// The activation offset of each partition.

@@ -16,14 +16,19 @@ pub struct PlanRegistry {
     history: watch::Sender<Arc<ActivationHistory>>,
     /// The source text of each entry.
     texts: Mutex<BTreeMap<ControlIndex, Arc<str>>>,
+    level: Mutex<FormatLevel>,
 }
 
 impl PlanRegistry {
-    /// Starts with the genesis definitions.
+    /// Starts with the genesis definitions, at the newest format level.
     #[must_use]
     pub fn new(genesis: Arc<Plan>, text: &str) -> Self {
         let texts = Mutex::new([(genesis.index, text.into())].into());
-        Self { history: watch::Sender::new(Arc::new(ActivationHistory::new(genesis))), texts }
+        Self {
+            history: watch::Sender::new(Arc::new(ActivationHistory::new(genesis))),
+            texts,
+            level: Mutex::new(FormatLevel::NEWEST),
+        }
     }
 
     /// Every activation, as of now.
@@ -41,7 +46,11 @@ impl PlanRegistry {
     /// The format level in force. It can rise while the node runs.
     #[must_use]
     pub fn format_level(&self) -> FormatLevel {
-        FormatLevel::NEWEST
+        *self.level.lock()
+    }
+
+    pub(crate) fn set_format_level(&self, level: FormatLevel) {
+        *self.level.lock() = level;
     }
 
     /// The source text of an entry; empty if it was never activated.

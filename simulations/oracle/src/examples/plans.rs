@@ -62,6 +62,7 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
         sources: vec![source],
         views: vec![view],
         services: Vec::new(),
+        coverage: Vec::new(),
     }
 }
 

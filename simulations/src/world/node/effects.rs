@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::ownership::{LeaseLoss, OwnershipEffect, ProposalOutcome};
-use featuregrid_protocol::control::{ControlDecision, ControlEntry};
+use featuregrid_protocol::control::{ActivationPoint, ControlDecision, ControlEntry};
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 
 use super::{SimAction, SimNode, SimNodeContext};
@@ -50,14 +52,16 @@ impl SimNode {
                 self.running = false;
             }
             OwnershipEffect::Hold { index } => self.hold(context, index),
-            OwnershipEffect::Activate { entry, at } => self.activate(context, &entry, at),
+            OwnershipEffect::Activate { entry, at, level } => self.activate(context, &entry, level, at),
             OwnershipEffect::Abort { index } => {
                 context.actions.push(SimAction::DecisionApplied(index, ControlDecision::Aborted));
                 self.release(context, index);
             }
             OwnershipEffect::Proposed { conclusion, .. } => {
                 let mark = match conclusion {
-                    ProposalOutcome::Decided(ControlDecision::Active(_)) => "activated",
+                    ProposalOutcome::Decided(ControlDecision::Active(_) | ControlDecision::ActiveAt { .. }) => {
+                        "activated"
+                    }
                     ProposalOutcome::Decided(ControlDecision::Aborted) => "aborted",
                     ProposalOutcome::Superseded => "superseded",
                     ProposalOutcome::NotReady(_) => "not_ready",
@@ -118,21 +122,34 @@ impl SimNode {
         }
         let offsets: Vec<String> = frontier.0.iter().map(|(partition, next)| format!("{partition}={next}")).collect();
         context.actions.push(SimAction::Note("held", format!("{index} at {}", offsets.join(" "))));
-        let effects = self.engine.on_held(context.mono, index, frontier);
+        let applied = self
+            .receivers
+            .iter()
+            .flat_map(|(partition, receiver)| receiver.groups().map(move |(_, _, position)| (partition, position)));
+        let sent = self.readers.iter().map(|(partition, reader)| (partition, reader.sender.head()));
+        let point = ActivationPoint { offsets: frontier, ..ActivationPoint::furthest(applied.chain(sent)) };
+        let effects = self.engine.on_held(context.mono, index, point);
         self.perform(context, effects);
     }
 
-    fn activate(&mut self, context: &mut SimNodeContext<'_>, entry: &ControlEntry, at: OffsetVector) {
+    fn activate(
+        &mut self,
+        context: &mut SimNodeContext<'_>,
+        entry: &ControlEntry,
+        level: FormatLevel,
+        point: ActivationPoint,
+    ) {
+        let at = point.offsets.clone();
         let text = entry.change.definitions();
         let previous = self.history.as_ref().map(|history| Arc::clone(&history.latest().plan));
         let plan = match context.plan_cache.plan(text, previous.as_deref(), entry.index) {
-            Ok(plan) => plan,
+            Ok(plan) => Arc::new(Plan::clone(&plan).activated_at(level, &point)),
             Err(why) => {
                 context.actions.push(SimAction::Halted(format!("{}: {why}", entry.index)));
                 return;
             }
         };
-        context.actions.push(SimAction::DecisionApplied(entry.index, ControlDecision::Active(at.clone())));
+        context.actions.push(SimAction::DecisionApplied(entry.index, ControlDecision::active(level, point)));
         match &mut self.history {
             None => self.history = Some(ActivationHistory::new(Arc::clone(&plan))),
             Some(history) => history.activate(entry.index, at.clone(), Arc::clone(&plan)),

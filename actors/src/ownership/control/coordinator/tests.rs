@@ -2,7 +2,7 @@
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::ids::{Epoch, Nonce, PartitionId};
 use featuregrid_protocol::node_record::NodeRecord;
-use featuregrid_protocol::position::PartitionPosition;
+use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use proptest::prelude::*;
 
 use super::*;
@@ -17,7 +17,9 @@ fn proposal() -> ControlProposal {
     let change = ControlChange::Definitions { definitions: "d".to_owned(), start_offsets: OffsetVector::default() };
     ControlProposal {
         entry: ControlEntry { index, change, coordinator: incarnation(1, 1), nonce: Nonce(3) },
-        active: (ControlIndex(1), v(&[(0, 10)])),
+        active: (ControlIndex(1), v(&[(0, 10)]).into()),
+        level: FormatLevel::ONE,
+        upgrade: None,
         ranges: ranges(),
         overridden: false,
     }
@@ -70,7 +72,7 @@ fn report(
     at: &[(u32, u64)],
 ) {
     let mut out = Vec::new();
-    coordinator.report(ms(10), from, ControlIndex(3), v(at), &mut out);
+    coordinator.report(ms(10), from, ControlIndex(3), v(at).into(), &mut out);
     scripted_store.serve(out, |reply, out| assert!(coordinator.reply(ms(10), reply, out)));
 }
 
@@ -108,6 +110,29 @@ fn b5_the_manifest_of_a_released_or_dead_owner_counts() {
     advance(&mut coordinator, ms(0), &mut scripted_store);
     report(&mut coordinator, &mut scripted_store, incarnation(1, 1), &[(0, 20)]);
     assert_eq!(decision(&coordinator), Some(ControlDecision::Active(v(&[(0, 500)]))));
+}
+
+#[test]
+fn b10_level_rises_only_if_every_listed_and_joining_node_is_confirmed() {
+    let [first, second, joiner] = [1, 2, 3].map(|node| incarnation(node, 1));
+    for (confirmed, level) in [
+        (vec![first, second, joiner], Some(FormatLevel::TWO)),
+        (vec![first, second], None),
+        (vec![first, joiner], None),
+        (vec![first, incarnation(2, 0), joiner], None),
+    ] {
+        let mut store = scripted_store(&[lease(first, LeaseState::Active), lease(second, LeaseState::Active)], &[]);
+        let upgrade = Some(LevelUpgrade { to: FormatLevel::TWO, confirmed: confirmed.into_iter().collect() });
+        let mut coordinator =
+            ControlCoordinator::new(ControlProposal { upgrade, ..proposal() }, RequestIdAllocator::new(1, 1));
+        advance(&mut coordinator, ms(0), &mut store);
+        let (key, joined) = lease(joiner, LeaseState::Active);
+        store.put(key, &joined);
+        report(&mut coordinator, &mut store, first, &[]);
+        assert_eq!(coordinator.unreported(), [second]);
+        report(&mut coordinator, &mut store, second, &[]);
+        assert_eq!(decision(&coordinator).unwrap().activation().map(|(level, _)| level), level);
+    }
 }
 
 #[test]

@@ -20,7 +20,14 @@ fn plan(index: u64) -> Arc<Plan> {
         late_policy: LatePolicy::default(),
     };
     let index = ControlIndex(index);
-    Arc::new(Plan { index, project: "p".to_owned(), sources: vec![source], views: Vec::new(), services: Vec::new() })
+    Arc::new(Plan {
+        index,
+        project: "p".to_owned(),
+        sources: vec![source],
+        views: Vec::new(),
+        services: Vec::new(),
+        coverage: Vec::new(),
+    })
 }
 
 #[test]

@@ -44,7 +44,7 @@ fn answer(participant: &mut ControlParticipant, now: MonotonicTime, reply: &Stor
 
 fn held(participant: &mut ControlParticipant, now: MonotonicTime, frontier: &[(u32, u64)]) -> Vec<OwnershipEffect> {
     let mut out = Vec::new();
-    participant.on_held(now, ControlIndex(1), v(frontier), &mut out);
+    participant.on_held(now, ControlIndex(1), v(frontier).into(), &mut out);
     out
 }
 
@@ -53,7 +53,10 @@ fn watching() -> ControlParticipant {
     let mut participant = new();
     let first = request(&at(&mut participant, ms(0)));
     let out = answer(&mut participant, ms(1), &found(&first, &genesis(), 1));
-    assert_eq!(other_effects(&out), [OwnershipEffect::Activate { entry: genesis(), at: v(&[(0, 5)]) }]);
+    assert_eq!(
+        other_effects(&out),
+        [OwnershipEffect::Activate { entry: genesis(), at: v(&[(0, 5)]).into(), level: FormatLevel::ONE }]
+    );
     assert!(!participant.is_caught_up());
     let next = request(&out);
     assert_eq!(next, StoreRequest::Get { id: next.id(), key: ObjectKey::Control(ControlIndex(1)), bytes: None });
@@ -107,7 +110,10 @@ fn node_that_loses_the_genesis_race_adopts_the_stored_entry() {
     let back = request(&answer(&mut participant, ms(2), &put(&create, PutOutcome::Lost)));
     let again = request(&answer(&mut participant, ms(3), &found(&back, &genesis(), 1)));
     let out = answer(&mut participant, ms(4), &found(&again, &genesis(), 1));
-    assert_eq!(other_effects(&out), [OwnershipEffect::Activate { entry: genesis(), at: v(&[(0, 5)]) }]);
+    assert_eq!(
+        other_effects(&out),
+        [OwnershipEffect::Activate { entry: genesis(), at: v(&[(0, 5)]).into(), level: FormatLevel::ONE }]
+    );
     assert_eq!(participant.genesis_layout(), Some(&(4, v(&[(0, 5)]))));
 }
 
@@ -123,13 +129,13 @@ fn decided_entries_are_followed_without_a_hold() {
     let out = at(&mut participant, ms(0));
     let seen = store.serve(out, |reply, out| assert!(participant.reply(ms(0), reply, out)));
     let want = [
-        OwnershipEffect::Activate { entry: genesis(), at: v(&[(0, 5)]) },
+        OwnershipEffect::Activate { entry: genesis(), at: v(&[(0, 5)]).into(), level: FormatLevel::ONE },
         OwnershipEffect::Abort { index: ControlIndex(1) },
-        OwnershipEffect::Activate { entry: entry(2), at: v(&[(0, 9)]) },
+        OwnershipEffect::Activate { entry: entry(2), at: v(&[(0, 9)]).into(), level: FormatLevel::ONE },
     ];
     assert_eq!(seen, want);
     assert_eq!(participant.free_index(), Some(ControlIndex(3)));
-    assert_eq!(participant.active(), Some(&(ControlIndex(2), v(&[(0, 9)]))));
+    assert_eq!(participant.active(), Some(&(ControlIndex(2), v(&[(0, 9)]).into())));
 }
 
 #[test]
@@ -141,7 +147,10 @@ fn a_held_node_repeats_its_report_and_passes_nothing_until_the_decision() {
     let message = OwnershipMessage::Report { index: ControlIndex(1), frontier: v(&[(0, 40)]) };
     assert_eq!(other_effects(&out), [OwnershipEffect::Send { to: coordinator(), message }]);
     let out = answer(&mut participant, ms(501), &found(&request(&out), &ControlDecision::Active(v(&[(0, 44)])), 3));
-    assert_eq!(other_effects(&out), [OwnershipEffect::Activate { entry: entry(1), at: v(&[(0, 44)]) }]);
+    assert_eq!(
+        other_effects(&out),
+        [OwnershipEffect::Activate { entry: entry(1), at: v(&[(0, 44)]).into(), level: FormatLevel::ONE }]
+    );
     assert_eq!((participant.limit(P), participant.held_by()), (None, None));
 }
 
@@ -169,7 +178,10 @@ fn b1_a_delayed_activation_wins_over_the_abort() {
     let out = answer(&mut participant, ms(2_400), &put(&abort, PutOutcome::Lost));
     let back = requests(&out).into_iter().find(|r| matches!(r, StoreRequest::Get { .. })).unwrap();
     let out = answer(&mut participant, ms(2_500), &found(&back, &ControlDecision::Active(v(&[(0, 50)])), 3));
-    assert_eq!(other_effects(&out), [OwnershipEffect::Activate { entry: entry(1), at: v(&[(0, 50)]) }]);
+    assert_eq!(
+        other_effects(&out),
+        [OwnershipEffect::Activate { entry: entry(1), at: v(&[(0, 50)]).into(), level: FormatLevel::ONE }]
+    );
 }
 
 #[test]

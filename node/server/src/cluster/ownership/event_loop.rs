@@ -1,4 +1,7 @@
 //! The event loop of the ownership task: feeds inputs to the engine, performs its effects and replies to callers.
+//! `definitions` has the part that concerns the control log.
+
+mod definitions;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,10 +12,12 @@ use std::time::{Duration, Instant};
 use featuregrid_actors::ownership::engine::OwnershipEngine;
 use featuregrid_actors::ownership::placement::Rebalancer;
 use featuregrid_actors::ownership::transfer::TransferPhase;
-use featuregrid_actors::ownership::{LeaseLoss, OwnershipEffect, ProgressSource, ProposalOutcome, RangeRole};
+use featuregrid_actors::ownership::{LeaseLoss, OwnershipEffect, ProgressSource, RangeRole};
 use featuregrid_actors::ports::{MonotonicTime, ObjectKey, StoreRequest};
-use featuregrid_protocol::control::{ControlChange, ControlEntry};
+use featuregrid_protocol::codec::CodecError;
+use featuregrid_protocol::control::{ActivationPoint, ControlChange};
 use featuregrid_protocol::definition;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, Nonce};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::{RangeId, RangeSet};
@@ -20,7 +25,7 @@ use featuregrid_protocol::time::Span;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
 
-use super::pending_apply::{AppliedDefinitions, ApplyError, PendingApply};
+use super::pending_apply::PendingApply;
 use super::{
     ClusterView, LivenessCheck, OwnershipSettings, OwnershipTaskError, PublishedState, START_TIMEOUT,
     SnapshotCommitError, SnapshotLoadError, StartedIncarnation, StoredSnapshot, TaskInput,
@@ -90,11 +95,8 @@ impl OwnershipEventLoop {
     ) -> Result<(Self, StartedIncarnation), OwnershipTaskError> {
         // Validate the requested definitions before writing anything.
         let plan = definition::compile(&settings.definitions, &settings.file, None, ControlIndex(0))?;
-        let genesis = ControlChange::Genesis {
-            ranges: settings.ranges,
-            v0: (settings.earliest)(&plan)?,
-            definitions: settings.definitions.clone(),
-        };
+        let v0 = (settings.earliest)(&plan)?;
+        let genesis = ControlChange::genesis(FormatLevel::NEWEST, settings.ranges, v0, settings.definitions.clone());
         let mut event_loop = Self {
             engine: OwnershipEngine::new(settings.node, entropy::number(), Some(genesis)),
             store,
@@ -131,9 +133,7 @@ impl OwnershipEventLoop {
         event_loop
             .run_until(deadline, "discovering other nodes", |event_loop| event_loop.cluster_view.is_discovery_done())?;
         event_loop.has_joined = true;
-        if event_loop.definitions != settings.definitions {
-            event_loop.activate(deadline, settings)?;
-        }
+        event_loop.reconcile_file(deadline, settings, &plan)?;
         event_loop
             .run_until(deadline, "computing the ranges of this node", |event_loop| event_loop.held(me).is_some())?;
         let ranges = event_loop.engine.ranges().len() as u32;
@@ -225,7 +225,7 @@ impl OwnershipEventLoop {
             && let Some(reached) = self.barrier.reached()
         {
             // For partitions not read yet, the manifests supply any higher offsets.
-            let mut frontier = self.v0.clone();
+            let mut frontier = ActivationPoint::start(self.v0.clone());
             frontier.raise(&reached);
             self.push(|event_loop, now| event_loop.engine.on_held(now, index, frontier));
         }
@@ -270,37 +270,6 @@ impl OwnershipEventLoop {
             }
         }
         Ok(())
-    }
-
-    /// Activates changed definitions at startup, with the same barrier as under load.
-    fn activate(&mut self, deadline: Instant, settings: &OwnershipSettings) -> Result<(), OwnershipTaskError> {
-        if self.cluster_view.has_serving_peer() {
-            let file = &settings.file;
-            let index = self.plans.as_ref().map(|plans| plans.latest().index);
-            let advice = "apply the file with `featuregrid apply`";
-            tracing::warn!(
-                file,
-                ?index,
-                advice,
-                "the cluster has other definitions than this file; this node uses those of the cluster"
-            );
-            return Ok(());
-        }
-        let previous = self.plans.as_ref().map(|plans| plans.latest());
-        let next = previous.as_ref().map_or(ControlIndex(0), |previous| ControlIndex(previous.index.0 + 1));
-        let plan = definition::compile(&settings.definitions, &settings.file, previous.as_deref(), next)?;
-        let mut begins = (settings.earliest)(&plan)?;
-        begins.0.retain(|partition, _| {
-            previous.as_ref().is_none_or(|previous| previous.source(partition.source()).is_none())
-        });
-        let _span = tracing::info_span!("activation", index = %next, file = settings.file).entered();
-        tracing::info!("activating changed definitions");
-        // The coordinator needs every range to have an owner that can report.
-        self.run_until(deadline, "claiming ranges", Self::owns_placed_ranges)?;
-        let change = ControlChange::Definitions { definitions: settings.definitions.clone(), start_offsets: begins };
-        let effects = self.engine.propose(clock::monotonic(), change, false)?;
-        self.effects.extend(effects);
-        self.run_until(deadline, "activating definitions", |event_loop| event_loop.definitions == settings.definitions)
     }
 
     /// The ranges to replicate, once all are placed. A node without any takes the first, because a reader needs a range
@@ -371,29 +340,7 @@ impl OwnershipEventLoop {
                     self.engine.transfer(clock::monotonic(), range, to).map(|effects| self.effects.extend(effects));
                 let _ = done.send(result);
             }
-            TaskInput::Apply { definitions, timeout: within, done } => {
-                let pending_apply = PendingApply::new(definitions, within, done);
-                if pending_apply.definitions == self.definitions
-                    && let Some(plans) = &self.plans
-                {
-                    let latest = plans.history().latest().clone();
-                    return pending_apply.end(Ok(AppliedDefinitions {
-                        index: latest.index,
-                        at: latest.at,
-                        paused: Span(0),
-                    }));
-                }
-                let definitions = pending_apply.definitions.clone();
-                let begins = OffsetVector::default();
-                let change = ControlChange::Definitions { definitions, start_offsets: begins };
-                match self.engine.propose(clock::monotonic(), change, false) {
-                    Ok(effects) => {
-                        self.effects.extend(effects);
-                        self.pending_apply = Some(pending_apply);
-                    }
-                    Err(error) => pending_apply.end(Err(error.into())),
-                }
-            }
+            TaskInput::Apply(pending) => self.begin_apply(pending),
             TaskInput::Stop => self.stopped = true,
         }
     }
@@ -402,6 +349,15 @@ impl OwnershipEventLoop {
         match effect {
             OwnershipEffect::Store(request) => self.spawn_request(request),
             OwnershipEffect::Send { to, message } => self.cluster_view.send(to, message),
+            OwnershipEffect::Damaged {
+                key: ObjectKey::Control(_) | ObjectKey::Decision(_),
+                error: CodecError::Version { found, .. },
+            } => {
+                // This node could never end its hold. It stops, so that other nodes take over its ranges.
+                let error = OwnershipTaskError::ReleaseTooOld(FormatLevel(found.into()));
+                self.published.end(error.to_string());
+                return Err(error);
+            }
             OwnershipEffect::Damaged { key, error } => {
                 let error = error.to_string();
                 if let ObjectKey::Manifest(range) = key {
@@ -418,7 +374,7 @@ impl OwnershipEventLoop {
                 self.barrier.close();
                 self.held = Some((index, clock::monotonic()));
             }
-            OwnershipEffect::Activate { entry, at } => self.activated(entry, at)?,
+            OwnershipEffect::Activate { entry, at, level } => self.activated(&entry, level, at)?,
             OwnershipEffect::Abort { index } => {
                 let stood_ms = self.resume_readers().0 / 1000;
                 tracing::info!(%index, stood_ms, "the change of definitions was aborted; log readers continue");
@@ -510,42 +466,5 @@ impl OwnershipEventLoop {
             // Fails only if the task has stopped.
             let _ = inputs.send(TaskInput::Reply(reply));
         });
-    }
-
-    fn proposed(&mut self, index: ControlIndex, conclusion: &ProposalOutcome) {
-        tracing::info!(%index, ?conclusion, "the proposal of definitions has ended");
-        match conclusion {
-            ProposalOutcome::Superseded => {
-                self.pending_apply
-                    .take()
-                    .into_iter()
-                    .for_each(|pending_apply| pending_apply.end(Err(ApplyError::Superseded)));
-            }
-            other => self.pending_apply.iter_mut().for_each(|pending_apply| pending_apply.record_attempt(other)),
-        }
-    }
-
-    fn activated(&mut self, entry: ControlEntry, at: OffsetVector) -> Result<(), OwnershipTaskError> {
-        if entry.index == ControlIndex(0) {
-            self.cluster = entry.nonce;
-        }
-        for (partition, begin) in &entry.change.start_offsets().0 {
-            self.v0.0.entry(*partition).or_insert(*begin);
-        }
-        let text = entry.change.definitions();
-        let previous = self.plans.as_ref().map(|plans| plans.latest());
-        let plan = Arc::new(definition::compile(text, &self.file, previous.as_deref(), entry.index)?);
-        match &self.plans {
-            Some(plans) => plans.activate(entry.index, at.clone(), plan, text),
-            None => self.plans = Some(Arc::new(PlanRegistry::new(plan, text))),
-        }
-        text.clone_into(&mut self.definitions);
-        // Publish the plan before the readers resume.
-        let paused = self.resume_readers();
-        tracing::info!(index = %entry.index, stood_ms = paused.0 / 1000, "definitions are active");
-        if let Some(pending_apply) = self.pending_apply.take_if(|pending_apply| pending_apply.definitions == *text) {
-            pending_apply.end(Ok(AppliedDefinitions { index: entry.index, at, paused }));
-        }
-        Ok(())
     }
 }

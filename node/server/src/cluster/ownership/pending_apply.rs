@@ -1,10 +1,12 @@
-//! A pending definitions change in a running cluster, and its result.
+//! A pending change of definitions or format level in a running cluster, and its result.
 
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::ownership::ProposalOutcome;
+use featuregrid_actors::ownership::control::LevelUpgrade;
 use featuregrid_actors::ownership::engine::ProposeError;
 use featuregrid_protocol::control::ControlDecision;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Span;
@@ -40,8 +42,27 @@ pub enum ApplyError {
     Ended,
 }
 
+#[derive(Clone, Debug)]
+pub enum RequestedChange {
+    /// Definitions that compile against those of entry `after`.
+    Definitions {
+        text: String,
+        after: ControlIndex,
+    },
+    Level(LevelUpgrade),
+}
+
+impl RequestedChange {
+    pub(super) fn is_in_force(&self, definitions: &str, level: FormatLevel) -> bool {
+        match self {
+            Self::Definitions { text, .. } => text == definitions,
+            Self::Level(upgrade) => level >= upgrade.to,
+        }
+    }
+}
+
 pub(super) struct PendingApply {
-    pub(super) definitions: String,
+    pub(super) change: RequestedChange,
     deadline: Instant,
     /// Why the last attempt failed.
     why: String,
@@ -50,12 +71,12 @@ pub(super) struct PendingApply {
 
 impl PendingApply {
     pub(super) fn new(
-        definitions: String,
+        change: RequestedChange,
         timeout: Duration,
         done: oneshot::Sender<Result<AppliedDefinitions, ApplyError>>,
     ) -> Self {
         let why = "not all nodes have reported their offsets".to_owned();
-        Self { definitions, deadline: Instant::now() + timeout, why, done }
+        Self { change, deadline: Instant::now() + timeout, why, done }
     }
 
     /// Whether the deadline has passed or the caller has gone.
@@ -63,17 +84,27 @@ impl PendingApply {
         self.done.is_closed() || Instant::now() >= self.deadline
     }
 
-    /// Records the outcome of an attempt; the engine may retry.
-    pub(super) fn record_attempt(&mut self, conclusion: &ProposalOutcome) {
+    /// Records the outcome of an attempt. Returns `None` if the request has failed for good.
+    pub(super) fn after_attempt(mut self, conclusion: &ProposalOutcome) -> Option<Self> {
         match conclusion {
-            ProposalOutcome::Decided(ControlDecision::Active(_)) | ProposalOutcome::Superseded => {}
+            ProposalOutcome::Decided(ControlDecision::Active(_) | ControlDecision::ActiveAt { .. }) => {}
+            ProposalOutcome::Superseded => {
+                self.end(Err(ApplyError::Superseded));
+                return None;
+            }
             ProposalOutcome::Decided(ControlDecision::Aborted) => {
                 "a node did not report its offsets in time, or a range had no owner".clone_into(&mut self.why);
+                // The engine does not retry an upgrade.
+                if matches!(self.change, RequestedChange::Level(_)) {
+                    self.time_out();
+                    return None;
+                }
             }
             ProposalOutcome::NotReady(range) => {
                 self.why = format!("range {range} has not activated the previous definitions yet");
             }
         }
+        Some(self)
     }
 
     pub(super) fn end(self, result: Result<AppliedDefinitions, ApplyError>) {

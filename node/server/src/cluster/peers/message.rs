@@ -4,6 +4,7 @@ use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::ownership::OwnershipMessage;
 use featuregrid_actors::ownership::placement::MemberIntent;
 use featuregrid_protocol::codec::StoredRecord;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::{RangeId, RangeSet};
@@ -60,4 +61,17 @@ impl StoredRecord for Envelope {
     const KIND: u16 = 32;
     const VERSION: u16 = 1;
     const NAME: &'static str = "peer message";
+}
+
+/// The reply to `Peer.Level`. It names the process, because the node may restart with another release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SupportedLevel {
+    pub incarnation: Incarnation,
+    pub newest: FormatLevel,
+}
+
+impl StoredRecord for SupportedLevel {
+    const KIND: u16 = 35;
+    const VERSION: u16 = 1;
+    const NAME: &'static str = "format level of a node";
 }

@@ -1,12 +1,13 @@
-//! The client for reads forwarded to other nodes. Requests and replies are encrypted with the cluster's keys.
+//! The client for forwarded reads and format levels. Requests and replies are encrypted with the cluster's keys.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use featuregrid_protocol::codec;
-use featuregrid_protocol::ids::NodeId;
+use featuregrid_protocol::codec::{self, StoredRecord};
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::ids::{Incarnation, NodeId, Nonce};
 use featuregrid_protocol::limits::OBJECT_BYTES_MAX;
 use featuregrid_protocol::wire::peer::Sealed;
 use featuregrid_protocol::wire::peer::peer_client::PeerClient;
@@ -14,6 +15,7 @@ use parking_lot::Mutex;
 use tonic::transport::{Channel, Endpoint};
 
 use super::membership::Membership;
+use super::message::SupportedLevel;
 use crate::cluster::gossip::ClusterKeyring;
 use crate::routing::{RemoteReply, RemoteRequest};
 use crate::tls::NodeDialer;
@@ -49,10 +51,26 @@ impl PeerReadClient {
         let (_, cluster) = self.membership.me().ok_or_else(|| anyhow::anyhow!("this node is still starting"))?;
         let body = self.keyring.seal(cluster, &codec::encode(request)?);
         let Sealed { body } = self.client(node)?.ask(Sealed { body }).await?.into_inner();
-        let opened = self.keyring.open(cluster, &body).ok_or_else(|| {
+        self.open(cluster, &body)
+    }
+
+    pub(super) async fn level(&self, incarnation: Incarnation) -> anyhow::Result<SupportedLevel> {
+        let (_, cluster) = self.membership.me().ok_or_else(|| anyhow::anyhow!("this node is still starting"))?;
+        let body = self.keyring.seal(cluster, &[]);
+        match self.client(incarnation.node)?.level(Sealed { body }).await {
+            Ok(reply) => self.open(cluster, &reply.into_inner().body),
+            Err(status) if status.code() == tonic::Code::Unimplemented => {
+                Ok(SupportedLevel { incarnation, newest: FormatLevel::ONE })
+            }
+            Err(status) => anyhow::bail!("{}", status.message()),
+        }
+    }
+
+    fn open<T: StoredRecord>(&self, cluster: Nonce, body: &[u8]) -> anyhow::Result<T> {
+        let opened = self.keyring.open(cluster, body).ok_or_else(|| {
             anyhow::anyhow!("the message is not encrypted with a key of this cluster; check gossip.keys")
         })?;
-        Ok(codec::decode::<RemoteReply>(&opened)?)
+        Ok(codec::decode(&opened)?)
     }
 
     /// The client for a node. It connects on first use and reconnects after failures.

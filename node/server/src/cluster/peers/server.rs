@@ -4,6 +4,8 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use featuregrid_protocol::codec;
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::ids::Nonce;
 use featuregrid_protocol::wire::peer::peer_server::{Peer, PeerServer as Service};
 use featuregrid_protocol::wire::peer::{Heard, Sealed};
 use tonic::transport::Server as Transport;
@@ -11,7 +13,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::FeedHandler;
 use super::membership::Membership;
-use super::message::{Envelope, PeerMessage};
+use super::message::{Envelope, PeerMessage, SupportedLevel};
 use super::read_client::MESSAGE_BYTES_MAX;
 use crate::cluster::gossip::ClusterKeyring;
 use crate::cluster::ownership::OwnershipHandle;
@@ -52,11 +54,7 @@ impl Peer for PeerService {
         while let Some(Sealed { body }) = stream.message().await? {
             // The cluster's nonce is unknown until the incarnation has joined.
             let Some((_, cluster)) = self.membership.me() else { continue };
-            let Some(message) = self.keyring.open(cluster, &body) else {
-                return Err(Status::permission_denied(
-                    "the message is not encrypted with a key of this cluster; check gossip.keys",
-                ));
-            };
+            let message = self.open(cluster, &body)?;
             let envelope =
                 codec::decode::<Envelope>(&message).map_err(|error| Status::invalid_argument(error.to_string()))?;
             self.dispatch(envelope).await;
@@ -64,13 +62,19 @@ impl Peer for PeerService {
         Ok(Response::new(Heard {}))
     }
 
+    async fn level(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
+        let (incarnation, cluster) =
+            self.membership.me().ok_or_else(|| Status::unavailable("this node is still starting"))?;
+        self.open(cluster, &request.into_inner().body)?;
+        let reply = codec::encode(&SupportedLevel { incarnation, newest: FormatLevel::NEWEST });
+        let reply = reply.map_err(|error| Status::internal(error.to_string()))?;
+        Ok(Response::new(Sealed { body: self.keyring.seal(cluster, &reply) }))
+    }
+
     async fn ask(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
         let not_yet = || Status::unavailable("this node is still starting");
         let (_, cluster) = self.membership.me().ok_or_else(not_yet)?;
-        let question = self.keyring.open(cluster, &request.into_inner().body);
-        let question = question.ok_or_else(|| {
-            Status::permission_denied("the message is not encrypted with a key of this cluster; check gossip.keys")
-        })?;
+        let question = self.open(cluster, &request.into_inner().body)?;
         let question =
             codec::decode::<RemoteRequest>(&question).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let reply = self.router.get().and_then(Weak::upgrade).ok_or_else(not_yet)?.answer(question).await;
@@ -80,6 +84,12 @@ impl Peer for PeerService {
 }
 
 impl PeerService {
+    fn open(&self, cluster: Nonce, body: &[u8]) -> Result<Vec<u8>, Status> {
+        self.keyring.open(cluster, body).ok_or_else(|| {
+            Status::permission_denied("the message is not encrypted with a key of this cluster; check gossip.keys")
+        })
+    }
+
     async fn dispatch(&self, Envelope { from, message: word }: Envelope) {
         match (word, self.ownership.get()) {
             (PeerMessage::Heartbeat(heartbeat), _) => self.membership.record_heartbeat(heartbeat),

@@ -1,0 +1,170 @@
+//! The control log in the ownership task: the definitions file at a start, `apply`, `upgrade` and activations.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::ownership::ProposalOutcome;
+use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlEntry};
+use featuregrid_protocol::definition;
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::time::Span;
+
+use super::OwnershipEventLoop;
+use crate::clock;
+use crate::cluster::ownership::pending_apply::{AppliedDefinitions, ApplyError, PendingApply, RequestedChange};
+use crate::cluster::ownership::start_file::DifferingFile;
+use crate::cluster::ownership::{OwnershipSettings, OwnershipTaskError};
+use crate::state::plans::PlanRegistry;
+
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+impl OwnershipEventLoop {
+    /// Applies or ignores the node's definitions file, which compiles to `requested` on its own.
+    pub(super) fn reconcile_file(
+        &mut self,
+        deadline: Instant,
+        settings: &OwnershipSettings,
+        requested: &Plan,
+    ) -> Result<(), OwnershipTaskError> {
+        let Some(plans) = self.plans.clone().filter(|_| self.definitions != settings.definitions) else {
+            return Ok(());
+        };
+        let active = plans.latest();
+        let history = plans.history();
+        let earlier = history.iter().rfind(|it| *plans.text(it.index) == *settings.definitions);
+        let adds_source = requested.sources.iter().any(|source| active.source_id(&source.name).is_none());
+        let file = DifferingFile {
+            text: &settings.definitions,
+            active: &self.definitions,
+            was_active_before: earlier.is_some(),
+            adds_source,
+            has_serving_peer: self.cluster_view.has_serving_peer(),
+            last_start: settings.last_start,
+        };
+        let reason = match file.reason_to_ignore() {
+            Some(reason) => reason,
+            None => match self.activate_file(deadline, settings, &active, plans.format_level()) {
+                Ok(()) if self.definitions == settings.definitions => return Ok(()),
+                Ok(()) => "another node activated its file first",
+                // The last attempt may still succeed, and a running node could not read a new source.
+                Err(OwnershipTaskError::Timeout(_)) if !adds_source => "the file could not be activated in time",
+                Err(error) => return Err(error),
+            },
+        };
+        let advice = match adds_source {
+            true => format!(
+                "to add its source, stop all nodes, edit {} (a comment is enough), and start them",
+                settings.file
+            ),
+            false => format!("to use the file, run `featuregrid apply {}`", settings.file),
+        };
+        tracing::warn!(
+            file = settings.file,
+            file_index = %earlier.map_or_else(|| "none".to_owned(), |it| it.index.0.to_string()),
+            index = plans.latest().index.0,
+            reason,
+            advice,
+            "the cluster has other definitions than this file; this node uses those of the cluster"
+        );
+        Ok(())
+    }
+
+    /// Runs the same barrier as under load, before any record is read.
+    fn activate_file(
+        &mut self,
+        deadline: Instant,
+        settings: &OwnershipSettings,
+        active: &Plan,
+        level: FormatLevel,
+    ) -> Result<(), OwnershipTaskError> {
+        let next = ControlIndex(active.index.0 + 1);
+        let plan = definition::compile_at_level(&settings.definitions, &settings.file, Some(active), next, level)?;
+        let mut start_offsets = (settings.earliest)(&plan)?;
+        start_offsets.0.retain(|partition, _| active.source(partition.source()).is_none());
+        let _span = tracing::info_span!("activation", index = %next, file = settings.file).entered();
+        tracing::info!("activating changed definitions");
+        // The coordinator needs every range to have an owner that can report.
+        self.run_until(deadline, "claiming ranges", Self::owns_placed_ranges)?;
+        let change = ControlChange::Definitions { definitions: settings.definitions.clone(), start_offsets };
+        let has_changed = |event_loop: &Self| event_loop.plans.as_ref().is_some_and(|it| it.latest().index >= next);
+        // Nodes that start together all propose. One that loses tries again, in case the winner's entry is aborted.
+        while !has_changed(self) {
+            let effects = self.engine.propose(clock::monotonic(), change.clone(), false)?;
+            self.effects.extend(effects);
+            let waited =
+                self.run_until(deadline, "activating definitions", |event_loop| !event_loop.engine.is_proposing());
+            self.engine.withdraw();
+            waited?;
+            // Gives this node time to read the decision, or the winner's entry.
+            let retry = Instant::now() + RETRY_DELAY;
+            self.run_until(deadline, "activating definitions", |event_loop| {
+                has_changed(event_loop) || Instant::now() >= retry
+            })?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn begin_apply(&mut self, pending: PendingApply) {
+        let Some(plans) = &self.plans else { return pending.end(Err(ApplyError::Ended)) };
+        let latest = plans.history().latest().clone();
+        if pending.change.is_in_force(&self.definitions, plans.format_level()) {
+            return pending.end(Ok(AppliedDefinitions { index: latest.index, at: latest.at, paused: Span(0) }));
+        }
+        let now = clock::monotonic();
+        let proposed = match pending.change.clone() {
+            // The text was checked against other definitions, and no node could read past an entry that is invalid.
+            RequestedChange::Definitions { after, .. } if after != latest.index => {
+                return pending.end(Err(ApplyError::Superseded));
+            }
+            RequestedChange::Definitions { text, .. } => {
+                let change = ControlChange::Definitions { definitions: text, start_offsets: OffsetVector::default() };
+                self.engine.propose(now, change, false)
+            }
+            RequestedChange::Level(upgrade) => self.engine.propose_upgrade(now, self.definitions.clone(), upgrade),
+        };
+        match proposed {
+            Ok(effects) => {
+                self.effects.extend(effects);
+                self.pending_apply = Some(pending);
+            }
+            Err(error) => pending.end(Err(error.into())),
+        }
+    }
+
+    pub(super) fn proposed(&mut self, index: ControlIndex, conclusion: &ProposalOutcome) {
+        tracing::info!(%index, ?conclusion, "the proposal of definitions has ended");
+        self.pending_apply = self.pending_apply.take().and_then(|pending| pending.after_attempt(conclusion));
+    }
+
+    pub(super) fn activated(
+        &mut self,
+        entry: &ControlEntry,
+        level: FormatLevel,
+        at: ActivationPoint,
+    ) -> Result<(), OwnershipTaskError> {
+        if entry.index == ControlIndex(0) {
+            self.cluster = entry.nonce;
+        }
+        for (partition, begin) in &entry.change.start_offsets().0 {
+            self.v0.0.entry(*partition).or_insert(*begin);
+        }
+        let text = entry.change.definitions();
+        let previous = self.plans.as_ref().map(|plans| plans.latest());
+        let plan = definition::compile(text, &self.file, previous.as_deref(), entry.index)?;
+        let plan = Arc::new(plan.activated_at(level, &at));
+        let plans = self.plans.get_or_insert_with(|| Arc::new(PlanRegistry::new(Arc::clone(&plan), text)));
+        plans.set_format_level(level);
+        plans.activate(entry.index, at.offsets.clone(), plan, text);
+        text.clone_into(&mut self.definitions);
+        // Publish the plan before the readers resume.
+        let paused = self.resume_readers();
+        tracing::info!(index = %entry.index, format_level = level.0, stood_ms = paused.0 / 1000, "definitions are active");
+        if let Some(pending) = self.pending_apply.take_if(|pending| pending.change.is_in_force(text, level)) {
+            pending.end(Ok(AppliedDefinitions { index: entry.index, at: at.offsets, paused }));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,111 @@
+//! Decides whether a starting node applies its definitions file.
+//!
+//! The cluster's definitions win: a supervisor that restarts a node with an outdated file must not undo an `apply`,
+//! which would delete the state of the new features. Only an edit of the file counts as a request.
+
+use std::io::{self, Write as _};
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+/// What a node stores in its data folder about its definitions file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastStart {
+    file_hash: u64,
+    /// Of the definitions that were active when the node first ran with that file.
+    active_hash: u64,
+}
+
+impl LastStart {
+    fn new(file: &str, active: &str) -> Self {
+        Self { file_hash: xxh3_64(file.as_bytes()), active_hash: xxh3_64(active.as_bytes()) }
+    }
+
+    /// A missing or unreadable record is treated like a new data folder.
+    pub(crate) fn load(path: &Path) -> Option<Self> {
+        serde_json::from_slice(&std::fs::read(path).ok()?).ok()
+    }
+
+    /// Records that the node runs with the text `file`, whether that was applied or not.
+    pub(crate) fn record(path: &Path, file: &str, active: &str) -> io::Result<()> {
+        let start = Self::new(file, active);
+        if Self::load(path).is_some_and(|last| last.file_hash == start.file_hash) {
+            return Ok(());
+        }
+        // In place: after a crash, a torn record is safer than the previous one, which would count as an edit.
+        let mut record = std::fs::File::create(path)?;
+        record.write_all(&serde_json::to_vec(&start)?)?;
+        record.sync_all()
+    }
+}
+
+/// A definitions file that differs from the active definitions.
+#[derive(Clone, Copy)]
+pub(super) struct DifferingFile<'t> {
+    pub(super) text: &'t str,
+    pub(super) active: &'t str,
+    pub(super) was_active_before: bool,
+    pub(super) adds_source: bool,
+    pub(super) has_serving_peer: bool,
+    pub(super) last_start: Option<LastStart>,
+}
+
+impl DifferingFile<'_> {
+    /// `None` if the file is to be applied.
+    pub(super) fn reason_to_ignore(&self) -> Option<&'static str> {
+        let start = LastStart::new(self.text, self.active);
+        match self.last_start {
+            _ if self.has_serving_peer => Some("other nodes are serving"),
+            Some(last) if last.file_hash != start.file_hash => None,
+            // Only a start can add a source, so that request stays open until other definitions are applied.
+            Some(last) if self.adds_source && last == start => None,
+            Some(_) => Some("the file was not edited since the last start of this node"),
+            None => self.was_active_before.then_some("the file is an earlier version"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NEW_FOLDER: DifferingFile<'static> = DifferingFile {
+        text: "file",
+        active: "active",
+        was_active_before: false,
+        adds_source: false,
+        has_serving_peer: false,
+        last_start: None,
+    };
+
+    fn is_applied(file: DifferingFile<'_>) -> bool {
+        file.reason_to_ignore().is_none()
+    }
+
+    #[test]
+    fn only_an_edited_file_is_applied_and_only_without_serving_peers() {
+        let edited = DifferingFile { last_start: Some(LastStart::new("active", "active")), ..NEW_FOLDER };
+        assert!(is_applied(edited));
+        assert!(is_applied(DifferingFile { was_active_before: true, ..edited }));
+        assert!(!is_applied(DifferingFile { has_serving_peer: true, ..edited }));
+        assert!(!is_applied(DifferingFile { last_start: Some(LastStart::new("file", "active")), ..edited }));
+    }
+
+    #[test]
+    fn without_a_record_the_control_log_identifies_an_old_file() {
+        assert!(is_applied(NEW_FOLDER));
+        assert!(!is_applied(DifferingFile { was_active_before: true, ..NEW_FOLDER }));
+    }
+
+    #[test]
+    fn new_source_stays_requested_until_other_definitions_are_applied() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("hash");
+        for (active, expected) in [("active", true), ("later", false)] {
+            LastStart::record(&path, "file", active).unwrap();
+            let file = DifferingFile { active, adds_source: true, last_start: LastStart::load(&path), ..NEW_FOLDER };
+            assert_eq!(is_applied(file), expected);
+        }
+    }
+}

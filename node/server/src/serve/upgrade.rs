@@ -1,0 +1,93 @@
+//! The `Upgrade` call: asks all members for their newest format level, then raises that of the cluster.
+//!
+//! The members come from gossip, which may miss a node. So the coordinator compares the confirmations with the leases,
+//! and aborts if one is missing (PROTOCOLS B7).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::ownership::control::LevelUpgrade;
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::ids::Incarnation;
+use featuregrid_protocol::wire::v1;
+use tokio::task::JoinSet;
+use tonic::Status;
+
+use crate::cluster::ownership::{ApplyError, RequestedChange};
+use crate::node::Node;
+
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// Lets ingest continue between two attempts, each of which may pause it.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+pub(super) async fn upgrade(node: &Node, deadline: Instant) -> Result<v1::UpgradeResponse, Status> {
+    let to = FormatLevel::NEWEST;
+    let previous = node.plans.format_level();
+    loop {
+        // Also after the activation: an old node may have started while the decision was being written.
+        let MemberLevels { confirmed, too_old, unreachable } = MemberLevels::ask(node, deadline).await;
+        let level = node.plans.format_level();
+        if !too_old.is_empty() {
+            return Err(Status::failed_precondition(format!(
+                "these nodes run a release that cannot read format level {to}: {}; restart them with this release, then run `featuregrid upgrade` again; the cluster is at level {level}",
+                too_old.join(", ")
+            )));
+        }
+        if level >= to {
+            return Ok(v1::UpgradeResponse { format_level: level.0, previous_format_level: previous.0 });
+        }
+        let why = if unreachable.is_empty() {
+            let change = RequestedChange::Level(LevelUpgrade { to, confirmed });
+            match node.ownership.apply(change, deadline.saturating_duration_since(Instant::now())).await {
+                Ok(_) => continue,
+                Err(ApplyError::Timeout(why)) => why,
+                Err(ApplyError::Superseded | ApplyError::Refused(_)) => "another change is in progress".to_owned(),
+                Err(ApplyError::Ended) => {
+                    return Err(Status::unavailable("the lease of this node has ended; use another node"));
+                }
+            }
+        } else {
+            format!("no reply from {}", unreachable.join(", "))
+        };
+        if Instant::now() + RETRY_DELAY >= deadline {
+            return Err(Status::deadline_exceeded(format!(
+                "the upgrade did not finish in time: {why}; check `featuregrid members` and the object store, then run it again"
+            )));
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+}
+
+/// The live members, by whether they read the newest level.
+struct MemberLevels {
+    confirmed: BTreeSet<Incarnation>,
+    too_old: Vec<String>,
+    unreachable: Vec<String>,
+}
+
+impl MemberLevels {
+    async fn ask(node: &Node, deadline: Instant) -> Self {
+        let mut levels = Self { confirmed: [node.me].into(), too_old: Vec::new(), unreachable: Vec::new() };
+        let Some(members) = &node.cluster_members else { return levels };
+        let deadline = deadline.min(Instant::now() + REPLY_TIMEOUT);
+        let mut requests = JoinSet::new();
+        for peer in members.all().into_iter().filter(|it| it.is_up() && it.member.node() != node.me.node) {
+            let members = Arc::clone(members);
+            requests.spawn(async move {
+                let reply = members.supported_level(peer.member.incarnation);
+                (peer.name, tokio::time::timeout_at(deadline.into(), reply).await)
+            });
+        }
+        for (name, reply) in requests.join_all().await {
+            match reply {
+                Ok(Ok(level)) if level.newest >= FormatLevel::NEWEST => levels.confirmed.extend([level.incarnation]),
+                Ok(Ok(_)) => levels.too_old.push(name),
+                Ok(Err(error)) => levels.unreachable.push(format!("{name} ({error})")),
+                Err(_) => levels.unreachable.push(name),
+            }
+        }
+        levels.too_old.sort();
+        levels
+    }
+}

@@ -1,0 +1,40 @@
+//! The check of new definitions for a running cluster. `apply` and `plan` share it, so both refuse the same files.
+
+use thiserror::Error;
+
+use super::{draft, yaml};
+use crate::diagnostics::errors::{DefinitionErrors, ErrorCollector};
+use crate::diagnostics::location::SourceText;
+use crate::format_level::FormatLevel;
+use crate::ids::ControlIndex;
+use crate::plan::Plan;
+
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum ChangeRefusal {
+    #[error(transparent)]
+    Invalid(#[from] DefinitionErrors),
+    /// The file is valid, but needs a restart of all nodes.
+    #[error(transparent)]
+    NewSource(DefinitionErrors),
+}
+
+/// Compiles `text` as the next definitions of a cluster that runs `active` at `level`.
+pub fn compile_change(text: &str, file: &str, active: &Plan, level: FormatLevel) -> Result<Plan, ChangeRefusal> {
+    let plan = super::compile_at_level(text, file, Some(active), ControlIndex(active.index.0 + 1), level)?;
+    if plan.sources.len() == active.sources.len() {
+        return Ok(plan);
+    }
+    // A plan has no locations, so the new sources are looked up in the draft.
+    let mut errors = ErrorCollector::default();
+    let source_text = SourceText::new(text);
+    let draft = yaml::parse(text, &mut errors).ok().map(|root| draft::read(&root, &source_text, &mut errors));
+    let names = draft.and_then(|draft| draft.sources).into_iter().flatten().map(|source| source.name);
+    for name in names.filter(|name| active.source_id(&name.value).is_none()) {
+        let advice = "stop all nodes, then start them with this file";
+        errors.add(
+            name.at,
+            format!("source `{}` is new, and a running cluster cannot add a source; {advice}", name.value),
+        );
+    }
+    Err(ChangeRefusal::NewSource(errors.finish(file, &source_text)))
+}

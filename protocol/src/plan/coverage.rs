@@ -1,0 +1,68 @@
+//! Coverage: from when a feature that began at an activation has all events of its windows.
+//!
+//! Its column lacks the events before the activation offsets. The decision of the entry stores the time of the newest
+//! of them, so the answer depends only on the control log, and is the same on every replica and in every replay.
+
+use serde::{Deserialize, Serialize};
+
+use super::{FeaturePlan, LadderLevel, Plan, ViewPlan, Window, WindowShift};
+use crate::control::ActivationPoint;
+use crate::format_level::FormatLevel;
+use crate::ids::{ControlIndex, SourceId};
+use crate::limits::EVALUATION_TIME_STEP;
+use crate::time::Timestamp;
+
+/// What the columns of one source lack that began at one activation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CoverageStart {
+    pub since: ControlIndex,
+    pub source: SourceId,
+    /// The time of the newest event that they lack; [`Timestamp::MIN`] if they lack none.
+    pub newest_missing: Timestamp,
+}
+
+impl Plan {
+    /// Records where the plan was activated. At level 1 that has no effect, because nodes of the previous release
+    /// must return the same flags.
+    #[must_use]
+    pub fn activated_at(mut self, level: FormatLevel, at: &ActivationPoint) -> Self {
+        if level >= FormatLevel::TWO && self.index > ControlIndex(0) {
+            let since = self.index;
+            let start = |source| Some(CoverageStart { since, source, newest_missing: at.max_event_time(source)? });
+            self.coverage.extend((0..self.sources.len() as u16).map(SourceId).filter_map(start));
+        }
+        self.coverage.retain(|start| {
+            let ladders = self.views.iter().filter(|view| view.source == start.source).flat_map(|view| &view.ladders);
+            ladders.flat_map(|ladder| &ladder.columns).any(|column| column.since == start.since)
+        });
+        self
+    }
+
+    /// The first evaluation time without partial coverage: [`Timestamp::MIN`] if the feature lacks no event,
+    /// [`Timestamp::MAX`] if the flag never clears.
+    #[must_use]
+    pub fn whole_from(&self, view: &ViewPlan, feature: &FeaturePlan) -> Timestamp {
+        let since = view.ladders[feature.ladder].columns[feature.column].since;
+        if since == ControlIndex(0) {
+            return Timestamp::MIN;
+        }
+        let start = self.coverage.iter().find(|start| start.since == since && start.source == view.source);
+        match start.map(|start| start.newest_missing) {
+            None => Timestamp::MAX,
+            Some(Timestamp::MIN) => Timestamp::MIN,
+            Some(missing) => {
+                let passed = |window| first_time_after(missing, window, feature.shift);
+                let baseline = feature.operator.baseline().map_or(Timestamp::MIN, |baseline| passed(baseline.window));
+                passed(feature.window).max(baseline)
+            }
+        }
+    }
+}
+
+/// The first evaluation time from which the window cannot reach back to `event`.
+fn first_time_after(event: Timestamp, window: Window, shift: WindowShift) -> Timestamp {
+    let Some(LadderLevel { hop, span }) = window.tail() else { return Timestamp::MAX };
+    let passed = event.floor(hop) + hop + shift.reach(span);
+    // The tick before the evaluation time may be rounded down.
+    if shift == WindowShift::Current { passed + EVALUATION_TIME_STEP } else { passed }
+}

@@ -1,0 +1,62 @@
+//! Starts upgrades of the format level, checks stored activations, and passes them to the reference implementation.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use featuregrid_actors::ownership::control::LevelUpgrade;
+use featuregrid_protocol::control::{ActivationPoint, ControlEntry};
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::ids::{Incarnation, NodeId, SourceId};
+use featuregrid_protocol::plan::Plan;
+
+use super::SimWorld;
+use crate::invariants::ObservedFact;
+
+impl SimWorld<'_, '_> {
+    pub(super) fn upgrade(&mut self, coordinator: NodeId) {
+        let (_, confirmed) = self.old_and_new_incarnations();
+        let Some(active) = self.reference.latest().and_then(|plan| self.entries.get(&plan.index)) else { return };
+        let definitions = active.change.definitions().to_owned();
+        let upgrade = LevelUpgrade { to: FormatLevel::NEWEST, confirmed };
+        self.with_node(coordinator, |node, context| node.upgrade(context, definitions, upgrade));
+    }
+
+    pub(super) fn activate(&mut self, entry: &ControlEntry, level: FormatLevel, at: &ActivationPoint) {
+        if let Err(reason) = self.follow_level(level).and_then(|()| self.check_maximum(at)) {
+            self.observer.observe(self.heap.now(), &ObservedFact::Halted { node: entry.coordinator, reason: &reason });
+        }
+        let previous = self.reference.latest().cloned();
+        // A unit test checks that each text compiles after every other.
+        if let Ok(plan) = self.plan_cache.plan(entry.change.definitions(), previous.as_deref(), entry.index) {
+            self.reference.activate(at.offsets.clone(), Arc::new(Plan::clone(&plan).activated_at(level, at)));
+        }
+    }
+
+    fn follow_level(&mut self, level: FormatLevel) -> Result<(), String> {
+        let before = std::mem::replace(&mut self.level, level);
+        if level < before {
+            return Err(format!("the format level fell from {before} to {level}"));
+        }
+        if level > before {
+            self.observer.mark("upgrades");
+            if let Some(old) = self.old_and_new_incarnations().0.first() {
+                return Err(format!("{old} runs, and cannot read format level {level}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// The stored maximum event time must be that of the records before the activation offsets.
+    fn check_maximum(&mut self, at: &ActivationPoint) -> Result<(), String> {
+        let Some(stored) = at.max_event_time(SourceId(0)) else { return Ok(()) };
+        let Some(expected) = self.reference.max_event_time(SourceId(0), &at.offsets) else { return Ok(()) };
+        self.observer.mark("known_maxima");
+        if stored == expected { Ok(()) } else { Err(format!("the newest event before {at:?} is at {expected:?}")) }
+    }
+
+    /// The running processes of the previous release, and the others.
+    fn old_and_new_incarnations(&self) -> (BTreeSet<Incarnation>, BTreeSet<Incarnation>) {
+        let running = self.machines.iter().filter_map(|machine| machine.node.as_ref()?.engine.incarnation());
+        running.partition(|incarnation| self.plan.cluster.old_nodes.contains(&incarnation.node.0))
+    }
+}

@@ -4,6 +4,7 @@
 
 mod cluster;
 mod command_line;
+mod definitions;
 mod demo;
 mod digest;
 mod durable;

@@ -13,7 +13,7 @@ const STORE: &str = "s3://grid/golden";
 /// Records at the end of the recorded log that are in no snapshot.
 const TAIL: u64 = 10;
 
-fn golden(name: &str) -> String {
+pub(crate) fn golden(name: &str) -> String {
     format!("{}/golden/02b0c23/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
@@ -23,7 +23,7 @@ fn json_lines(path: &str) -> Vec<Value> {
     text.lines().map(|line| serde_json::from_str(line).expect("each line is JSON")).collect()
 }
 
-fn unpack(archive: &str) -> TestFolder {
+pub(crate) fn unpack(archive: &str) -> TestFolder {
     let folder = TestFolder::new();
     let status = Command::new("tar").args(["-xJf", &golden(archive), "-C", &folder.at("")]).status();
     assert!(status.expect("tar starts").success(), "cannot unpack {archive}: run .ci/setup");
@@ -104,6 +104,19 @@ fn released_bucket_opens_with_the_same_values_digest_and_history() {
 
     let data = unpack("log.tar.xz");
     assert_same_replies("bucket.jsonl", &environment, &["--data", &data.at(""), "--store", STORE]);
+}
+
+/// A column whose id changes is taken for another one when the control log is read again.
+#[test]
+fn released_definitions_keep_their_column_ids() {
+    let scratch = TestFolder::new();
+    for recorded in json_lines(&golden("../column_ids.1.jsonl")) {
+        let file = scratch.write("definitions.yaml", recorded["definitions"].as_str().expect("definitions are text"));
+        let report = FinishedCommand::of(&["validate", &file, "-o", "json"]).report();
+        let views = report["views"].as_array().expect("views are a list");
+        let ids = views.iter().map(|view| (view["name"].as_str().unwrap_or_default(), view["column_ids"].clone()));
+        assert_eq!(ids.collect::<Value>(), recorded["column_ids"], "{}", recorded["name"]);
+    }
 }
 
 /// Parses a command line without running the command. Unlike a search in the help, this finds hidden aliases.

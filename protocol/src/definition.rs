@@ -13,8 +13,8 @@ mod warnings;
 mod yaml;
 
 pub use self::change::{ChangeEffect, ChangeKind, PlanChange, changes};
-pub use self::warnings::warnings;
 pub use self::running::{ChangeRefusal, compile_change};
+pub use self::warnings::warnings;
 use crate::diagnostics::errors::{DefinitionErrors, ErrorCollector};
 use crate::diagnostics::location::{SourceText, TextLocation};
 use crate::format_level::FormatLevel;

@@ -145,6 +145,20 @@ fn released_folder_stays_at_level_1_until_upgrade_and_then_coverage_clears() {
 }
 
 #[test]
+fn definitions_of_level_2_are_refused_by_start_plan_and_apply_until_upgrade() {
+    let node = SingleNode::new(unpack("data.tar.xz"));
+    let newer = released_definitions().replace("path: shop,", "path: [shop],");
+    let start = node.serve(&newer, FinishedCommand::of);
+    let _process = node.start(&released_definitions());
+    for refusal in [start.stderr, node.refusal(&newer)] {
+        assert!(refusal.contains(".yaml:10:") && refusal.contains("run `featuregrid upgrade` first"), "{refusal}");
+    }
+    node.json(&["upgrade"]);
+    node.apply(&newer);
+    assert_eq!(node.active(), newer);
+}
+
+#[test]
 fn node_refuses_to_start_in_a_cluster_at_a_newer_level() {
     let node = SingleNode::new(unpack("data.tar.xz"));
     let newer = FormatLevel(FormatLevel::NEWEST.0 + 1);

@@ -13,8 +13,7 @@ use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::{Plan, ViewPlan};
-use featuregrid_protocol::wire::v1::Description;
-use featuregrid_protocol::wire::v1::GetDefinitionsRequest;
+use featuregrid_protocol::wire::v1::{Description, GetDefinitionsRequest};
 use featuregrid_server::files;
 use serde_json::json;
 

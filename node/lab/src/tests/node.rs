@@ -54,7 +54,7 @@ impl Fixture {
             key: Some(record.key),
             timestamp: record.log_timestamp,
             payload: record.payload,
-            ..NewRecord::default()..NewRecord::default()
+            ..NewRecord::default()
         };
         self.log.append(&records.map(append).collect::<Vec<_>>()).unwrap();
     }
@@ -583,7 +583,7 @@ async fn added_source_starts_at_its_earliest_offset() {
         key: Some(b"u1".to_vec()),
         timestamp: Timestamp(1_767_268_800_000_000 + minute * 60_000_000),
         payload: Some(format!("{{\"user\":\"u1\",\"at\":{}}}", 1_767_268_800_000 + minute * 60_000).into_bytes()),
-        ..NewRecord::default()..NewRecord::default()
+        ..NewRecord::default()
     };
     log.append(&(0..10).map(clicks).collect::<Vec<_>>()).unwrap();
     let node = fixture.start(&both).await;

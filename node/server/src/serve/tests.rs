@@ -68,7 +68,7 @@ async fn a_client_gets_columns_statuses_and_a_token() {
         payload: Some(
             format!("{{\"user_id\":\"u1\",\"amount\":{amount},\"ts\":\"2026-01-01T12:00:00Z\"}}").into_bytes(),
         ),
-        ..NewRecord::default()..NewRecord::default()
+        ..NewRecord::default()
     };
     log.append(&[payment("12.50"), payment("0.25")]).unwrap();
     let settings = NodeSettings::new(DEFINITIONS, "edge.yaml", log.clone().for_plans(), data, 16);

@@ -12,7 +12,7 @@ fn append(user: u32) -> NewRecord {
         key: Some(format!("u{user}").into_bytes()),
         timestamp: Timestamp(i64::from(user)),
         payload,
-        ..NewRecord::default()..NewRecord::default()
+        ..NewRecord::default()
     }
 }
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import pickle
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -47,6 +48,11 @@ def test_tasks_and_threads_share_a_client(grid: fg.Client, address: str) -> None
     asyncio.run(push_all())
     with ThreadPoolExecutor() as pool:
         assert list(pool.map(lambda event: grid.get("user_spend", event)["spend_1h"], events)) == list(range(8))
+
+
+def test_rows_can_be_pickled(grid: fg.Client) -> None:
+    rows = grid.get("fraud_v1", [payment()])
+    assert pickle.loads(pickle.dumps(rows)).spine() == rows.spine()
 
 
 def test_whole_numbers_of_any_type_are_one_key(grid: fg.Client) -> None:

@@ -27,7 +27,7 @@ def file_view(name, entity, **types):
 
 def test_views_of_the_grid_of_redis_and_on_demand_are_read_together(shop):
     result = measure(shop)
-    assert (result["compared"], result["differing"]) == (80, 0)
+    assert (result["compared"], result["differing"], result["calls_per_request"]) == (80, 0, 1)
 
 
 def test_statuses_and_event_times(shop):

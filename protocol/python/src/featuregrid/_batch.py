@@ -1,8 +1,10 @@
 """The content of a result, by column. `Row` and `Rows` present it."""
 
 import json
+from collections.abc import Callable
 from copy import copy
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Any, TypeAlias
 
 from ._catalog import Selection, View
@@ -23,6 +25,15 @@ class ServedColumn(Column):
     flags: list[int] = field(default_factory=list)
 
 
+@dataclass
+class ServedView:
+    """For each row, the evaluation time, the time of the newest event, and the token."""
+
+    times: list[int] = field(default_factory=list)
+    newest_events: list[int] = field(default_factory=list)
+    tokens: list[Token] = field(default_factory=list)
+
+
 class Batch:
     def __init__(
         self, selection: Selection, size: int, inputs: dict[str, list[Any]], control_index: int, exact: bool
@@ -35,9 +46,16 @@ class Batch:
             name: ServedColumn(name, view.results[result], exact, [])
             for name, (view, result) in selection.columns.items()
         }
-        self.times: dict[str, list[int]] = {view.name: [] for view in selection.views}
-        self.newest_events: dict[str, list[int]] = {view.name: [] for view in selection.views}
-        self.tokens: dict[str, list[Token]] = {view.name: [] for view in selection.views}
+        self.decode_views: Callable[[], dict[str, ServedView]] = dict
+
+    @cached_property
+    def views(self) -> dict[str, ServedView]:
+        """Decoded on demand: this takes as long as the values, and most reads use only those."""
+        return self.decode_views()
+
+    def __getstate__(self) -> dict[str, Any]:
+        # The replies cannot be pickled.
+        return vars(self) | {"views": self.views, "decode_views": dict}
 
     def retain_views(self, names: set[str]) -> None:
         # Calls share their selections.
@@ -48,17 +66,15 @@ class Batch:
         }
         self.selection.views = [view for view in self.selection.views if view.name in names]
         self.columns = {name: self.columns[name] for name in self.selection.columns}
-        self.times = {name: self.times[name] for name in names}
-        self.tokens = {name: self.tokens[name] for name in names}
 
     def as_of(self, row: int) -> int:
-        return max(times[row] for times in self.times.values())
+        return max(view.times[row] for view in self.views.values())
 
     def token(self, rows: range) -> Token:
         merged: Token = {}
-        for tokens in self.tokens.values():
+        for view in self.views.values():
             for row in rows:
-                for partition, offset in tokens[row].items():
+                for partition, offset in view.tokens[row].items():
                     merged[partition] = max(offset, merged.get(partition, 0))
         return merged
 
@@ -72,9 +88,10 @@ class Batch:
         }
 
     def _position(self, view: View, row: int) -> dict[str, Any]:
+        served = self.views[view.name]
         offsets = {
             partition % _PARTITIONS_PER_SOURCE: offset
-            for partition, offset in self.tokens[view.name][row].items()
+            for partition, offset in served.tokens[row].items()
             if partition // _PARTITIONS_PER_SOURCE == view.source.number
         }
-        return {"as_of": from_micros(self.times[view.name][row]).isoformat(), "offsets": {view.source.name: offsets}}
+        return {"as_of": from_micros(served.times[row]).isoformat(), "offsets": {view.source.name: offsets}}

@@ -1,10 +1,10 @@
 """Decodes replies of nodes into a batch. Repeated fields are sliced, which is much faster than iterating over them."""
 
 import json
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import Any
 
-from ._batch import Batch, ServedColumn
+from ._batch import Batch, ServedColumn, ServedView
 from ._values import Status, number, scaled
 from ._wire import Message
 from .errors import UnsupportedNode
@@ -13,25 +13,33 @@ _NO_VALUE = 8
 _STATUSES = dict(enumerate(Status, start=1))
 
 
-def decode(batch: Batch, replies: Iterable[tuple[Message, int]]) -> Batch:
+def decode(batch: Batch, replies: Sequence[tuple[Message, int]]) -> Batch:
     """Fills the batch from replies and their row counts. The replies must be in row order."""
     for reply, rows in replies:
         for feature in reply.features:
             if column := batch.columns.get(batch.selection.names.get((feature.view, feature.feature), "")):
                 _append(column, feature, rows)
-        tokens = [dict(token.offsets) for token in reply.tokens]
-        for view in reply.views:
-            batch.times[view.view] += _per_row(view.effective_instants_micros, rows)
-            batch.newest_events[view.view] += view.newest_events_micros[:]
-            batch.tokens[view.view] += [tokens[index] for index in _per_row(view.tokens, rows)]
     for name, column in batch.columns.items():
         if len(column.values) != batch.size:
             raise _unsupported(f"no values of `{name}`")
+    batch.decode_views = lambda: _views(replies)
     return batch
 
 
+def _views(replies: Sequence[tuple[Message, int]]) -> dict[str, ServedView]:
+    views: dict[str, ServedView] = {}
+    for reply, rows in replies:
+        tokens = [dict(token.offsets) for token in reply.tokens]
+        for view in reply.views:
+            served = views.setdefault(view.view, ServedView())
+            served.times += _per_row(view.effective_instants_micros[:], rows)
+            served.newest_events += _per_row(view.newest_events_micros[:], rows)
+            served.tokens += [tokens[index] for index in _per_row(view.tokens[:], rows)]
+    return views
+
+
 def _append(column: ServedColumn, feature: Message, rows: int) -> None:
-    flags = feature.flags[:]
+    flags = _per_row(feature.flags[:], rows)
     values = _values(column, feature, rows)
     if len(values) != rows:
         raise _unsupported(f"{len(values)} values of `{column.name}` for {rows} rows")
@@ -39,11 +47,9 @@ def _append(column: ServedColumn, feature: Message, rows: int) -> None:
         column.statuses += _per_row([_STATUSES[status] for status in feature.statuses[:]], rows)
     except KeyError as status:
         raise _unsupported(f"the unknown status {status}") from None
-    column.flags += _per_row(flags, rows)
-    if len(flags) > 1 or flags[0] & _NO_VALUE:
-        values = [
-            None if bits & _NO_VALUE else value for value, bits in zip(values, _per_row(flags, rows), strict=True)
-        ]
+    column.flags += flags
+    if any(flags):
+        values = [None if bits & _NO_VALUE else value for value, bits in zip(values, flags, strict=True)]
     column.values += values
 
 
@@ -86,10 +92,10 @@ def _category(value: Message) -> str:
     return content if isinstance(content, str) else json.dumps(content)
 
 
-def _per_row(items: Sequence[Any], rows: int) -> list[Any]:
+def _per_row(items: list[Any], rows: int) -> list[Any]:
     if len(items) not in (1, rows):
         raise _unsupported(f"{len(items)} items for {rows} rows")
-    return list(items[:]) if len(items) == rows else [items[0]] * rows
+    return items if len(items) == rows else items * rows
 
 
 def _unsupported(found: str) -> UnsupportedNode:

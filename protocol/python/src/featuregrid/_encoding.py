@@ -20,6 +20,8 @@ _EXACT_FLOAT_LIMIT = 2**53
 def plain(value: Any) -> Any:
     """Replaces values of numpy by those of Python, and NaN, NaT and NA by None."""
     kind = type(value)
+    if kind is str:
+        return value
     if kind.__module__ == "numpy":
         value = (value.astype("datetime64[us]") if value.dtype.kind == "M" else value).tolist()
     if kind.__name__ in ("NAType", "NaTType") or (isinstance(value, float | Decimal) and value != value):

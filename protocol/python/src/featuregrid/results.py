@@ -110,8 +110,13 @@ class Rows(_BatchSlice):
 
     def to_dicts(self) -> list[dict[str, Any]]:
         columns = self._batch.columns
-        rows = zip(*(column.values for column in columns.values()), strict=True)
-        return [dict(zip(columns, row, strict=True)) for row in rows]
+        # Copies have their final size from the start, which is faster than growing each dict.
+        empty = dict.fromkeys(columns)
+        rows = [empty.copy() for _ in self._rows]
+        for name, column in columns.items():
+            for row, value in zip(rows, column.values, strict=True):
+                row[name] = value
+        return rows
 
     def to_pandas(self) -> Any:
         """A frame of Int64, float64, boolean, string and object columns, with the index of the request's frame."""

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from decimal import Decimal
 from typing import Any
 
-from ._batch import Batch
+from ._batch import Batch, ServedView
 from ._catalog import Catalog, View
 from ._client_base import ClientBase
 from ._diagnostics import suggest
@@ -71,9 +71,8 @@ class _FakeBackend:
                 column.values.append(_typed(value, column.type, self.exact))
                 column.statuses.append(status)
                 column.flags.append(0)
-            batch.times[view.name] = [as_of] * batch.size
-            batch.newest_events[view.name] = [as_of] * batch.size
-            batch.tokens[view.name] = [{0: len(self.pushed)}] * batch.size
+            times = [as_of] * batch.size
+            batch.views[view.name] = ServedView(times, times, [{0: len(self.pushed)}] * batch.size)
         return batch
 
     def push(self, request: PushRequest, context: CallContext) -> Steps[PushResult]:

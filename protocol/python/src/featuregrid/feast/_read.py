@@ -47,7 +47,7 @@ class OnlineRead:
             for view, names in group.views:
                 if with_versions:
                     _add_version(response, view)
-                times = _event_times(batch.newest_events[view.name][part])
+                times = _event_times(batch.views[view.name].newest_events[part])
                 for field in requested_fields(view, names):
                     column = served[view.name, field.name]
                     response.metadata.feature_names.val.append(output_name(view, field.name, full_names))

@@ -47,7 +47,7 @@ impl DedupHorizon {
 
     /// Whether the id is within the horizon.
     pub(crate) fn contains(&self, known: &KnownId) -> bool {
-        known.ts >= self.ts && known.offset >= self.offset
+        known.ts >= self.ts && known.place.offset() >= self.offset
     }
 }
 
@@ -56,11 +56,11 @@ impl KnownIds {
     /// partition must arrive in offset order.
     pub fn admit(&mut self, partition: PartitionId, view: ViewId, row: &Row<'_>, known_for: Span) -> bool {
         let Some(id) = row.id else { return true };
-        let mut horizon = DedupHorizon::of(id.max_before, row.head.offset, known_for);
+        let mut horizon = DedupHorizon::of(id.max_before, row.head.place.offset(), known_for);
         if mutations::enabled(Mutation::IdKeptByArrival) {
             horizon.offset = 0;
         }
-        let known = KnownId { key: row.head.hash, ts: row.head.ts, offset: row.head.offset, hash: id.hash };
+        let known = KnownId { key: row.head.hash, ts: row.head.ts, place: row.head.place, hash: id.hash };
         let list = self.lists.get(&(partition, view));
         if list.is_some_and(|list| list.contains(&known, horizon)) {
             return false;

@@ -6,6 +6,9 @@ use crate::time::Span;
 pub const KEY_PART_BYTES_MAX: usize = 1024;
 /// Largest record payload that is decoded, bytes: Kafka's usual `message.max.bytes` with room for 10 MB topics.
 pub const RECORD_BYTES_MAX: usize = 10 << 20;
+/// Rows of one record of a source with `explode`. A record is never split over frames, so a read waits for all its
+/// rows: about 2 ms per view.
+pub const RECORD_ROWS_MAX: usize = 1024;
 /// Measures of one view: a row's presence bits are one word.
 pub const MEASURES_PER_VIEW_MAX: usize = 64;
 /// Views of one project. A row stores its view index in 16 bits.

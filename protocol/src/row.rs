@@ -3,9 +3,12 @@
 //! A batch consists of flat arrays, so that a frame needs few allocations and is read sequentially. Event ids and texts
 //! are stored separately and take no space in rows without them.
 
+mod place;
+
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
+pub use self::place::RowPlace;
 use crate::ids::{Offset, PartitionId};
 use crate::key::KeyHash;
 use crate::limits::TEXT_BYTES_MAX;
@@ -15,6 +18,7 @@ use crate::time::Timestamp;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Position {
     pub partition: PartitionId,
+    /// In the state of an entity, where it only orders rows, this is [`RowPlace::word`].
     pub offset: Offset,
 }
 
@@ -25,8 +29,8 @@ pub struct RowHead {
     pub hash: KeyHash,
     /// Event time.
     pub ts: Timestamp,
-    /// Offset of the record; the partition is the frame's.
-    pub offset: Offset,
+    /// The partition is the frame's.
+    pub place: RowPlace,
     /// Bit m: the row counts for measure m (its filter matches and its value, if any, is not null).
     pub present: u64,
     /// Bit m: the value is invalid (not a finite number of the domain, or too long a text) and counts in `n_bad`. A
@@ -134,7 +138,7 @@ impl TextBuffer {
     }
 }
 
-/// Rows in order of offset, then of view.
+/// Rows in order of place, then of view.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RowBatch {
     heads: Vec<RowHead>,
@@ -322,7 +326,16 @@ mod tests {
 
     fn head(offset: Offset) -> RowHead {
         let hash = KeyHash(offset);
-        RowHead { hash, ts: Timestamp(0), offset, present: 1, bad: 0, view: 0, key_len: 0, number_len: 0 }
+        RowHead {
+            hash,
+            ts: Timestamp(0),
+            place: RowPlace::of(offset),
+            present: 1,
+            bad: 0,
+            view: 0,
+            key_len: 0,
+            number_len: 0,
+        }
     }
 
     #[test]
@@ -337,8 +350,8 @@ mod tests {
         let want = |offset: Offset| (offset % 3 == 1).then(|| EventId::of(&offset.to_string(), Timestamp(9)));
         let mut copy = RowBatch::default();
         for row in batch.iter() {
-            assert_eq!(row.id.copied(), want(row.head.offset));
-            if row.head.offset > 0 {
+            assert_eq!(row.id.copied(), want(row.head.place.offset()));
+            if row.head.place.offset() > 0 {
                 copy.copy(&row);
             }
         }

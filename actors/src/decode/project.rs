@@ -7,11 +7,11 @@
 use std::borrow::Cow;
 
 use featuregrid_protocol::expression::Expression;
-use featuregrid_protocol::ids::{Offset, SourceId, ViewId};
+use featuregrid_protocol::ids::{SourceId, ViewId};
 use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::limits::{KEY_PART_BYTES_MAX, TEXT_BYTES_MAX};
 use featuregrid_protocol::plan::{ErrorPolicy, FieldSlot, JoinKey, Plan, ReadingVersion, SourcePlan, ViewPlan};
-use featuregrid_protocol::row::{EventId, RowBatch, RowHead, TextBuffer, text_word};
+use featuregrid_protocol::row::{RowPlace, EventId, RowBatch, RowHead, TextBuffer, text_word};
 use featuregrid_protocol::time::Timestamp;
 
 use super::fault::{FaultKind, FieldFaults};
@@ -48,7 +48,7 @@ pub(super) struct ProjectionInput<'a> {
     /// By slot.
     pub(super) fields: &'a [DecodedField<'a>],
     pub(super) ts: Timestamp,
-    pub(super) offset: Offset,
+    pub(super) place: RowPlace,
     pub(super) id: Result<Option<EventId>, WrongType>,
 }
 
@@ -165,8 +165,8 @@ impl ViewProjector {
             return ProjectionOutcome::Rejected;
         };
         let hash = KeyHash::of(&self.key);
-        let ProjectionInput { ts, offset, .. } = *event;
-        let head = RowHead { hash, ts, offset, present, bad, view: self.index, key_len: 0, number_len: 0 };
+        let ProjectionInput { ts, place, .. } = *event;
+        let head = RowHead { hash, ts, place, present, bad, view: self.index, key_len: 0, number_len: 0 };
         rows.push(head, &self.key, &self.row);
         rows.set_texts(self.texts.texts());
         if let Some(id) = id {

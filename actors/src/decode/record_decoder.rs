@@ -11,7 +11,7 @@ use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::plan::{FieldSlot, LatePolicy, LatenessClock, Plan, SourcePlan};
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition, ViewCounters};
-use featuregrid_protocol::row::{EventId, RowBatch};
+use featuregrid_protocol::row::{EventId, RowBatch, RowPlace};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::chunk::DecodedChunk;
@@ -328,7 +328,7 @@ impl RecordDecoder {
         }
         let source = source_of(&self.plan, self.partition);
         let id = event_id(source, event.fields, max_before, &mut self.faults);
-        let event = &ProjectionInput { source, fields: event.fields, ts, offset: event.offset, id };
+        let event = &ProjectionInput { source, fields: event.fields, ts, place: RowPlace::of(event.offset), id };
         let mut taken = 0;
         let mut rejected = 0;
         for (projector, counters) in self.projectors.iter_mut().zip(&mut self.open.views) {

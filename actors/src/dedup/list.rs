@@ -88,6 +88,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use featuregrid_protocol::key::KeyHash;
+    use featuregrid_protocol::row::RowPlace;
     use featuregrid_protocol::time::Timestamp;
     use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
@@ -98,7 +99,7 @@ mod tests {
         let known = |key: u64, id: u64| {
             // All keys are in one small range.
             let key = KeyHash(xxh3_64(&key.to_le_bytes()) >> 5);
-            KnownId { key, ts: Timestamp(0), offset: 0, hash: xxh3_128(&id.to_le_bytes()) }
+            KnownId { key, ts: Timestamp(0), place: RowPlace::of(0), hash: xxh3_128(&id.to_le_bytes()) }
         };
         let buckets = |ids: &[KnownId]| ids.iter().map(|id| index_hash(id) % 1024).collect::<BTreeSet<_>>().len();
         for ids in [(0..1024).map(|n| known(n, 1)).collect::<Vec<_>>(), (0..1024).map(|n| known(1, n)).collect()] {

@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::ID_BYTES_MAX;
-use featuregrid_protocol::row::{EventId, PackedTexts, RowHead};
+use featuregrid_protocol::row::{EventId, PackedTexts, RowHead, RowPlace};
 use proptest::prelude::*;
 
 use super::*;
@@ -23,7 +23,7 @@ fn admit(
     let head = RowHead {
         hash: KeyHash(key),
         ts: Timestamp(ts),
-        offset,
+        place: RowPlace::of(offset),
         present: 1,
         bad: 0,
         view: 0,
@@ -74,10 +74,10 @@ proptest! {
         let now = |p: PartitionId| DedupHorizon::of(Timestamp(max[p.0 as usize]), next[p.0 as usize], LATENESS);
         let known: Vec<_> = ids.known(now).collect();
         let mut want: Vec<_> = applied.into_iter().map(|(p, offset, v, key, ts, hash)| {
-            (PartitionId(p), ViewId(v), KnownId { key: KeyHash(key), ts: Timestamp(ts), offset, hash })
+            (PartitionId(p), ViewId(v), KnownId { key: KeyHash(key), ts: Timestamp(ts), place: RowPlace::of(offset), hash })
         }).collect();
         want.retain(|(p, _, known)| {
-            max[p.0 as usize] - known.ts.0 <= LATENESS.0 && next[p.0 as usize] - known.offset <= ID_OFFSETS_MAX
+            max[p.0 as usize] - known.ts.0 <= LATENESS.0 && next[p.0 as usize] - known.place.offset() <= ID_OFFSETS_MAX
         });
         want.sort_by_key(|(p, v, _)| (*p, *v));
         prop_assert_eq!(known, want);

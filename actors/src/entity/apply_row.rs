@@ -29,7 +29,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         if !self.add_weight(raw::magnitude(self.shape, row)) {
             self.recount_or_widen();
         }
-        self.record_position(partition.0, row.head.offset, row.head.ts);
+        self.record_position(partition.0, row.head.place.word(), row.head.ts);
         if self.raw_len() >= RAW_FLUSH_THRESHOLD {
             self.flush_raw_rows(bounds, leaving);
         }

@@ -1,7 +1,7 @@
 //! Diagnostic information about the structure of a page. It contains no feature values.
 
 use featuregrid_protocol::ids::PartitionId;
-use featuregrid_protocol::row::Position;
+use featuregrid_protocol::row::{Position, RowPlace};
 use featuregrid_protocol::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -49,7 +49,10 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let levels = self.shape.levels.iter().enumerate();
         let entries = self.memory.words()[self.positions_at()..].chunks_exact(POSITION_WORDS);
         let position = |entry: &[u64]| LastApplied {
-            position: Position { partition: PartitionId(entry[0] as u32), offset: entry[1] },
+            position: Position {
+                partition: PartitionId(entry[0] as u32),
+                offset: RowPlace::from_word(entry[1]).offset(),
+            },
             newest: Timestamp(entry[2] as i64),
         };
         PageFacts {

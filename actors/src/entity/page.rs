@@ -8,7 +8,7 @@
 //! word 3        end of the tiles, in words, u32 | magnitude u32: bits of the largest number that may be in a cell
 //! ...           tiles per level, u16 each, finest level first
 //! ...           key bytes, zero padded
-//! ...           positions: partition, last offset applied, newest event time, ascending by partition
+//! ...           positions: partition, last row place applied, newest event time, ascending by partition
 //! ...           lifetime cells, only if the ladder keeps lifetime
 //! ...           tiles, oldest first: start, cells; the coarsest level is the oldest
 //! ...           free
@@ -391,16 +391,16 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
         }
     }
 
-    /// Records that the event at `offset` of `partition`, with time `ts`, was applied.
+    /// Records that the event at `place` of `partition`, with time `ts`, was applied.
     #[inline]
-    pub(super) fn record_position(&mut self, partition: u32, offset: u64, ts: Timestamp) {
+    pub(super) fn record_position(&mut self, partition: u32, place: u64, ts: Timestamp) {
         let at = self.positions_at();
         let len = self.positions_len();
         let list = &mut self.memory.words_mut()[at..at + len * POSITION_WORDS];
         let mut before = 0;
         for entry in list.chunks_exact_mut(POSITION_WORDS) {
             if entry[0] == u64::from(partition) {
-                entry[1] = entry[1].max(offset);
+                entry[1] = entry[1].max(place);
                 entry[2] = (entry[2] as i64).max(ts.0) as u64;
                 return;
             }
@@ -411,7 +411,7 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
         let end = self.tiles_end();
         let words = self.memory.words_mut();
         words.copy_within(at..end, at + POSITION_WORDS);
-        words[at..at + POSITION_WORDS].copy_from_slice(&[u64::from(partition), offset, ts.0 as u64]);
+        words[at..at + POSITION_WORDS].copy_from_slice(&[u64::from(partition), place, ts.0 as u64]);
         self.set_tiles_end(end + POSITION_WORDS);
         self.set_positions_len(len + 1);
     }

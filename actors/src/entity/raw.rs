@@ -195,7 +195,7 @@ pub(crate) fn texts(shape: &LadderShape, IncomingRow { row, columns, .. }: Incom
 
 #[inline]
 pub(crate) fn order(partition: PartitionId, row: &Row<'_>) -> RowOrder {
-    (row.head.ts, Position { partition, offset: row.head.offset })
+    (row.head.ts, Position { partition, offset: row.head.place.word() })
 }
 
 /// The bitwise OR of the magnitudes of the row's summed numbers.

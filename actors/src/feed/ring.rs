@@ -78,7 +78,7 @@ impl ChunkRing {
         self.chunks.range(..=index).for_each(|chunk| advance_position(&mut end, chunk));
         let deltas = end.counters.since(&position.counters)?;
         let mut rows = RowBatch::default();
-        for row in chunk.rows.iter().filter(|row| row.head.offset >= position.next) {
+        for row in chunk.rows.iter().filter(|row| row.head.place.offset() >= position.next) {
             rows.copy(&row);
         }
         let DecodedChunk { index, to, max_after, .. } = **chunk;

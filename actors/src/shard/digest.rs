@@ -111,7 +111,7 @@ impl Shard {
         for (partition, _, known) in known.filter(|(_, of, _)| *of == view) {
             let bytes = ids.entry(known.key).or_default();
             put(bytes, partition.0.into());
-            put(bytes, known.offset.into());
+            put(bytes, known.place.word().into());
             put_signed(bytes, known.ts.0.into());
             bytes.extend_from_slice(&known.hash.to_le_bytes());
         }

@@ -138,7 +138,7 @@ impl Shard {
         let mark = PageMark::restored(FIRST_GENERATION);
         pages.into_iter().for_each(|decoded| insert_page(state, &mut self.slab, decoded, mark));
         for list in &head.ids {
-            let fresh = list.known.iter().filter(|known| known.offset >= before.get(list.partition));
+            let fresh = list.known.iter().filter(|known| known.place.offset() >= before.get(list.partition));
             fresh.for_each(|known| state.ids.insert(list.partition, list.view, *known));
         }
         state.set_rows(head.rows.clone());

@@ -316,7 +316,7 @@ impl SnapshotScan {
 fn ids(state: &RangeState, positions: &PartitionPositions, since: Option<&OffsetVector>) -> Vec<IdList> {
     let mut ids: Vec<IdList> = Vec::new();
     for (partition, view, known) in state.known_ids(positions) {
-        if since.is_some_and(|since| known.offset < since.get(partition)) {
+        if since.is_some_and(|since| known.place.offset() < since.get(partition)) {
             continue;
         }
         match ids.last_mut().filter(|last| (last.partition, last.view) == (partition, view)) {

@@ -80,7 +80,7 @@ pub(crate) fn translations(old: &Plan, new: &Plan) -> Vec<Option<(usize, Vec<Opt
 #[cfg(test)]
 mod tests {
     use featuregrid_protocol::expression::{Expression, ValueType};
-    use featuregrid_protocol::ids::{ColumnId, Offset, SourceId, ViewId};
+    use featuregrid_protocol::ids::{ColumnId, SourceId, ViewId};
     use featuregrid_protocol::key::KeyHash;
     use featuregrid_protocol::number::NumericDomain;
     use featuregrid_protocol::plan::{AccumulatorSet, ColumnPlan, Measure, MeasureType};
@@ -125,7 +125,7 @@ mod tests {
         let head = RowHead {
             hash: KeyHash(1),
             ts: Timestamp(0),
-            offset: Offset::default(),
+            place: Default::default(),
             present: 0b1111,
             bad: 0b0010,
             view: 0,

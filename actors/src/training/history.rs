@@ -201,8 +201,8 @@ impl TrainingHistory {
                 self.duplicates += 1;
                 continue;
             }
-            let RowHead { ts, offset, present, bad, .. } = *row.head;
-            self.rows.push(RetainedRow::new(id, entity, ts, offset, (present, bad)), row.numbers, row.texts);
+            let RowHead { ts, place, present, bad, .. } = *row.head;
+            self.rows.push(RetainedRow::new(id, entity, ts, place, (present, bad)), row.numbers, row.texts);
         }
         self.known.expire(id, DedupHorizon::of(chunk.max_after, chunk.to, partition.known_for));
         self.check_budget()

@@ -60,7 +60,7 @@ impl TrainingHistory {
         replay: &mut ReplayShard,
         handler: &mut impl QueryHandler,
     ) {
-        held.sort_unstable_by_key(|row| (row.ts, row.partition, row.offset));
+        held.sort_unstable_by_key(|row| (row.ts, row.partition, row.place));
         queries.sort_by_key(|query| self.query(*query).as_of);
         replay.reset();
         let mut at = 0;
@@ -68,9 +68,9 @@ impl TrainingHistory {
             let as_of = self.query(query).as_of;
             let until = at + held[at..].partition_point(|row| row.ts < as_of);
             let due = &mut held[at..until];
-            due.sort_unstable_by_key(|row| (row.partition, row.offset));
+            due.sort_unstable_by_key(|row| (row.partition, row.place));
             for rows in due.chunk_by(|a, b| a.partition == b.partition) {
-                let next = rows.last().map_or(0, |row| row.offset + 1);
+                let next = rows.last().map_or(0, |row| row.place.offset() + 1);
                 replay.apply(self, entity, rows, rows[0].partition, VisiblePosition { next, max: as_of - Span::TICK });
             }
             at = until;
@@ -88,7 +88,7 @@ impl TrainingHistory {
         replay: &mut ReplayShard,
         handler: &mut impl QueryHandler,
     ) {
-        held.sort_unstable_by_key(|row| (row.partition, row.offset));
+        held.sort_unstable_by_key(|row| (row.partition, row.place));
         let mut ordered: Vec<(u32, Vec<(PartitionId, VisiblePosition)>)> =
             queries.into_iter().map(|query| (query, self.positions(self.query(query).cutoff))).collect();
         // Sorting by the sum of offsets orders all comparable vectors correctly.
@@ -107,8 +107,8 @@ impl TrainingHistory {
                 if position.next <= *before {
                     continue;
                 }
-                let from = held.partition_point(|row| (row.partition, row.offset) < (partition, *before));
-                let to = held.partition_point(|row| (row.partition, row.offset) < (partition, position.next));
+                let from = held.partition_point(|row| (row.partition, row.place.offset()) < (partition, *before));
+                let to = held.partition_point(|row| (row.partition, row.place.offset()) < (partition, position.next));
                 replay.apply(self, entity, &held[from..to], partition, position);
                 *before = position.next;
             }
@@ -221,8 +221,8 @@ impl ReplayShard {
         self.frame.max_after = position.max;
         self.frame.rows.clear();
         for held in rows {
-            let RetainedRow { ts, offset, present, bad, .. } = *held;
-            let head = RowHead { hash, ts, offset, present, bad, view, key_len: 0, number_len: 0 };
+            let RetainedRow { ts, place, present, bad, .. } = *held;
+            let head = RowHead { hash, ts, place, present, bad, view, key_len: 0, number_len: 0 };
             self.frame.rows.push(head, key, history.retained_rows().numbers(held));
             self.frame.rows.set_texts(history.retained_rows().texts(held));
         }

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use featuregrid_protocol::ids::{Offset, PartitionId};
-use featuregrid_protocol::row::PackedTexts;
+use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::row::{PackedTexts, RowPlace};
 use featuregrid_protocol::time::Timestamp;
 
 /// Small enough that the tails of all buckets stay in the CPU cache while rows are appended.
@@ -15,7 +15,7 @@ const CHUNK_ROWS: usize = 1 << 10;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct RetainedRow {
     pub(super) ts: Timestamp,
-    pub(super) offset: Offset,
+    pub(super) place: RowPlace,
     pub(super) present: u64,
     pub(super) bad: u64,
     pub(super) partition: PartitionId,
@@ -30,9 +30,9 @@ pub(super) struct RetainedRow {
 
 impl RetainedRow {
     /// A row without its numbers and texts.
-    pub(super) fn new(partition: PartitionId, entity: u32, ts: Timestamp, offset: Offset, marks: (u64, u64)) -> Self {
+    pub(super) fn new(partition: PartitionId, entity: u32, ts: Timestamp, place: RowPlace, marks: (u64, u64)) -> Self {
         let (present, bad) = marks;
-        Self { ts, offset, present, bad, partition, entity, ..Self::default() }
+        Self { ts, place, present, bad, partition, entity, ..Self::default() }
     }
 }
 
@@ -154,7 +154,13 @@ mod tests {
             let count = 3 * CHUNK_ROWS.max(entities) + 3;
             let mut text = TextBuffer::default();
             for at in 0..count {
-                let held = RetainedRow::new(PartitionId(1), (at % entities) as u32, Timestamp(at as i64), 0, (1, 0));
+                let held = RetainedRow::new(
+                    PartitionId(1),
+                    (at % entities) as u32,
+                    Timestamp(at as i64),
+                    RowPlace::of(0),
+                    (1, 0),
+                );
                 text.clear();
                 (0..at % 2).for_each(|_| text.push(&at.to_string()));
                 rows.push(held, &[at as i64, -1][..usize::from(at.is_multiple_of(3)) * 2], text.texts());

@@ -1,7 +1,8 @@
 //! Stored format of the event ids that a range remembers for deduplication.
 
-use crate::ids::{Offset, PartitionId, ViewId};
+use crate::ids::{PartitionId, ViewId};
 use crate::key::KeyHash;
+use crate::row::RowPlace;
 use crate::time::Timestamp;
 use crate::varint::{ByteReader, CorruptState, put, put_signed};
 
@@ -12,7 +13,7 @@ pub struct KnownId {
     pub key: KeyHash,
     /// Event time.
     pub ts: Timestamp,
-    pub offset: Offset,
+    pub place: RowPlace,
     /// Hash of the event id.
     pub hash: u128,
 }
@@ -23,11 +24,11 @@ pub struct IdList {
     pub partition: PartitionId,
     /// The view may have been removed from the plan.
     pub view: ViewId,
-    /// In order of offset; never empty.
+    /// In order of place; never empty.
     pub known: Vec<KnownId>,
 }
 
-/// Encodes lists sorted by (partition, view): count; per list partition, view, count; per id offset (delta-encoded),
+/// Encodes lists sorted by (partition, view): count; per list partition, view, count; per id place (delta-encoded),
 /// key hash (u64), event time (signed), hash (u128). Hashes have fixed width.
 pub(super) fn put_lists(out: &mut Vec<u8>, lists: &[IdList]) {
     put(out, lists.len() as u128);
@@ -37,7 +38,7 @@ pub(super) fn put_lists(out: &mut Vec<u8>, lists: &[IdList]) {
         put(out, list.known.len() as u128);
         let mut last = 0;
         for known in &list.known {
-            put(out, known.offset.wrapping_sub(std::mem::replace(&mut last, known.offset)).into());
+            put(out, known.place.word().wrapping_sub(std::mem::replace(&mut last, known.place.word())).into());
             out.extend_from_slice(&known.key.0.to_le_bytes());
             put_signed(out, known.ts.0.into());
             out.extend_from_slice(&known.hash.to_le_bytes());
@@ -53,17 +54,17 @@ pub(super) fn take_lists(input: &mut ByteReader<'_>) -> Result<Vec<IdList>, Corr
         if lists.last().is_some_and(|last| (last.partition, last.view) >= (partition, view)) {
             return Err(CorruptState("lists of event ids are not sorted"));
         }
-        let mut last: Option<Offset> = None;
+        let mut last: Option<u64> = None;
         let known = (0..input.count()?).map(|_| {
-            let distance: Offset = input.small()?;
-            let offset = match last {
+            let distance: u64 = input.small()?;
+            let word = match last {
                 None => Some(distance),
                 Some(last) => last.checked_add(distance).filter(|_| distance > 0),
             };
-            last = offset;
-            let offset = offset.ok_or(CorruptState("event ids are not sorted"))?;
+            last = word;
+            let place = RowPlace::from_word(word.ok_or(CorruptState("event ids are not sorted"))?);
             let key = KeyHash(u64::from_le_bytes(input.array()?));
-            Ok(KnownId { key, ts: Timestamp(input.word()?), offset, hash: u128::from_le_bytes(input.array()?) })
+            Ok(KnownId { key, ts: Timestamp(input.word()?), place, hash: u128::from_le_bytes(input.array()?) })
         });
         let known = known.collect::<Result<Vec<KnownId>, CorruptState>>()?;
         if known.is_empty() {

@@ -8,6 +8,7 @@ use crate::ids::{ControlIndex, PartitionId, ViewId};
 use crate::key::KeyHash;
 use crate::position::{OffsetVector, PartitionCounters, PartitionPosition, ViewCounters};
 use crate::range::RangeId;
+use crate::row::RowPlace;
 use crate::time::Timestamp;
 
 const RANGE: RangeId = RangeId { prefix: 1 << 63, bits: 1 };
@@ -38,7 +39,7 @@ fn heads() -> impl Strategy<Value = RangeHead> {
                 let known = known.into_iter().map(|(offset, (key, ts, hash))| KnownId {
                     key: KeyHash(key),
                     ts: Timestamp(ts),
-                    offset,
+                    place: RowPlace::from_word(offset),
                     hash,
                 });
                 IdList { partition: PartitionId(partition), view: ViewId(view), known: known.collect() }

@@ -117,7 +117,7 @@ fn each_record_has_exactly_one_outcome() {
     assert_eq!((chunk.deltas.records, chunk.deltas.routed, chunk.deltas.late), (13, 6, 1));
     assert_eq!(chunk.deltas.views[&ViewId(1)], ViewCounters { rows: 8, rejected: 2 });
     assert_eq!(chunk.deltas.views[&ViewId(2)], ViewCounters { rows: 3, rejected: 2 });
-    let second: Vec<_> = chunk.rows.iter().filter(|row| row.head.offset == 2).collect();
+    let second: Vec<_> = chunk.rows.iter().filter(|row| row.head.place.offset() == 2).collect();
     assert_eq!(second.len(), 2);
     assert_eq!((second[0].head.present, second[0].numbers), (0b11, &[125][..]));
 }

@@ -4,7 +4,7 @@ use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Offset, Parti
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition};
 use featuregrid_protocol::range::{RangeId, RangeSet};
-use featuregrid_protocol::row::{RowBatch, RowHead};
+use featuregrid_protocol::row::{RowBatch, RowHead, RowPlace};
 use featuregrid_protocol::time::Timestamp;
 
 use crate::decode::DecodedChunk;
@@ -26,7 +26,16 @@ pub(in crate::feed) fn chunk(from: Offset, to: Offset, max_before: i64, max_afte
 /// The row of the record at `offset`, decoded under control index `view`.
 pub(super) fn row(offset: Offset, ts: i64, view: u16) -> RowHead {
     let hash = KeyHash((offset % 4) << 62 | offset);
-    RowHead { hash, ts: Timestamp(ts), offset, present: 0, bad: 0, view, key_len: 0, number_len: 0 }
+    RowHead {
+        hash,
+        ts: Timestamp(ts),
+        place: RowPlace::of(offset),
+        present: 0,
+        bad: 0,
+        view,
+        key_len: 0,
+        number_len: 0,
+    }
 }
 
 /// The chosen quarters of the hash space.

@@ -88,7 +88,7 @@ impl FeedTestLog {
         while let Some(chunk) = self.decode(&position, 1, next, truth) {
             ring::advance_position(&mut position, &chunk);
             let mine = chunk.rows.iter().filter(|row| range.contains(row.head.hash));
-            rows.extend(mine.map(|row| (row.head.offset, ControlIndex(u64::from(row.head.view)).0)));
+            rows.extend(mine.map(|row| (row.head.place.offset(), ControlIndex(u64::from(row.head.view)).0)));
         }
         (position, rows)
     }

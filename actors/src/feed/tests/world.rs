@@ -261,7 +261,7 @@ impl FeedTestWorld {
                     for range in ranges.iter() {
                         let state = node.ranges.get_mut(&range).expect("only ranges that are here are applied to");
                         let mine = frame.rows.iter().filter(|row| range.contains(row.head.hash));
-                        state.rows.extend(mine.map(|row| (row.head.offset, u64::from(row.head.view))));
+                        state.rows.extend(mine.map(|row| (row.head.place.offset(), u64::from(row.head.view))));
                         state.position.next = frame.to;
                         state.position.max = frame.max_after;
                         state.position.counters += &frame.deltas;

@@ -18,7 +18,7 @@ use featuregrid_protocol::plan::{
 };
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition, PartitionPositions, ViewCounters};
 use featuregrid_protocol::range::{RangeId, RangeSet};
-use featuregrid_protocol::row::{EventId, RowBatch, RowHead, TextBuffer, text_word};
+use featuregrid_protocol::row::{EventId, RowBatch, RowHead, RowPlace, TextBuffer, text_word};
 use featuregrid_protocol::time::{Span, Timestamp};
 use proptest::prelude::*;
 
@@ -517,7 +517,7 @@ fn push(rows: &mut RowBatch, view: usize, plan: &ViewPlan, event: &ShardTestEven
     let head = RowHead {
         hash: KeyHash::of(&bytes),
         ts: event.ts,
-        offset: event.offset,
+        place: RowPlace::of(event.offset),
         present,
         bad,
         view: view as u16,

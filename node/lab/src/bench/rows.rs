@@ -10,7 +10,7 @@ use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
-use featuregrid_protocol::row::{EventId, RowBatch, RowHead};
+use featuregrid_protocol::row::{EventId, RowBatch, RowHead, RowPlace};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 /// The partition of all generated rows.
@@ -58,7 +58,7 @@ impl FrameGenerator {
             let head = RowHead {
                 hash: KeyHash::of(&self.key),
                 ts,
-                offset: self.next,
+                place: RowPlace::of(self.next),
                 present: self.present,
                 bad: 0,
                 view: 0,

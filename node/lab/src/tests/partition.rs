@@ -63,7 +63,7 @@ fn read_on(
 }
 
 fn count(rows: &RowBatch, range: RangeId, from: Offset) -> usize {
-    rows.iter().filter(|row| range.contains(row.head.hash) && row.head.offset >= from).count()
+    rows.iter().filter(|row| range.contains(row.head.hash) && row.head.place.offset() >= from).count()
 }
 
 proptest! {

@@ -21,7 +21,7 @@ fn frame_carries_all_fields_that_a_receiver_checks() {
     assert_eq!((frame.leader_epoch, frame.index, frame.generation), (LeaderEpoch(1), ControlIndex(0), name(1)));
     assert_eq!((frame.from, frame.to, frame.max_before, frame.max_after), (0, 10, Timestamp::MIN, Timestamp(10)));
     assert_eq!(frame.deltas.records, 10, "the accounting is of all ranges");
-    assert_eq!(frame.rows.heads().iter().map(|head| head.offset).collect::<Vec<_>>(), [0, 4, 8]);
+    assert_eq!(frame.rows.heads().iter().map(|head| head.place.offset()).collect::<Vec<_>>(), [0, 4, 8]);
 }
 
 #[test]

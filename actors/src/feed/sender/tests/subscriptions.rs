@@ -46,7 +46,7 @@ fn inside_a_chunk_its_rest_is_sent() {
         (6, 6),
         "what the subscriber has counted is not counted again"
     );
-    assert_eq!(frame.rows.heads().iter().map(|head| head.offset).collect::<Vec<_>>(), [4, 8]);
+    assert_eq!(frame.rows.heads().iter().map(|head| head.place.offset()).collect::<Vec<_>>(), [4, 8]);
 }
 
 #[test]

@@ -4,7 +4,7 @@
 //! rounded once, at read time.
 //!
 //! - `accumulator`, `cells`: fixed-size state, unpacked and packed into words.
-//! - `collection`: variable-size state (rows, distinct values, quantiles, categories).
+//! - `collection`: variable-size state (rows, distinct values, quantiles, categories, wide totals).
 //! - `answer`, `collected`, `last_n`, `anomaly`, `decay`, `moments`: computation of feature values.
 //! - [`ratio`], `squares`, `wide`: exact arithmetic.
 

@@ -27,6 +27,7 @@ use self::condition::CompiledCondition;
 use self::shared::CompiledOperand;
 
 use featuregrid_protocol::expression::{AbsenceReason, Expression, ValueType};
+use featuregrid_protocol::number::WIDE_MAX;
 use featuregrid_protocol::time::Timestamp;
 
 /// One input of a row, read as its type.
@@ -124,6 +125,16 @@ impl CompiledExpression {
             ValueType::Text => TypedCode::Text(text::compile(expression, inputs)),
             ValueType::Timestamp => TypedCode::Timestamp(CompiledOperand::new(expression, inputs, timestamp::compile)),
         })
+    }
+
+    /// Compiles an exact number to the text of its unscaled digits, the form in which rows carry wide decimals.
+    #[must_use]
+    pub fn wide_digits(expression: &Expression, inputs: &mut ExpressionInputs) -> Self {
+        let number = CompiledOperand::new(expression, inputs, exact::compile);
+        Self(TypedCode::Text(Arc::new(move |row| match number.evaluate(row)? {
+            unscaled if unscaled.unsigned_abs() <= WIDE_MAX => Ok(unscaled.to_string().into()),
+            _ => Err(AbsenceReason::Bad),
+        })))
     }
 
     /// Evaluates the expression and passes the result to `consume`. A text is valid only during that call.

@@ -1,4 +1,4 @@
-//! Parses integers and decimals to unscaled i64 values without using floats.
+//! Parses integers and decimals to unscaled integers without using floats.
 
 mod spelling;
 
@@ -11,6 +11,10 @@ use crate::mutations::Mutation;
 
 /// Most digits after the point: 10^18 still fits an i64.
 pub const SCALE_MAX: u8 = 18;
+/// Digits of a wide decimal, `decimal(38, s)`: the most that an i128 and the decimal columns of Parquet hold.
+pub const WIDE_DIGITS: u8 = 38;
+/// The largest unscaled magnitude of a wide decimal.
+pub const WIDE_MAX: u128 = 10u128.pow(WIDE_DIGITS as u32) - 1;
 /// Domain of a field that is used as a number and declares no type.
 pub const DEFAULT_DOMAIN: NumericDomain = NumericDomain::Decimal(6);
 
@@ -44,11 +48,7 @@ impl NumericDomain {
     /// Reads `12`, `-12.50`, `1.25e3`; also `NaN`, `Inf`, `-Infinity` in any case, which are [`ParsedNumber::Bad`].
     #[must_use]
     pub fn parse(self, text: &str) -> ParsedNumber {
-        let (negative, digits) = match text.as_bytes() {
-            [b'-', rest @ ..] => (true, rest),
-            [b'+', rest @ ..] => (false, rest),
-            rest => (false, rest),
-        };
+        let (negative, digits) = split_sign(text.as_bytes());
         if let Some(magnitude) = parse_simple(digits, self.scale()) {
             return ParsedNumber::Unscaled(if negative { -magnitude } else { magnitude });
         }
@@ -67,6 +67,24 @@ impl NumericDomain {
             Some(magnitude) if magnitude <= i64::MAX as u128 => ParsedNumber::Unscaled(magnitude as i64),
             _ => ParsedNumber::Bad,
         }
+    }
+}
+
+/// Like [`NumericDomain::parse`], for a wide decimal. `None` unless the text is a finite number that fits.
+#[must_use]
+pub fn parse_wide(text: &str, scale: u8) -> Option<i128> {
+    let (negative, digits) = split_sign(text.as_bytes());
+    let magnitude = Mantissa::read(digits)?.round(scale.into()).filter(|magnitude| *magnitude <= WIDE_MAX)? as i128;
+    Some(if negative { -magnitude } else { magnitude })
+}
+
+/// Whether the number is negative, and the text after its sign.
+#[inline]
+fn split_sign(text: &[u8]) -> (bool, &[u8]) {
+    match text {
+        [b'-', rest @ ..] => (true, rest),
+        [b'+', rest @ ..] => (false, rest),
+        rest => (false, rest),
     }
 }
 
@@ -130,11 +148,7 @@ impl<'a> Mantissa<'a> {
 
     /// Clamped far outside every scale, so that sums with lengths of texts cannot overflow.
     fn read_exponent(text: &[u8]) -> Option<i64> {
-        let (negative, digits) = match text {
-            [b'-', rest @ ..] => (true, rest),
-            [b'+', rest @ ..] => (false, rest),
-            rest => (false, rest),
-        };
+        let (negative, digits) = split_sign(text);
         if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
             return None;
         }
@@ -142,7 +156,7 @@ impl<'a> Mantissa<'a> {
         Some(if negative { -magnitude } else { magnitude })
     }
 
-    /// The magnitude x 10^scale, half even; `None` above i64's range.
+    /// The magnitude x 10^scale, half even; `None` if it has more than [`WIDE_DIGITS`] before rounding.
     fn round(&self, scale: i64) -> Option<u128> {
         // Digits before the cut are accumulated. The next one decides the rounding, and the rest only break ties.
         let cut = self.whole.len() as i64 + self.exponent + scale;
@@ -152,21 +166,19 @@ impl<'a> Mantissa<'a> {
         for (at, byte) in self.whole.iter().chain(self.fraction).enumerate() {
             let digit = byte - b'0';
             match (at as i64).cmp(&cut) {
+                std::cmp::Ordering::Less if magnitude > WIDE_MAX / 10 => return None,
                 std::cmp::Ordering::Less => magnitude = magnitude * 10 + u128::from(digit),
                 std::cmp::Ordering::Equal => next = digit,
                 std::cmp::Ordering::Greater => more |= digit != 0,
-            }
-            if magnitude > 1 << 64 {
-                return None;
             }
         }
         let missing = cut - (self.whole.len() + self.fraction.len()) as i64;
         if magnitude != 0 {
             for _ in 0..missing.max(0) {
-                magnitude *= 10;
-                if magnitude > 1 << 64 {
+                if magnitude > WIDE_MAX / 10 {
                     return None;
                 }
+                magnitude *= 10;
             }
         }
         let half_up = mutations::enabled(Mutation::RoundHalfUp);

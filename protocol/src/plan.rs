@@ -320,7 +320,7 @@ impl Measure {
     /// Whether rows have a text in addition to their number.
     #[must_use]
     pub fn has_text(&self) -> bool {
-        self.rank.is_some() || self.items() == MeasureType::Texts
+        self.rank.is_some() || matches!(self.items(), MeasureType::Texts | MeasureType::WideDecimals(_))
     }
 
     /// The type of its values; integer if rows are only counted.
@@ -338,14 +338,18 @@ pub enum MeasureType {
     Bools,
     /// Texts of at most [`limits::TEXT_BYTES_MAX`] bytes.
     Texts,
+    /// Numbers of `decimal(38, s)`, with this scale. They do not fit a word, so rows carry their unscaled digits as a
+    /// text, and rows and cells of all other numbers stay as narrow as they are.
+    WideDecimals(u8),
 }
 
 impl MeasureType {
-    /// The numeric domain of the stored words.
+    /// The numeric domain of the values.
     #[must_use]
     pub fn domain(self) -> NumericDomain {
         match self {
             Self::Numbers(domain) => domain,
+            Self::WideDecimals(scale) => NumericDomain::Decimal(scale),
             Self::Bools | Self::Texts => NumericDomain::Int,
         }
     }
@@ -357,6 +361,7 @@ impl From<MeasureType> for ValueType {
             MeasureType::Numbers(domain) => domain.into(),
             MeasureType::Bools => Self::Bool,
             MeasureType::Texts => Self::Text,
+            MeasureType::WideDecimals(scale) => Self::Decimal(scale),
         }
     }
 }

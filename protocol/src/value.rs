@@ -49,7 +49,7 @@ pub enum ValueStatus {
     NotFound,
     /// The evaluation time is before T - slack; use a training set instead.
     OutOfRange,
-    /// The category limit was exceeded; the value is null or partial.
+    /// The category limit or the 38 digits of a sum were exceeded; the value is null or partial.
     Overflow,
 }
 

@@ -6,7 +6,7 @@ use featuregrid_protocol::plan::{ConstantValue, ExponentialDecay, MeasureType, O
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
-use super::collected::{self, CategoryOverflow};
+use super::collected::{self, ValueOverflow};
 use super::moments::WeightedMoments;
 use super::{MeasureAccumulator, ValueCollection};
 use super::{decay, moments, ratio};
@@ -36,7 +36,7 @@ pub(crate) fn answer(
     let Some(collected) = collected else { return read(answer, value(answer, rows, evaluation_time), rows.bad > 0) };
     match collected::value(answer.operator, answer.items, rows.n, collected) {
         Ok(value) => read(answer, value, rows.bad > 0),
-        Err(CategoryOverflow(known)) => FeatureReading { value: known, ..absent(ValueStatus::Overflow, rows.bad > 0) },
+        Err(ValueOverflow(known)) => FeatureReading { value: known, ..absent(ValueStatus::Overflow, rows.bad > 0) },
     }
 }
 
@@ -133,12 +133,12 @@ fn number(unscaled: i128, domain: NumericDomain) -> Value {
     }
 }
 
-/// Decodes a cell word. Null for texts, whose word is only a hash: the text is in a collection.
+/// Decodes a cell word. Null for texts and wide decimals, whose word is only a hash: the value is in a collection.
 pub(super) fn item(word: i64, items: MeasureType) -> Value {
     match items {
         MeasureType::Numbers(domain) => number(word.into(), domain),
         MeasureType::Bools => Value::Bool(word != 0),
-        MeasureType::Texts => Value::Null,
+        MeasureType::Texts | MeasureType::WideDecimals(_) => Value::Null,
     }
 }
 

@@ -1,17 +1,19 @@
 //! Computes a feature's value from a collection.
 
+use ethnum::U256;
+use featuregrid_protocol::number::WIDE_MAX;
 use featuregrid_protocol::plan::{MeasureType, Operator};
 use featuregrid_protocol::value::{Value, ValueCounts};
 
 use super::anomaly;
 use super::answer::item;
-use super::collection::{CategoryCount, CategorySketch, ValueCollection};
+use super::collection::{CategoryCount, CategorySketch, ValueCollection, WideTotals};
 use super::moments::WeightedMoments;
 use super::ratio;
 
-/// There were too many distinct values to count each one. Holds the partial result, or null.
+/// Too many distinct values to count each one, or too many digits in a sum. Holds the partial result, or null.
 #[derive(Debug, PartialEq)]
-pub(super) struct CategoryOverflow(pub(super) Value);
+pub(super) struct ValueOverflow(pub(super) Value);
 
 /// Applies `operator` to the collection of `n` rows.
 pub(super) fn value(
@@ -19,7 +21,7 @@ pub(super) fn value(
     items: MeasureType,
     n: u64,
     collected: &ValueCollection,
-) -> Result<Value, CategoryOverflow> {
+) -> Result<Value, ValueOverflow> {
     let of = |word, text: &Option<Box<str>>| match text {
         Some(text) => Value::Text(text.clone()),
         None => item(word, items),
@@ -39,6 +41,7 @@ pub(super) fn value(
                 _ => Value::Null,
             })
         }
+        ValueCollection::WideTotals(totals) => wide(operator, items.domain().scale(), n, totals),
         ValueCollection::Distinct(distinct) => Ok(Value::Int(distinct.count().into())),
         ValueCollection::Quantiles(quantiles) => {
             let percent = if let Operator::Percentile(percent) = operator { percent } else { Operator::HALF };
@@ -50,11 +53,28 @@ pub(super) fn value(
     }
 }
 
+fn wide(operator: Operator, scale: u8, n: u64, totals: &WideTotals) -> Result<Value, ValueOverflow> {
+    let magnitude = totals.sum.unsigned_abs();
+    Ok(match operator {
+        Operator::Sum if magnitude > WIDE_MAX => return Err(ValueOverflow(Value::Null)),
+        Operator::Sum => Value::Decimal { unscaled: totals.sum.as_i128(), scale },
+        Operator::Min if n > 0 => Value::Decimal { unscaled: totals.min, scale },
+        Operator::Max if n > 0 => Value::Decimal { unscaled: totals.max, scale },
+        Operator::Mean if n > 0 => {
+            let mean = ratio::wide(magnitude, U256::from(u128::from(n) * 10u128.pow(scale.into())));
+            Value::Float(if totals.sum.is_negative() { -mean } else { mean })
+        }
+        _ => Value::Null,
+    })
+}
+
 /// Decodes the label of a ranked row.
 fn labelled(label: &str, items: MeasureType) -> Value {
     match items {
         MeasureType::Texts => Value::Text(label.into()),
-        MeasureType::Numbers(_) | MeasureType::Bools => label.parse().map_or(Value::Null, |word| item(word, items)),
+        MeasureType::Numbers(_) | MeasureType::Bools | MeasureType::WideDecimals(_) => {
+            label.parse().map_or(Value::Null, |word| item(word, items))
+        }
     }
 }
 
@@ -75,15 +95,15 @@ fn categorical(
     n: u64,
     categories: &CategorySketch,
     of: impl Fn(&CategoryCount) -> Value,
-) -> Result<Value, CategoryOverflow> {
+) -> Result<Value, ValueOverflow> {
     let by_frequency = categories.by_frequency();
     if operator == Operator::Histogram {
         let values = by_frequency.into_iter().map(|category| (of(category), category.n)).collect();
         let counts = Value::Counts(Box::new(ValueCounts { values, other: categories.other }));
-        return if categories.other > 0 { Err(CategoryOverflow(counts)) } else { Ok(counts) };
+        return if categories.other > 0 { Err(ValueOverflow(counts)) } else { Ok(counts) };
     }
     if categories.other > 0 {
-        return Err(CategoryOverflow(Value::Null));
+        return Err(ValueOverflow(Value::Null));
     }
     let share = |category: &&CategoryCount| Value::Float(fraction(category.n, n));
     let first = by_frequency.first();

@@ -1,4 +1,4 @@
-//! Variable-size state of a column in a tile: `rows`, `distinct` values, `quantiles` and `categories`.
+//! Variable-size state of a column in a tile: `rows`, `distinct` values, `quantiles`, `categories` and `wide_totals`.
 //!
 //! Invariant: a collection is a function of the multiset of its items. Its size limit depends only on its content, and
 //! an item dropped from a part would also be dropped from the whole. So merging bounded collections equals bounding
@@ -8,6 +8,7 @@ mod categories;
 mod distinct;
 mod quantiles;
 mod rows;
+mod wide_totals;
 
 use featuregrid_protocol::limits::TEXT_BYTES_MAX;
 use featuregrid_protocol::plan::AccumulatorSet;
@@ -18,6 +19,7 @@ pub(crate) use self::categories::{CategoryCount, CategorySketch};
 use self::distinct::DistinctSketch;
 pub(crate) use self::quantiles::QuantileSketch;
 use self::rows::CollectedRows;
+pub(crate) use self::wide_totals::WideTotals;
 use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 
 /// One value of a column and its place in the total order.
@@ -49,6 +51,8 @@ pub(crate) enum CollectionKind {
     Quantiles,
     /// The frequency of each value.
     Categories,
+    /// Sum, minimum and maximum of wide decimals.
+    WideTotals,
 }
 
 impl CollectionKind {
@@ -63,6 +67,7 @@ impl CollectionKind {
             (AccumulatorSet::DISTINCT, Self::Distinct),
             (AccumulatorSet::QUANTILES, Self::Quantiles),
             (AccumulatorSet::CATEGORIES, Self::Categories),
+            (AccumulatorSet::WIDE_TOTALS, Self::WideTotals),
         ];
         rows.chain(others.into_iter().filter(move |(what, _)| keeps.has(*what)).map(|(_, collects)| collects))
     }
@@ -75,6 +80,7 @@ impl CollectionKind {
             Self::Distinct => ValueCollection::Distinct(DistinctSketch::default()),
             Self::Quantiles => ValueCollection::Quantiles(QuantileSketch::default()),
             Self::Categories => ValueCollection::Categories(CategorySketch::default()),
+            Self::WideTotals => ValueCollection::WideTotals(Box::new(WideTotals::EMPTY)),
         }
     }
 
@@ -128,6 +134,8 @@ pub(crate) enum ValueCollection {
     Distinct(DistinctSketch),
     Quantiles(QuantileSketch),
     Categories(CategorySketch),
+    /// Boxed, so that the other collections do not grow.
+    WideTotals(Box<WideTotals>),
 }
 
 impl ValueCollection {
@@ -137,6 +145,7 @@ impl ValueCollection {
             Self::Distinct(distinct) => distinct.add(item.word),
             Self::Quantiles(quantiles) => quantiles.add(item.word),
             Self::Categories(categories) => categories.add(item),
+            Self::WideTotals(totals) => totals.add(item),
         }
     }
 
@@ -147,6 +156,7 @@ impl ValueCollection {
             (Self::Distinct(distinct), Self::Distinct(other)) => distinct.merge(other),
             (Self::Quantiles(quantiles), Self::Quantiles(other)) => quantiles.merge(other),
             (Self::Categories(categories), Self::Categories(other)) => categories.merge(other),
+            (Self::WideTotals(totals), Self::WideTotals(other)) => totals.merge(other),
             _ => debug_assert!(false, "a column collects one thing"),
         }
     }
@@ -165,6 +175,7 @@ impl ValueCollection {
             Self::Distinct(distinct) => distinct.is_valid_for_count(n),
             Self::Quantiles(quantiles) => quantiles.rows() == Some(n),
             Self::Categories(categories) => categories.rows() == Some(n),
+            Self::WideTotals(totals) => totals.is_valid_for_count(n),
         }
     }
 
@@ -175,6 +186,7 @@ impl ValueCollection {
             Self::Distinct(distinct) => distinct.bytes(),
             Self::Quantiles(quantiles) => quantiles.bytes(),
             Self::Categories(categories) => categories.bytes(),
+            Self::WideTotals(_) => size_of::<WideTotals>(),
         }
     }
 
@@ -185,6 +197,7 @@ impl ValueCollection {
             Self::Distinct(distinct) => distinct.put(out),
             Self::Quantiles(quantiles) => quantiles.put(out),
             Self::Categories(categories) => categories.put(out),
+            Self::WideTotals(totals) => totals.put(out),
         }
     }
 
@@ -194,6 +207,7 @@ impl ValueCollection {
             CollectionKind::Distinct => Self::Distinct(DistinctSketch::take(input)?),
             CollectionKind::Quantiles => Self::Quantiles(QuantileSketch::take(input)?),
             CollectionKind::Categories => Self::Categories(CategorySketch::take(input)?),
+            CollectionKind::WideTotals => Self::WideTotals(Box::new(WideTotals::take(input)?)),
             _ => Self::Rows(CollectedRows::take(collects, input)?),
         })
     }

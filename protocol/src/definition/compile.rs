@@ -1,7 +1,8 @@
 //! Compiles a draft to a plan.
 //!
 //! `fields`, `view`, `derived` and `service` resolve names and types; `constant` parses numbers; `canonical` computes
-//! ids; `planning` and `ladder` assign columns and ladders; `unchanged` rejects changes of immutable settings.
+//! ids; `planning` and `ladder` assign columns and ladders; `unchanged` rejects changes of immutable settings;
+//! `wide` finds the expressions that need 38 digits.
 
 mod canonical;
 mod constant;
@@ -12,6 +13,7 @@ mod planning;
 mod service;
 mod unchanged;
 mod view;
+mod wide;
 
 use std::collections::BTreeMap;
 

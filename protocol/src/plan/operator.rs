@@ -256,6 +256,12 @@ impl Operator {
         }
     }
 
+    /// Whether it aggregates numbers of `decimal(38, s)`.
+    #[must_use]
+    pub fn takes_wide_decimals(self) -> bool {
+        matches!(self, Self::Sum | Self::Mean | Self::Min | Self::Max)
+    }
+
     /// Whether it ranks rows by a `by` expression.
     #[must_use]
     pub fn is_ranked(self) -> bool {
@@ -308,6 +314,7 @@ impl Operator {
         // A text does not fit in one word.
         let is_word = items != MeasureType::Texts;
         match self {
+            _ if matches!(items, MeasureType::WideDecimals(_)) => AccumulatorSet::WIDE_TOTALS,
             Self::Count | Self::Rate => AccumulatorSet::NOTHING,
             Self::Sum | Self::Mean => AccumulatorSet::SUM,
             Self::Min | Self::All => AccumulatorSet::MIN,

@@ -44,7 +44,7 @@ use crate::item::{ReferenceItem, number};
 use crate::judge::ReferenceInput;
 use crate::list::OrderedInput;
 use crate::statistics::{mean, nearest, variance};
-use crate::{anomaly, decay, distinct, list, percentile};
+use crate::{anomaly, decay, distinct, list, percentile, wide};
 
 /// Converts a default to the operator's result type: a float for ratios, otherwise unchanged.
 pub(crate) fn default(operator: Operator, constant: &ConstantValue) -> Value {
@@ -103,9 +103,14 @@ fn count(inputs: &mut Vec<OrderedInput>, window: Window) {
 
 /// `rows` must be in the total order and contain no bad rows.
 fn apply_operator(query: &FeatureQuery, rows: &[OrderedInput]) -> (Value, ValueStatus) {
+    if let MeasureType::WideDecimals(scale) = query.items {
+        let number =
+            |(.., input): &OrderedInput| if let ReferenceInput::Wide(number) = input { Some(*number) } else { None };
+        return wide::apply(query.operator, &rows.iter().filter_map(number).collect::<Vec<_>>(), scale);
+    }
     let item = |(.., input): &'_ OrderedInput| match input {
         ReferenceInput::Value(item) | ReferenceInput::Ranked(_, item) => Some(item.clone()),
-        ReferenceInput::Counted | ReferenceInput::Bad => None,
+        ReferenceInput::Counted | ReferenceInput::Wide(_) | ReferenceInput::Bad => None,
     };
     let items: Vec<ReferenceItem> = rows.iter().filter_map(item).collect();
     match query.operator {
@@ -246,7 +251,7 @@ fn weighted_baseline(query: &FeatureQuery) -> Vec<(BigUint, i64)> {
     let weight = |ts| decay.map_or(BigUint::from(1u8), |decay| decay::decayed_weight(decay, end, ts));
     let numbers = inputs.into_iter().filter_map(|(ts, _, input)| match input {
         ReferenceInput::Value(item) => Some((weight(ts), item.number())),
-        ReferenceInput::Counted | ReferenceInput::Ranked(..) | ReferenceInput::Bad => None,
+        ReferenceInput::Counted | ReferenceInput::Wide(_) | ReferenceInput::Ranked(..) | ReferenceInput::Bad => None,
     });
     numbers.collect()
 }

@@ -45,7 +45,9 @@ impl ReferenceItem {
 /// Converts a number of a measure's domain to a result value.
 pub(crate) fn number(unscaled: i128, items: MeasureType) -> Value {
     match items {
-        MeasureType::Numbers(NumericDomain::Decimal(scale)) => Value::Decimal { unscaled, scale },
+        MeasureType::Numbers(NumericDomain::Decimal(scale)) | MeasureType::WideDecimals(scale) => {
+            Value::Decimal { unscaled, scale }
+        }
         MeasureType::Numbers(NumericDomain::Int) | MeasureType::Bools | MeasureType::Texts => Value::Int(unscaled),
     }
 }

@@ -6,7 +6,7 @@
 //!
 //! Reading order: [`log`], [`judge`] (with [`json`], [`timestamp`], [`number`], [`field`], [`item`]), [`fold`], [`cut`]
 //! (with [`window`], [`session`], [`derived`], [`expression`]), [`feature`] (with [`statistics`], [`decay`],
-//! [`percentile`], [`anomaly`], [`distinct`], [`list`], [`category`]).
+//! [`percentile`], [`anomaly`], [`distinct`], [`list`], [`category`], [`wide`]).
 //!
 //! | result | method |
 //! |---|---|
@@ -30,6 +30,7 @@ mod anomaly;
 mod distinct;
 mod list;
 mod category;
+mod wide;
 mod feature;
 mod calendar;
 mod session;

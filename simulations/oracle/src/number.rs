@@ -4,18 +4,26 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReferenceNumber {
     /// value x 10^scale, half even.
-    Unscaled(i64),
-    /// Not finite, or out of the range of i64.
+    Unscaled(i128),
+    /// Not finite, or out of the range of its type.
     Bad,
     /// Not a number.
     Malformed,
 }
 
-/// More whole digits than these never fit an i64 (19 digits); well within an i128 (38 digits).
-const WHOLE_DIGITS_MAX: i128 = 25;
+/// More whole digits than these fit no type.
+const WHOLE_DIGITS_MAX: i128 = 38;
+
+/// Like [`read_wide`], within the range of an i64.
+pub(crate) fn read(text: &str, scale: u8) -> ReferenceNumber {
+    match read_wide(text, scale) {
+        ReferenceNumber::Unscaled(unscaled) if i64::try_from(unscaled).is_err() => ReferenceNumber::Bad,
+        other => other,
+    }
+}
 
 /// Reads `12`, `-12.50`, `+.5`, `1.25e3`; `NaN`, `Inf`, `-Infinity` in any case are [`ReferenceNumber::Bad`].
-pub(crate) fn read(text: &str, scale: u8) -> ReferenceNumber {
+pub(crate) fn read_wide(text: &str, scale: u8) -> ReferenceNumber {
     let (negative, unsigned) = match text.as_bytes().first() {
         Some(b'-') => (true, &text[1..]),
         Some(b'+') => (false, &text[1..]),
@@ -54,7 +62,7 @@ pub(crate) fn read(text: &str, scale: u8) -> ReferenceNumber {
     let half = cut.starts_with('5') && !above_half;
     let rounded = if above_half || (half && magnitude % 2 == 1) { magnitude + 1 } else { magnitude };
     let signed = if negative { -rounded } else { rounded };
-    i64::try_from(signed).map_or(ReferenceNumber::Bad, ReferenceNumber::Unscaled)
+    crate::wide::within_digits(&signed.into()).map_or(ReferenceNumber::Bad, ReferenceNumber::Unscaled)
 }
 
 /// Parses an exponent, clamped to a magnitude that no mantissa can compensate.
@@ -117,12 +125,12 @@ mod tests {
 
     #[test]
     fn the_ends_of_the_range() {
-        assert_eq!(read("9223372036854775807", 0), Unscaled(i64::MAX));
-        assert_eq!(read("9223372036854775807.4", 0), Unscaled(i64::MAX));
+        assert_eq!(read("9223372036854775807", 0), Unscaled(i64::MAX.into()));
+        assert_eq!(read("9223372036854775807.4", 0), Unscaled(i64::MAX.into()));
         assert_eq!(read("9223372036854775807.5", 0), Bad);
-        assert_eq!(read("-9223372036854775808.5", 0), Unscaled(i64::MIN));
+        assert_eq!(read("-9223372036854775808.5", 0), Unscaled(i64::MIN.into()));
         assert_eq!(read("-9223372036854775808.6", 0), Bad);
-        assert_eq!(read("92233720368547758.07", 2), Unscaled(i64::MAX));
+        assert_eq!(read("92233720368547758.07", 2), Unscaled(i64::MAX.into()));
         assert_eq!(read("1e18", 1), Bad);
         assert_eq!(read("1e999", 0), Bad);
         let long = format!("1{}e-2000", "0".repeat(2000));

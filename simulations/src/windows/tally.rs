@@ -74,6 +74,7 @@ fn read_by(measure: &Measure) -> &'static str {
         Some((_, MeasureType::Numbers(_))) => "numbers",
         Some((_, MeasureType::Bools)) => "truths",
         Some((_, MeasureType::Texts)) => "texts",
+        Some((_, MeasureType::WideDecimals(_))) => "wide decimals",
     }
 }
 

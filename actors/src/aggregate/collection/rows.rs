@@ -53,7 +53,10 @@ impl CollectedRows {
             | CollectionKind::LastRows(limit)
             | CollectionKind::LastDistinct(limit) => limit.into(),
             CollectionKind::LeastRow | CollectionKind::GreatestRow => 1,
-            CollectionKind::Distinct | CollectionKind::Quantiles | CollectionKind::Categories => 0,
+            CollectionKind::Distinct
+            | CollectionKind::Quantiles
+            | CollectionKind::Categories
+            | CollectionKind::WideTotals => 0,
         }
     }
 

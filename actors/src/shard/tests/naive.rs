@@ -348,7 +348,7 @@ fn compute(operator: Operator, items: MeasureType, numbers: &[i128]) -> Value {
         MeasureType::Numbers(NumericDomain::Int) => Value::Int(unscaled),
         MeasureType::Numbers(NumericDomain::Decimal(scale)) => Value::Decimal { unscaled, scale },
         MeasureType::Bools => Value::Bool(unscaled != 0),
-        MeasureType::Texts => unreachable!("texts are collected"),
+        MeasureType::Texts | MeasureType::WideDecimals(_) => unreachable!("texts are collected"),
     };
     let sum = numbers.iter().sum::<i128>();
     let n = numbers.len() as u64;

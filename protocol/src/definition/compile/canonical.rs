@@ -81,6 +81,7 @@ fn items(items: MeasureType) -> String {
     match items {
         MeasureType::Numbers(NumericDomain::Int) => "int".to_owned(),
         MeasureType::Numbers(NumericDomain::Decimal(scale)) => format!("decimal({scale})"),
+        MeasureType::WideDecimals(scale) => format!("decimal(38, {scale})"),
         MeasureType::Bools => "bool".to_owned(),
         MeasureType::Texts => "text".to_owned(),
     }

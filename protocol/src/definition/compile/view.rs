@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::constant::{self, ConstantError};
 use super::fields::FieldResolver;
-use super::{canonical, derived};
+use super::{canonical, derived, wide};
 use crate::definition::draft::{DefinitionsDraft, FeatureDraft, NamedWindow, ViewDraft};
 use crate::definition::shape::reject;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
@@ -100,6 +100,10 @@ pub(super) fn resolve(
             named: named.clone(),
         }));
     }
+    let mut derived = derived?;
+    let is_wide =
+        |result: &ResolvedResult| matches!(measures.list[result.measure].items(), MeasureType::WideDecimals(_));
+    wide::widen_derived(&mut derived, results.iter().map(is_wide).collect());
     Some(ResolvedView {
         id: canonical::view_id(&project.value, &view.name.value, &entity.value),
         name: view.name.clone(),
@@ -111,7 +115,7 @@ pub(super) fn resolve(
         ttl: view.ttl,
         measures: measures.list,
         results,
-        derived: derived?,
+        derived,
         request: request?,
     })
 }
@@ -219,12 +223,12 @@ fn measured(
     let (operator, number) = feature.operator.as_ref()?;
     let value = match number {
         None => None,
-        Some(tree) => Some(value(*operator, tree, fields, errors)?),
+        Some(tree) => Some(value(*operator, operator.argument(), tree, fields, errors)?),
     };
     let rank = match &feature.rank {
         None if operator.is_ranked() => return None,
         None => None,
-        Some(tree) => Some(self::value(Operator::Min, tree, fields, errors)?.0),
+        Some(tree) => Some(self::value(*operator, OperatorArgument::Number, tree, fields, errors)?.0),
     };
     let default = match &feature.default {
         None => None,
@@ -294,19 +298,32 @@ fn optional_filter(
     }
 }
 
-/// Checks the expression that a feature aggregates.
+/// Checks the expression that a feature aggregates or ranks by.
 fn value(
     operator: Operator,
+    argument: OperatorArgument,
     tree: &SyntaxTree,
     fields: &mut FieldResolver<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<(Expression, MeasureType)> {
-    let wanted = match operator.argument() {
+    let wanted = match argument {
         OperatorArgument::Rows | OperatorArgument::Any => None,
         OperatorArgument::Number => Some(TypeClass::Number),
         OperatorArgument::Bool => Some(TypeClass::Bool),
     };
     let value = expression::check(tree, wanted, fields, errors)?;
+    if let Some(scale) = value.of.scale().filter(|_| wide::is_wide(&value, &|slot| fields.is_wide(slot))) {
+        if operator.takes_wide_decimals() {
+            return Some((value, MeasureType::WideDecimals(scale)));
+        }
+        if !wide::is_conversion(&value) {
+            let message = format!(
+                "`{}` does not take decimal(38, {scale}), only sum, mean, min and max do; convert it to at most 18 digits, for example decimal(... / 1e9, 4)",
+                operator.name()
+            );
+            return reject(errors, tree.at, message);
+        }
+    }
     let items = match value.of {
         ValueType::Bool => MeasureType::Bools,
         // A distinct count needs only the hashes of texts.

@@ -5,22 +5,23 @@ use serde::{Deserialize, Serialize};
 use crate::limits::{BUCKETS_MAX, CATEGORIES_MAX, DISTINCT_EXACT_MAX, LIST_ITEMS_MAX, TEXT_BYTES_MAX};
 use crate::plan::ExponentialDecay;
 
-/// Sizes of an empty collection, a row in a list, and a counted value.
+/// Sizes of an empty collection, a row in a list, a counted value, and the totals of wide decimals.
 const COLLECTION_BYTES: u64 = 40;
 const LIST_ROW_BYTES: u64 = 48;
 const CATEGORY_BYTES: u64 = 40;
+const WIDE_TOTALS_BYTES: u64 = 64;
 
 /// The accumulators and collections of a column, in addition to its counts of rows and bad values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct AccumulatorSet {
-    bits: u16,
+    bits: u32,
     first_rows: u8,
     last_rows: u8,
     last_distinct: u8,
     decay: Option<ExponentialDecay>,
 }
 
-const fn bits(bits: u16) -> AccumulatorSet {
+const fn bits(bits: u32) -> AccumulatorSet {
     AccumulatorSet { bits, first_rows: 0, last_rows: 0, last_distinct: 0, decay: None }
 }
 
@@ -56,13 +57,15 @@ impl AccumulatorSet {
     pub const WEIGHTED: Self = bits(4096);
     /// The sum of their squares, each times its weight.
     pub const WEIGHTED_SQUARES: Self = bits(8192);
+    /// Sum, minimum and maximum of wide decimals.
+    pub const WIDE_TOTALS: Self = bits(1 << 16);
     /// The inputs of a variance.
     pub const MOMENTS: Self = Self::SUM.and(Self::SQUARES);
     /// The inputs of a decayed variance.
     pub const WEIGHTED_MOMENTS: Self = Self::WEIGHTS.and(Self::WEIGHTED).and(Self::WEIGHTED_SQUARES);
     /// The times of the first row and of the last.
     pub const TIMES: Self = Self::FIRST.and(Self::LAST);
-    /// All accumulators without decay.
+    /// All accumulators of one-word values, without decay.
     pub const ALL: Self = Self {
         bits: 0b1100_0111_1111_1111,
         first_rows: LIST_ITEMS_MAX,
@@ -127,6 +130,7 @@ impl AccumulatorSet {
             (Self::DISTINCT, DISTINCT_EXACT_MAX as u64 * 8),
             (Self::QUANTILES, BUCKETS_MAX as u64 * 16),
             (Self::CATEGORIES, CATEGORIES_MAX as u64 * (CATEGORY_BYTES + text)),
+            (Self::WIDE_TOTALS, WIDE_TOTALS_BYTES),
         ];
         let others = others.into_iter().filter(|(what, _)| self.has(*what)).map(|(_, bytes)| COLLECTION_BYTES + bytes);
         rows.chain(others).sum()

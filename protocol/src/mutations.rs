@@ -89,6 +89,12 @@ mutations! {
     TFromWallClock => "t_from_wall_clock",
     /// A late record advances the partition's maximum event time.
     LateMovesPrefix => "late_moves_prefix",
+    /// The rows of a late record that are not late themselves are applied, so a replay counts them twice.
+    RowsAcceptedSingly => "rows_accepted_singly",
+    /// The newest row of a record decides whether it is late, so a copy is accepted after its oldest id has expired.
+    NewestRowDecidesLateness => "newest_row_decides_lateness",
+    /// The rows of a record have the same place, so ties between them have no order.
+    RowsSharePlace => "rows_share_place",
     /// A snapshot is taken at a torn `v`.
     TornSnapshot => "torn_snapshot",
     /// A tile is folded with the wrong hop.

@@ -81,6 +81,9 @@ pub struct WorkloadPlan {
     /// Interval at which the small set of active users changes, milliseconds; 0: all users are always active.
     #[serde(default)]
     pub spell_ms: u32,
+    /// Maximum number of rows in a record; 0: the source has no `explode`.
+    #[serde(default)]
+    pub rows: u32,
 }
 
 /// A fault or operation and its start time.

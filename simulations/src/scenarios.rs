@@ -99,6 +99,7 @@ impl RunPlanBuilder {
             repeats: RandomStream::new(seed).fork(scenario).fork("repeats").between(0, 40) as u32,
             leaps: RandomStream::new(seed).fork(scenario).fork("leaps").between(0, 2) as u32,
             spell_ms: 0,
+            rows: 0,
         };
         let safety_ms = random.between(35_000, 60_000) as u32;
         let plan = RunPlan {

@@ -38,7 +38,7 @@ use log::SimLog;
 use message::SimMessage;
 use node::{PlacementOverrides, SimAction, SimNode, SimNodeContext};
 use observer::RunObserver;
-use plan_cache::{SimPlanCache, TEXTS};
+use plan_cache::SimPlanCache;
 use producer::SimProducer;
 use reference::ReferenceAdapter;
 
@@ -303,7 +303,8 @@ impl<'p, 't> SimWorld<'p, 't> {
         let v0 =
             OffsetVector(self.log.partitions().iter().map(|(partition, log)| (*partition, log.earliest())).collect());
         let level = if self.plan.cluster.begins_at_level_one { FormatLevel::ONE } else { FormatLevel::NEWEST };
-        let genesis = ControlChange::genesis(level, self.plan.cluster.ranges, v0, TEXTS[0].to_owned());
+        let definitions = plan_cache::definitions(&self.plan.workload, 0);
+        let genesis = ControlChange::genesis(level, self.plan.cluster.ranges, v0, definitions);
         let stream =
             RandomStream::new(self.plan.seed).fork(&self.plan.scenario).fork(&format!("node {node} {process}"));
         machine.node = Some(SimNode::new(node, stream, genesis, &self.plan.cluster));

@@ -255,7 +255,7 @@ fn convert(value: &ReferenceValue, from: ValueType, to: ValueType) -> Option<Ref
         }
         (ReferenceValue::Text(text), ValueType::Timestamp) => timestamp::of_text(text).map(ReferenceValue::Timestamp),
         (ReferenceValue::Text(text), _) => match crate::number::read(text, to.scale()?) {
-            crate::number::ReferenceNumber::Unscaled(unscaled) => Some(ReferenceValue::Number(unscaled.into())),
+            crate::number::ReferenceNumber::Unscaled(unscaled) => Some(ReferenceValue::Number(unscaled)),
             crate::number::ReferenceNumber::Bad | crate::number::ReferenceNumber::Malformed => None,
         },
         _ => None,

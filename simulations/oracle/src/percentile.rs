@@ -43,7 +43,7 @@ fn rank(percent: PercentileLevel, n: usize) -> usize {
         unreachable!("{percent} is a number with four digits after the point")
     };
     // Rounded up.
-    let rank = (n as i128 * i128::from(parts) + 999_999) / 1_000_000;
+    let rank = (n as i128 * parts + 999_999) / 1_000_000;
     rank as usize
 }
 

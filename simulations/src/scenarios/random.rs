@@ -53,6 +53,12 @@ pub const ALL: &[Scenario] = &[
         mutations: &[],
         expand: durable,
     },
+    Scenario {
+        name: "exploded_records",
+        about: "records of several rows and wide decimals, with crashes, moves and changes of definitions",
+        mutations: &[],
+        expand: exploded_records,
+    },
     Scenario { name: "everything", about: "all faults at once", mutations: &[], expand: everything },
 ];
 
@@ -204,6 +210,18 @@ fn durable(seed: u64) -> RunPlan {
             FaultFamily::Move,
             FaultFamily::Apply,
         ],
+    )
+}
+
+fn exploded_records(seed: u64) -> RunPlan {
+    let mut draft = RunPlanBuilder::new("exploded_records", seed);
+    let workload = &mut draft.plan().workload;
+    workload.rows = 4;
+    workload.disorder_ms /= 2;
+    swarm_over(
+        draft,
+        &[FaultFamily::Crash, FaultFamily::Move, FaultFamily::Readers],
+        &[FaultFamily::Apply, FaultFamily::LossyNet, FaultFamily::Freeze, FaultFamily::Log],
     )
 }
 

@@ -3,7 +3,7 @@
 use featuregrid_protocol::mutations::Mutation;
 
 use super::{RunPlanBuilder, Scenario};
-use crate::plan::{RunPlan, SimFaultKind};
+use crate::plan::{RunPlan, SimFaultKind, WorkloadPlan};
 
 /// One scenario per semantic rule.
 pub(super) const ALL: &[Scenario] = &[
@@ -60,6 +60,18 @@ pub(super) const ALL: &[Scenario] = &[
         about: "amounts that are rounded",
         mutations: &[Mutation::RoundHalfUp],
         expand: halves,
+    },
+    Scenario {
+        name: "late_rows",
+        about: "records of several rows, some late or sent twice",
+        mutations: &[Mutation::RowsAcceptedSingly, Mutation::NewestRowDecidesLateness],
+        expand: late_rows,
+    },
+    Scenario {
+        name: "tied_rows",
+        about: "rows of one record with the same key and event time",
+        mutations: &[Mutation::RowsSharePlace],
+        expand: tied_rows,
     },
 ];
 
@@ -121,6 +133,20 @@ fn retries(seed: u64) -> RunPlan {
     for (step, range) in [0, 1, 2].into_iter().enumerate() {
         draft.at(7_000 + 5_000 * step as u32, SimFaultKind::Move { range, to: (range + 1) % 3 });
     }
+    draft.finish()
+}
+
+fn late_rows(seed: u64) -> RunPlan {
+    let mut draft = fault_free("late_rows", seed);
+    let workload = &mut draft.plan().workload;
+    *workload = WorkloadPlan { rows: 6, events_per_s: 30, disorder_ms: 900, odd: 10, repeats: 200, ..*workload };
+    draft.finish()
+}
+
+fn tied_rows(seed: u64) -> RunPlan {
+    let mut draft = fault_free("tied_rows", seed);
+    let workload = &mut draft.plan().workload;
+    *workload = WorkloadPlan { rows: 6, events_per_s: 30, disorder_ms: 0, odd: 2, ..*workload };
     draft.finish()
 }
 

@@ -2,6 +2,7 @@
 //! alone.
 
 use std::fmt::Debug;
+use std::sync::Arc;
 
 use featuregrid_oracle::{ReferenceAnswer, ReferenceAsOf, ReferenceError, ReferenceModel, ReferenceState};
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
@@ -15,10 +16,10 @@ use featuregrid_protocol::value::FeatureReading;
 
 use super::log::{CaseParameters, LogStep, partitions, steps};
 use super::payloads::near_window_edge;
-use super::plans;
 use super::product::{OutcomeCounts, ProductPipeline};
 use super::tally::{ReadCoverage, WindowsCoverage};
 use super::trace::TraceHasher;
+use super::{plans, training};
 use crate::random::RandomStream;
 
 /// Maximum number of records read before their rows are sent; more do not fit a frame.
@@ -47,6 +48,26 @@ impl WindowsCase {
         RandomStream::new(self.seed).fork(&format!("case {}", self.number))
     }
 
+    /// Compares serving and training sets over the caller's successive plans and log, and returns the number of served
+    /// values that were found. Only delivery and reads are drawn.
+    ///
+    /// # Errors
+    /// The differences.
+    pub fn check_log(self, plans: &[Arc<Plan>], steps: Vec<LogStep>) -> Result<u64, String> {
+        let extent = CaseParameters {
+            records: steps.len() as u64,
+            comparisons: 200,
+            restores: 50,
+            keys: 2,
+            ..CaseParameters::FEW
+        };
+        let mut counted = ReadCoverage::default();
+        let mut run = CaseRun::of_log(&self.root(), extent, plans.to_vec(), steps.clone());
+        run.run_to_end(&mut WindowsCoverage::default(), &mut counted).map_err(|CaseFailure(lines)| lines.join("\n"))?;
+        training::check_log(self, Arc::clone(&plans[0]), steps, &mut training::TrainingCoverage::default())?;
+        Ok(counted.compared)
+    }
+
     /// Runs the case and returns its trace hash and differences. Coverage is counted even if there are differences.
     pub(super) fn run(self, tally: &mut WindowsCoverage, counted: &mut ReadCoverage) -> (u64, Vec<CaseDifference>) {
         let mut run = CaseRun::new(self);
@@ -70,7 +91,7 @@ impl From<ReferenceError> for CaseFailure {
 
 struct CaseRun {
     extent: CaseParameters,
-    plans: Vec<std::sync::Arc<Plan>>,
+    plans: Vec<Arc<Plan>>,
     partitions: Vec<PartitionId>,
     steps: Vec<LogStep>,
     oracle: ReferenceModel,
@@ -91,10 +112,14 @@ impl CaseRun {
         let root = case.root();
         let extent = CaseParameters::draw(&mut root.fork("extent"));
         let plans = plans::draw(&mut root.fork("plans"), &extent);
+        let steps = steps(&root, &extent, &partitions(&plans[0]));
+        Self::of_log(&root, extent, plans, steps)
+    }
+
+    fn of_log(root: &RandomStream, extent: CaseParameters, plans: Vec<Arc<Plan>>, steps: Vec<LogStep>) -> Self {
         let mut oracle = ReferenceModel::new();
         oracle.activate(ControlIndex(0), OffsetVector::default(), plans[0].clone());
         let partitions = partitions(&plans[0]);
-        let steps = steps(&root, &extent, &partitions);
         let product = ProductPipeline::new(plans[0].clone(), &partitions);
         let mut trace = TraceHasher::default();
         plans.iter().for_each(|plan| trace.plan(plan));

@@ -47,14 +47,14 @@ struct TrainingRun {
     served: Vec<RecordedRead>,
 }
 
-fn run(case: WindowsCase, plan: &Arc<Plan>, partitions: &[PartitionId]) -> TrainingRun {
+fn run(case: WindowsCase, plan: &Arc<Plan>, partitions: &[PartitionId], steps: Vec<LogStep>) -> TrainingRun {
     let mut random = case.root().fork("training");
     let mut product = ProductPipeline::new(plan.clone(), partitions);
     let mut served = Vec::new();
     let mut log: Vec<(LogStep, Timestamp)> = Vec::new();
     let mut waiting: BTreeMap<PartitionId, Vec<usize>> = BTreeMap::new();
     let mut keys = Vec::new();
-    for (clock, step) in (0..).map(Timestamp).zip(steps(&case.root(), &CaseParameters::FEW, partitions)) {
+    for (clock, step) in (0..).map(Timestamp).zip(steps) {
         product.record(step.partition, &step.record);
         let partition = step.partition;
         waiting.entry(partition).or_default().push(log.len());
@@ -131,8 +131,19 @@ fn answers(history: &mut TrainingHistory) -> Result<Vec<ReferenceAnswer>, String
 /// The first difference.
 pub fn check(case: WindowsCase, tally: &mut TrainingCoverage) -> Result<(), String> {
     let plan = plans::draw(&mut case.root().fork("plans"), &CaseParameters::FEW).swap_remove(0);
+    let steps = steps(&case.root(), &CaseParameters::FEW, &partitions(&plan));
+    check_log(case, plan, steps, tally)
+}
+
+/// Like [`check`], for the caller's plan and log.
+pub(super) fn check_log(
+    case: WindowsCase,
+    plan: Arc<Plan>,
+    steps: Vec<LogStep>,
+    tally: &mut TrainingCoverage,
+) -> Result<(), String> {
     let partitions = partitions(&plan);
-    let run = run(case, &plan, &partitions);
+    let run = run(case, &plan, &partitions, steps);
     let context = |what: &str, served: &RecordedRead| {
         let RecordedRead { view, key, as_of, token, .. } = served;
         format!("training, {what}: view {view} key {key:?} as of {as_of} at {token:?}")

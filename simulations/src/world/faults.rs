@@ -4,7 +4,7 @@ use featuregrid_protocol::ids::{Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
 
-use super::{MachineState, SimEvent, SimWorld, TEXTS};
+use super::{MachineState, SimEvent, SimWorld, plan_cache};
 use crate::environment::event_queue::SimMicros;
 use crate::environment::net::{LinkCut, NetFaultRates};
 use crate::environment::store::StoreFaultRates;
@@ -180,7 +180,7 @@ impl SimWorld<'_, '_> {
     /// The next definitions are applied at a node, or at the next one that runs.
     fn apply_next(&mut self, node: NodeId) {
         let count = self.machines.len();
-        let text = TEXTS[self.text % TEXTS.len()].to_owned();
+        let text = plan_cache::definitions(&self.plan.workload, self.text);
         let order = (0..count).map(|step| (node.0 as usize + step) % count);
         for at in order {
             let machine = &mut self.machines[at];

@@ -8,13 +8,24 @@ use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The texts that `apply` takes one after the other; the first is genesis.
-pub const TEXTS: &[&str] = &[
+use crate::plan::WorkloadPlan;
+
+const TEXTS: &[&str] = &[
     include_str!("../definitions/0.yaml"),
     include_str!("../definitions/1.yaml"),
     include_str!("../definitions/2.yaml"),
     include_str!("../definitions/3.yaml"),
 ];
+
+const EXPLODED_TEXTS: &[&str] =
+    &[include_str!("../definitions/exploded_0.yaml"), include_str!("../definitions/exploded_1.yaml")];
+
+/// The texts that `apply` takes one after the other, in a cycle; number 0 is genesis.
+#[must_use]
+pub fn definitions(workload: &WorkloadPlan, number: usize) -> String {
+    let texts = if workload.rows == 0 { TEXTS } else { EXPLODED_TEXTS };
+    texts[number % texts.len()].to_owned()
+}
 
 /// Plans by text, index and the plan before.
 #[derive(Debug, Default)]
@@ -41,10 +52,12 @@ mod tests {
     #[test]
     fn every_text_compiles_after_every_other() {
         let mut library = SimPlanCache::default();
-        for before in TEXTS {
-            let first = library.plan(before, None, ControlIndex(0)).unwrap();
-            for after in TEXTS {
-                library.plan(after, Some(&first), ControlIndex(1)).unwrap();
+        for texts in [TEXTS, EXPLODED_TEXTS] {
+            for before in texts {
+                let first = library.plan(before, None, ControlIndex(0)).unwrap();
+                for after in texts {
+                    library.plan(after, Some(&first), ControlIndex(1)).unwrap();
+                }
             }
         }
     }

@@ -99,7 +99,8 @@ impl SimProducer {
         let wall = EPOCH + featuregrid_protocol::time::Span(now);
         let hole = if self.random.chance(self.workload.holes) { self.random.between(1, 4) as u64 } else { 0 };
         let hole = hole + self.repeats.leap(self.workload.leaps);
-        let payload: Option<Arc<[u8]>> = self.payload(now, user).map(Arc::from);
+        let payload = if self.workload.rows == 0 { self.payload(now, user) } else { Some(self.batch(now, user)) };
+        let payload: Option<Arc<[u8]>> = payload.map(Arc::from);
         let (partition, payload) = match self.repeats.again(partition) {
             Some((partition, payload)) => (partition, Some(payload)),
             None => (partition, payload),
@@ -127,6 +128,17 @@ impl SimProducer {
     /// The index of the current activity period, if periods are enabled.
     fn period(&self, now: SimMicros) -> Option<u64> {
         (now / 1_000).unsigned_abs().checked_div(u64::from(self.workload.spell_ms))
+    }
+
+    /// A record of several rows, possibly none. Half of them are of `user`, so that some share key and event time.
+    fn batch(&mut self, now: SimMicros, user: u64) -> Vec<u8> {
+        let mut rows = Vec::new();
+        for _ in 0..self.random.between(0, self.workload.rows.into()) {
+            let user = if self.random.chance(500) { user } else { self.user(now) };
+            rows.extend(self.payload(now, user));
+        }
+        let id = self.repeats.id(self.workload.odd);
+        [b"{\"rows\":[".as_slice(), &rows.join(&b','), b"]", id.as_bytes(), b"}"].concat()
     }
 
     fn payload(&mut self, now: SimMicros, user: u64) -> Option<Vec<u8>> {

@@ -1,11 +1,14 @@
 //! Compares the product's record path (decoder, frames, shard) with the reference implementation, on unusual payloads
 //! and under changing definitions, and checks the coverage of that comparison. `boundaries` covers calendar windows and
-//! `expressions` the expression language.
+//! `expressions` the expression language. `explode` and `wide_decimals` draw logs of their own with `drawn_logs`.
 
 #![expect(clippy::expect_used, reason = "what cannot happen in this test fails it")]
 
 mod boundaries;
+mod drawn_logs;
+mod explode;
 mod expressions;
+mod wide_decimals;
 
 use featuregrid_simulations::windows::case::WindowsCase;
 use featuregrid_simulations::windows::{WindowsReport, compare, run_case};

@@ -46,6 +46,7 @@ const WORKLOAD: WorkloadPlan = WorkloadPlan {
     holes: 20,
     repeats: 20,
     leaps: 0,
+    rows: 0,
     spell_ms: 0,
 };
 

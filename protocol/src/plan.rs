@@ -229,6 +229,8 @@ pub enum FieldKind {
     Text,
     Bool,
     Number(NumericDomain),
+    /// `decimal(38, s)`, with this scale.
+    WideDecimal(u8),
     Timestamp,
 }
 

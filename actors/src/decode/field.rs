@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 
 use ethnum::I256;
-use featuregrid_protocol::number::{NumericDomain, ParsedNumber};
+use featuregrid_protocol::number::{NumericDomain, ParsedNumber, parse_wide};
 use featuregrid_protocol::plan::{FieldPlan, FieldRules, ReadingVersion, TimeUnit};
 use featuregrid_protocol::time::{Timestamp, civil, epoch};
 
@@ -122,6 +122,17 @@ impl<'a> DecodedField<'a> {
                 scaled(number, domain.scale() - scale)
             }
             _ => self.text().map_or(ParsedNumber::NotANumber, |text| domain.parse(&text)),
+        }
+    }
+
+    /// The unscaled value as `decimal(38, scale)`, if it is a number that fits.
+    #[must_use]
+    pub fn wide_number(&self, scale: u8) -> Option<i128> {
+        match self {
+            Self::Int(number) | Self::Time { count: number, .. } => {
+                Some(i128::from(*number) * 10i128.pow(scale.into()))
+            }
+            _ => parse_wide(&self.text()?, scale),
         }
     }
 

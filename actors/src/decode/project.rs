@@ -10,8 +10,10 @@ use featuregrid_protocol::expression::Expression;
 use featuregrid_protocol::ids::{SourceId, ViewId};
 use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::limits::{KEY_PART_BYTES_MAX, TEXT_BYTES_MAX};
-use featuregrid_protocol::plan::{ErrorPolicy, FieldSlot, JoinKey, Plan, ReadingVersion, SourcePlan, ViewPlan};
-use featuregrid_protocol::row::{RowPlace, EventId, RowBatch, RowHead, TextBuffer, text_word};
+use featuregrid_protocol::plan::{
+    ErrorPolicy, FieldSlot, JoinKey, MeasureType, Plan, ReadingVersion, SourcePlan, ViewPlan,
+};
+use featuregrid_protocol::row::{EventId, RowBatch, RowHead, RowPlace, TextBuffer, text_word};
 use featuregrid_protocol::time::Timestamp;
 
 use super::fault::{FaultKind, FieldFaults};
@@ -130,8 +132,13 @@ impl ViewProjector {
                 })
             });
             let value = measure.value.as_ref();
-            let value = value
-                .map(|(value, _)| (RequiredCells::of(value, &mut inputs), CompiledExpression::new(value, &mut inputs)));
+            let value = value.map(|(value, items)| {
+                let compile = match items {
+                    MeasureType::WideDecimals(_) => CompiledExpression::wide_digits,
+                    _ => CompiledExpression::new,
+                };
+                (RequiredCells::of(value, &mut inputs), compile(value, &mut inputs))
+            });
             let rank = measure.rank.as_ref();
             let rank =
                 rank.map(|rank| (RequiredCells::of(rank, &mut inputs), CompiledExpression::new(rank, &mut inputs)));

@@ -103,6 +103,11 @@ impl<'r> RecordCells<'r> {
                 Some(ExpressionCell::Number(unscaled.into()))
             }
             ParsedNumber::Bad => {
+                if event.source.fields[slot].is_wide()
+                    && let Some(unscaled) = field.wide_number(domain.scale())
+                {
+                    return Some(ExpressionCell::Number(unscaled));
+                }
                 self.faults.add(slot, FaultKind::OutOfRange(domain.into()), event.fields);
                 Some(ExpressionCell::Bad)
             }

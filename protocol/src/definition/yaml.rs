@@ -121,6 +121,9 @@ fn add_to_map(
     errors: &mut ErrorCollector,
 ) -> Result<(), FatalYamlError> {
     if let Some(key) = key.take() {
+        if entries.last_mut().is_some_and(|(_, before)| complete_decimal_type(before, &key)) {
+            return Ok(());
+        }
         match seen.get(&key.value) {
             Some(first) => {
                 let message =
@@ -140,6 +143,18 @@ fn add_to_map(
     };
     *key = Some(LocatedText { at: node.at, value: scalar.text });
     Ok(())
+}
+
+/// Inside braces YAML splits `decimal(38, 2)` at the comma, and takes `2)` for the next key. Joins the two again, so that
+/// no type needs quotes.
+fn complete_decimal_type(before: &mut YamlNode, key: &LocatedText) -> bool {
+    let YamlValue::Scalar(scalar) = &mut before.value else { return false };
+    let halves = [scalar.text.strip_prefix("decimal("), key.value.strip_suffix(')')];
+    let is_split = halves.iter().all(|half| half.is_some_and(|digits| digits.trim().parse::<u8>().is_ok()));
+    if is_split {
+        scalar.text = format!("{}, {}", scalar.text, key.value);
+    }
+    is_split
 }
 
 impl OpenCollection {

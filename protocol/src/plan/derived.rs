@@ -64,6 +64,7 @@ impl From<FieldKind> for ValueType {
             FieldKind::Text => Self::Text,
             FieldKind::Bool => Self::Bool,
             FieldKind::Number(domain) => domain.into(),
+            FieldKind::WideDecimal(scale) => Self::Decimal(scale),
             FieldKind::Timestamp => Self::Timestamp,
         }
     }

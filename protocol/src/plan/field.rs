@@ -33,8 +33,15 @@ impl FieldPlan {
     pub fn scale(&self) -> Option<u8> {
         match self.kind? {
             FieldKind::Number(domain) => Some(domain.scale()),
+            FieldKind::WideDecimal(scale) => Some(scale),
             FieldKind::Text | FieldKind::Bool | FieldKind::Timestamp => None,
         }
+    }
+
+    /// Whether it is declared as `decimal(38, s)`.
+    #[must_use]
+    pub fn is_wide(&self) -> bool {
+        matches!(self.kind, Some(FieldKind::WideDecimal(_)))
     }
 
     /// Its place in a record, for messages: `after.total`, `tenant of the headers`.

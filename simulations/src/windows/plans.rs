@@ -409,8 +409,8 @@ fn of_request(value: &RequestValue, random: &mut RandomStream) -> String {
     let name = format!("request.{}", value.name);
     let chosen = random.below(2);
     match (value.kind, chosen) {
-        (FieldKind::Number(_), 0) => name,
-        (FieldKind::Number(_), _) => format!("bucketize({name}, [-1, 0.5, 100])"),
+        (FieldKind::Number(_) | FieldKind::WideDecimal(_), 0) => name,
+        (FieldKind::Number(_) | FieldKind::WideDecimal(_), _) => format!("bucketize({name}, [-1, 0.5, 100])"),
         (FieldKind::Text, 0) => format!("one_hot({name}, 'DE')"),
         (FieldKind::Text, _) => format!("size(lower({name}))"),
         (FieldKind::Bool, _) => format!("({name} ? 2 : 0.5)"),
@@ -423,7 +423,7 @@ fn of_request(value: &RequestValue, random: &mut RandomStream) -> String {
 pub fn draw_request_values(view: &ViewPlan, random: &mut RandomStream) -> Vec<TypedRequestValue> {
     let value = |value: &RequestValue| match value.kind {
         _ if random.chance(200) => TypedRequestValue::Null,
-        FieldKind::Number(_) => TypedRequestValue::Number(match random.below(3) {
+        FieldKind::Number(_) | FieldKind::WideDecimal(_) => TypedRequestValue::Number(match random.below(3) {
             0 => random.between(-3, 3),
             1 => random.between(-100_000, 100_000),
             _ => random.between(i64::MIN, i64::MAX),

@@ -13,7 +13,7 @@ use arrow_schema::{ArrowError, DataType, Field as Column, Schema, SchemaRef, Tim
 use featuregrid_actors::decode::{DecodedField, ParsedRecord, RawRecord};
 use featuregrid_protocol::history::{HistoryFileMetadata, METADATA_KEY};
 use featuregrid_protocol::ids::PartitionId;
-use featuregrid_protocol::number::{NumericDomain, ParsedNumber};
+use featuregrid_protocol::number::{NumericDomain, ParsedNumber, WIDE_DIGITS};
 use featuregrid_protocol::plan::{FieldKind, FieldPlan, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
 use parquet::arrow::ArrowWriter;
@@ -81,6 +81,7 @@ enum ColumnBuilder {
     Bool(BooleanBuilder),
     Int(Int64Builder),
     Decimal(NumericDomain, Decimal128Builder),
+    WideDecimal(u8, Decimal128Builder),
     Timestamp(TimestampMicrosecondBuilder),
 }
 
@@ -201,6 +202,9 @@ impl ColumnBuilder {
                 let decimals = Decimal128Builder::new().with_precision_and_scale(DIGITS, domain.scale() as i8)?;
                 Self::Decimal(domain, decimals)
             }
+            Some(FieldKind::WideDecimal(scale)) => {
+                Self::WideDecimal(scale, Decimal128Builder::new().with_precision_and_scale(WIDE_DIGITS, scale as i8)?)
+            }
             Some(FieldKind::Timestamp) => Self::Timestamp(timestamp_builder()),
         })
     }
@@ -211,6 +215,7 @@ impl ColumnBuilder {
             Self::Bool(_) => DataType::Boolean,
             Self::Int(_) => DataType::Int64,
             Self::Decimal(domain, _) => DataType::Decimal128(DIGITS, domain.scale() as i8),
+            Self::WideDecimal(scale, _) => DataType::Decimal128(WIDE_DIGITS, *scale as i8),
             Self::Timestamp(_) => DataType::Timestamp(TimeUnit::Microsecond, Some(UTC.into())),
         }
     }
@@ -221,6 +226,7 @@ impl ColumnBuilder {
             Self::Bool(builder) => builder.append_option(field.truth(&plan.rules)),
             Self::Int(builder) => builder.append_option(number(field, NumericDomain::Int)),
             Self::Decimal(domain, builder) => builder.append_option(number(field, *domain).map(i128::from)),
+            Self::WideDecimal(scale, builder) => builder.append_option(field.wide_number(*scale)),
             Self::Timestamp(builder) => builder.append_option(field.timestamp(&plan.rules).map(|time| time.0)),
         }
     }
@@ -230,7 +236,7 @@ impl ColumnBuilder {
             Self::Text(builder) => Arc::new(builder.finish()),
             Self::Bool(builder) => Arc::new(builder.finish()),
             Self::Int(builder) => Arc::new(builder.finish()),
-            Self::Decimal(_, builder) => Arc::new(builder.finish()),
+            Self::Decimal(_, builder) | Self::WideDecimal(_, builder) => Arc::new(builder.finish()),
             Self::Timestamp(builder) => Arc::new(builder.finish()),
         }
     }

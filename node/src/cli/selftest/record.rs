@@ -37,7 +37,7 @@ fn value(field: &FieldPlan, now: Timestamp) -> Value {
     match field.kind {
         None | Some(FieldKind::Text) => json!(NAME),
         Some(FieldKind::Bool) => json!(true),
-        Some(FieldKind::Number(_)) => json!(1),
+        Some(FieldKind::Number(_) | FieldKind::WideDecimal(_)) => json!(1),
         Some(FieldKind::Timestamp) => json!(now.to_string()),
     }
 }

@@ -92,5 +92,7 @@ fn condition(filter: Option<&Expression>, fields: &FieldResolver<'_>) -> String 
 }
 
 fn expression_text(expression: &Expression, fields: &FieldResolver<'_>) -> String {
-    canonical(expression, &|slot| path(slot, fields))
+    // A wide field has the type of a narrow one in expressions, but more of its values are valid.
+    let width = |slot| if fields.field(slot).is_some_and(FieldPlan::is_wide) { " wide" } else { "" };
+    canonical(expression, &|slot| path(slot, fields) + width(slot))
 }

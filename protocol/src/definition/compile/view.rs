@@ -14,7 +14,8 @@ use crate::ids::{ColumnId, SourceId, ViewId};
 use crate::limits;
 use crate::number::NumericDomain;
 use crate::plan::{
-    ConstantValue, DerivedFeature, JoinKey, Measure, MeasureType, Operator, OperatorArgument, RequestValue, ResultType,
+    ConstantValue, DerivedFeature, FieldPlan, JoinKey, Measure, MeasureType, Operator, OperatorArgument, RequestValue,
+    ResultType,
 };
 use crate::time::Span;
 
@@ -312,7 +313,9 @@ fn value(
         OperatorArgument::Bool => Some(TypeClass::Bool),
     };
     let value = expression::check(tree, wanted, fields, errors)?;
-    if let Some(scale) = value.of.scale().filter(|_| wide::is_wide(&value, &|slot| fields.is_wide(slot))) {
+    if let Some(scale) =
+        value.of.scale().filter(|_| wide::is_wide(&value, &|slot| fields.field(slot).is_some_and(FieldPlan::is_wide)))
+    {
         if operator.takes_wide_decimals() {
             return Some((value, MeasureType::WideDecimals(scale)));
         }

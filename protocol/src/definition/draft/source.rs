@@ -8,7 +8,7 @@ use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
 use crate::format_level::FormatLevel;
 use crate::limits;
-use crate::number::{NumericDomain, SCALE_MAX};
+use crate::number::{NumericDomain, SCALE_MAX, WIDE_DIGITS};
 use crate::plan::{FieldKind, LatePolicy, LatenessClock, ReadingVersion};
 use crate::time::Span;
 
@@ -140,6 +140,7 @@ pub(super) fn kind(word: &LocatedText, what: &str, errors: &mut ErrorCollector) 
         ("bool", None) => Some(FieldKind::Bool),
         ("timestamp", None) => Some(FieldKind::Timestamp),
         ("int", None) => Some(FieldKind::Number(NumericDomain::Int)),
+        ("decimal", Some(digits)) if digits.contains(',') => wide_decimal(word, digits, what, errors),
         ("decimal", Some(digits)) => match digits.parse::<u8>() {
             Ok(scale) if scale <= SCALE_MAX => Some(FieldKind::Number(NumericDomain::Decimal(scale))),
             _ => {
@@ -162,4 +163,20 @@ pub(super) fn kind(word: &LocatedText, what: &str, errors: &mut ErrorCollector) 
             None
         }
     }
+}
+
+/// Parses the `38, s` of a wide decimal.
+fn wide_decimal(word: &LocatedText, digits: &str, what: &str, errors: &mut ErrorCollector) -> Option<FieldKind> {
+    let numbers: Vec<Option<u8>> = digits.split(',').map(|number| number.trim().parse().ok()).collect();
+    let advice = match numbers[..] {
+        [Some(WIDE_DIGITS), Some(scale @ ..=SCALE_MAX)] => {
+            errors.require_level(FormatLevel::TWO, word.at, quoted(&word.value));
+            return Some(FieldKind::WideDecimal(scale));
+        }
+        [_, Some(scale @ ..=SCALE_MAX)] => {
+            format!("write decimal({scale}), which has 18 digits, or decimal(38, {scale})")
+        }
+        _ => format!("write 0 to {SCALE_MAX} digits after the point, for example decimal(38, 18)"),
+    };
+    reject(errors, word.at, format!("{what}: {} is not valid; {advice}", quoted(&word.value)))
 }

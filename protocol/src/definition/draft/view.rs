@@ -9,7 +9,7 @@ use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
 use crate::expression::SyntaxTree;
 use crate::limits;
-use crate::plan::{Operator, OperatorArgument};
+use crate::plan::{FieldKind, Operator, OperatorArgument};
 use crate::time::Span;
 
 pub(super) const VIEW: SectionKeys = SectionKeys {
@@ -133,6 +133,9 @@ fn request(node: &YamlNode, what: &str, errors: &mut ErrorCollector) -> Option<V
         check_name(name, "a request value", errors);
         let owner = format!("request value {}", quoted(&name.value));
         let kind = node.word(&owner, errors).and_then(|word| kind(&word, &owner, errors));
+        if let Some(FieldKind::WideDecimal(scale)) = kind {
+            errors.add(node.at, format!("{owner}: a request value has at most 18 digits; write decimal({scale})"));
+        }
         RequestValueDraft { name: name.clone(), kind }
     });
     Some(values.collect())

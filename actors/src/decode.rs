@@ -11,6 +11,7 @@
 
 mod chunk;
 mod encoding;
+mod explode;
 mod extract;
 mod fault;
 mod field;

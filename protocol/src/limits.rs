@@ -9,6 +9,9 @@ pub const RECORD_BYTES_MAX: usize = 10 << 20;
 /// Rows of one record of a source with `explode`. A record is never split over frames, so a read waits for all its
 /// rows: about 2 ms per view.
 pub const RECORD_ROWS_MAX: usize = 1024;
+/// Size of the rows that one such record has in all views. With the rows before them in their frame, they must fit a
+/// message between nodes ([`OBJECT_BYTES_MAX`]).
+pub const RECORD_ROW_BYTES_MAX: usize = 3 << 20;
 /// Measures of one view: a row's presence bits are one word.
 pub const MEASURES_PER_VIEW_MAX: usize = 64;
 /// Views of one project. A row stores its view index in 16 bits.

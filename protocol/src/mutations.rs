@@ -89,7 +89,7 @@ mutations! {
     TFromWallClock => "t_from_wall_clock",
     /// A late record advances the partition's maximum event time.
     LateMovesPrefix => "late_moves_prefix",
-    /// The rows of a late record that are not late themselves are applied, so a replay counts them twice.
+    /// A row of a late record is applied if it is not late itself, so a replay counts it twice.
     RowsAcceptedSingly => "rows_accepted_singly",
     /// The newest row of a record decides whether it is late, so a copy is accepted after its oldest id has expired.
     NewestRowDecidesLateness => "newest_row_decides_lateness",

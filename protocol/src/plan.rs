@@ -141,6 +141,8 @@ pub struct SourcePlan {
     pub event_timestamp: FieldPlan,
     /// Among records of one partition with the same id, only the first is applied.
     pub event_id: Option<FieldPlan>,
+    /// Path of the list whose elements are the events of a record. Lists on the way to it are exploded too.
+    pub explode: Option<Vec<PathStep>>,
     /// How far an event may be behind the lateness clock.
     pub allowed_lateness: Span,
     pub lateness_clock: LatenessClock,

@@ -37,9 +37,9 @@ impl OffsetVector {
 /// The decoder's counters for one view.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ViewCounters {
-    /// Records that matched the view's filter: sent as rows, or rejected.
+    /// Events that matched the view's filter: sent as rows, or rejected.
     pub rows: u64,
-    /// Matching records that were unusable: null key, wrong type.
+    /// Matching events that were unusable: null key, wrong type.
     pub rejected: u64,
 }
 

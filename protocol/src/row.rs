@@ -6,7 +6,7 @@
 mod place;
 
 use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128, xxh3_128_with_seed};
 
 pub use self::place::RowPlace;
 use crate::ids::{Offset, PartitionId};
@@ -59,6 +59,12 @@ impl EventId {
     #[must_use]
     pub fn of(text: &str, max_before: Timestamp) -> Self {
         Self { hash: xxh3_128(text.as_bytes()), max_before }
+    }
+
+    /// The id of one of the rows that share this id.
+    #[must_use]
+    pub fn of_row(self, row: usize) -> Self {
+        Self { hash: xxh3_128_with_seed(&self.hash.to_le_bytes(), row as u64), ..self }
     }
 }
 

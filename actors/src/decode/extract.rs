@@ -7,6 +7,7 @@ use featuregrid_protocol::plan::{
 use featuregrid_protocol::time::Timestamp;
 
 use super::encoding;
+use super::explode::{ExplodedRows, JsonExploder};
 use super::field::DecodedField;
 use super::headers::RecordHeaders;
 use super::json::JsonDecoder;
@@ -15,6 +16,7 @@ use super::record_decoder::RawRecord;
 #[derive(Debug)]
 pub struct FieldExtractor {
     payload: JsonDecoder,
+    exploder: Option<JsonExploder>,
     /// The slots that are not in the payload.
     outside: Vec<(FieldSlot, OutsideValue)>,
     /// The slots whose values may have to be rewritten before expressions can borrow them.
@@ -43,6 +45,7 @@ impl FieldExtractor {
         });
         Self {
             payload: JsonDecoder::new(paths, source.reading),
+            exploder: JsonExploder::new(source),
             outside: outside.collect(),
             rewritten: rewritten.map(|(slot, field)| (slot, field.clone())).collect(),
         }
@@ -52,6 +55,15 @@ impl FieldExtractor {
     #[inline]
     pub fn payload<'a>(&self, payload: &'a [u8], fields: &mut Vec<DecodedField<'a>>) -> bool {
         self.payload.decode(payload, fields)
+    }
+
+    pub(super) fn explodes(&self) -> bool {
+        self.exploder.is_some()
+    }
+
+    /// Like [`Self::payload`], for a source with `explode`.
+    pub(super) fn rows<'a>(&self, payload: &'a [u8]) -> Option<ExplodedRows<'a>> {
+        self.exploder.as_ref()?.rows(payload)
     }
 
     /// Fills the other slots of one event, and decodes encoded values.

@@ -64,6 +64,16 @@ impl<'a> DecodedField<'a> {
         Self::Invalid(excerpt(bytes).into())
     }
 
+    /// The same value, without a copy of its text.
+    pub(super) fn borrowed(&self) -> DecodedField<'_> {
+        match self {
+            Self::Number(text) => DecodedField::Number(Cow::Borrowed(text)),
+            Self::Text(text) => DecodedField::Text(Cow::Borrowed(text)),
+            Self::Composite(text) => DecodedField::Composite(Cow::Borrowed(text)),
+            other => other.clone(),
+        }
+    }
+
     /// An equivalent value that does not borrow from the record.
     #[must_use]
     pub fn into_owned(self) -> DecodedField<'static> {

@@ -3,6 +3,8 @@
 //! Lateness depends only on the record and, with the event-time clock, on the earlier records of its partition. It
 //! never depends on the wall clock, other partitions or definitions, so every replay gives the same result.
 
+mod exploded;
+
 use std::sync::Arc;
 
 use featuregrid_protocol::ids::{Offset, PartitionId};
@@ -60,9 +62,9 @@ struct SourceRules {
 /// The classification of a record. Each increments exactly one counter of the partition's accounting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordOutcome {
-    /// Accepted by this many views.
+    /// Accepted, with this many rows in all views.
     Routed(usize),
-    /// No view's filter holds.
+    /// No view's filter holds, or the list of `explode` is empty.
     Unmatched,
     /// A null payload.
     Tombstone,
@@ -83,7 +85,7 @@ impl RecordOutcome {
 /// Why a record is dead-lettered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeadReason {
-    /// Larger than [`RECORD_BYTES_MAX`].
+    /// Larger than [`RECORD_BYTES_MAX`], or with too many or too large rows.
     TooLarge,
     /// Not a JSON object.
     Undecodable,
@@ -202,11 +204,11 @@ impl RecordDecoder {
     }
 
     /// Like [`Self::record`], and passes the parsed record to `inspect` if it passed the time checks, whether or not a
-    /// view accepts it.
+    /// view accepts it. With `explode`, each row is passed.
     pub fn record_and_inspect(
         &mut self,
         record: &RawRecord<'_>,
-        inspect: impl FnOnce(&ParsedRecord<'_>),
+        inspect: impl FnMut(&ParsedRecord<'_>),
     ) -> Option<RecordOutcome> {
         self.process(record.offset, |this| this.classify(record, inspect))
     }
@@ -273,12 +275,16 @@ impl RecordDecoder {
         Some(outcome)
     }
 
-    fn classify(&mut self, record: &RawRecord<'_>, inspect: impl FnOnce(&ParsedRecord<'_>)) -> RecordOutcome {
+    fn classify(&mut self, record: &RawRecord<'_>, mut inspect: impl FnMut(&ParsedRecord<'_>)) -> RecordOutcome {
         let Some(payload) = record.payload else { return RecordOutcome::Tombstone };
         if payload.len() > RECORD_BYTES_MAX {
             return RecordOutcome::Dead(DeadReason::TooLarge);
         }
         let source = self.source();
+        if self.extractor.explodes() {
+            let Some(rows) = self.extractor.rows(payload) else { return RecordOutcome::Dead(DeadReason::Undecodable) };
+            return self.classify_rows(record, &rows, &mut inspect);
+        }
         let mut fields = Vec::with_capacity(source.fields + 2);
         if !self.extractor.payload(payload, &mut fields) {
             return RecordOutcome::Dead(DeadReason::Undecodable);
@@ -303,32 +309,59 @@ impl RecordDecoder {
     }
 
     fn classify_event(&mut self, source: SourceRules, event: &ParsedRecord<'_>, ts: Timestamp) -> RecordOutcome {
-        self.last_event_time = ts;
-        if ts - event.log_timestamp > source.max_skew {
-            return RecordOutcome::Dead(DeadReason::Future);
+        match self.accept_times(source, event, ts, ts) {
+            Ok(max_before) => self.project(event, ts, max_before, self.extractor.explodes().then_some(0)),
+            Err(outcome) => outcome,
+        }
+    }
+
+    /// Checks the times of a record's rows, advances the partition's maximum event time and returns the previous one.
+    #[inline]
+    fn accept_times(
+        &mut self,
+        source: SourceRules,
+        event: &ParsedRecord<'_>,
+        oldest: Timestamp,
+        newest: Timestamp,
+    ) -> Result<Timestamp, RecordOutcome> {
+        self.last_event_time = oldest;
+        if newest - event.log_timestamp > source.max_skew {
+            self.last_event_time = newest;
+            return Err(RecordOutcome::Dead(DeadReason::Future));
         }
         let clock = match source.lateness_clock {
             LatenessClock::EventTime => self.position.max,
             LatenessClock::AppendTime => event.log_timestamp,
         };
-        if ts < clock - source.allowed_lateness && !event.admit {
+        if oldest < clock - source.allowed_lateness && !event.admit {
             if mutations::enabled(Mutation::LateMovesPrefix) {
-                self.position.max = ts;
+                self.position.max = oldest;
             }
-            return RecordOutcome::Late;
+            return Err(RecordOutcome::Late);
         }
         let max_before = self.position.max;
-        self.position.max = max_before.max(ts);
-        self.project(event, ts, max_before)
+        self.position.max = max_before.max(newest);
+        Ok(max_before)
     }
 
-    fn project(&mut self, event: &ParsedRecord<'_>, ts: Timestamp, max_before: Timestamp) -> RecordOutcome {
+    /// `row` is the number of the event in an exploded record.
+    #[inline]
+    fn project(
+        &mut self,
+        event: &ParsedRecord<'_>,
+        ts: Timestamp,
+        max_before: Timestamp,
+        row: Option<usize>,
+    ) -> RecordOutcome {
         if !self.unseen.is_empty() {
             self.unseen.retain(|slot| matches!(event.fields.get(*slot), Some(DecodedField::Missing)));
         }
         let source = source_of(&self.plan, self.partition);
         let id = event_id(source, event.fields, max_before, &mut self.faults);
-        let event = &ProjectionInput { source, fields: event.fields, ts, place: RowPlace::of(event.offset), id };
+        let event = &mut ProjectionInput { source, fields: event.fields, ts, place: RowPlace::of(event.offset), id };
+        if let Some(row) = row {
+            exploded::number_row(event, row);
+        }
         let mut taken = 0;
         let mut rejected = 0;
         for (projector, counters) in self.projectors.iter_mut().zip(&mut self.open.views) {

@@ -133,6 +133,7 @@ fn source_plan(draft: &SourceDraft) -> Option<SourcePlan> {
         event_timestamp: draft.event_timestamp.as_ref()?.value.clone(),
         event_id: draft.event_id.as_ref().map(|id| id.value.clone()),
         allowed_lateness: draft.allowed_lateness.value,
+        explode: draft.explode.as_ref().map(|path| path.value.clone()),
         max_skew: draft.max_skew.value,
         slack: draft.slack.value,
         lateness_clock: draft.lateness_clock.value,

@@ -12,7 +12,9 @@ use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText, TextLocation};
 use crate::expression::{self, ExpressionText, SyntaxTree};
 use crate::limits;
-use crate::plan::{FieldKind, FieldPlan, LatePolicy, LatenessClock, Operator, ReadingVersion, Window, WindowShift};
+use crate::plan::{
+    FieldKind, FieldPlan, LatePolicy, LatenessClock, Operator, PathStep, ReadingVersion, Window, WindowShift,
+};
 use crate::time::Span;
 
 /// The whole file.
@@ -41,6 +43,7 @@ pub(super) struct SourceDraft {
     pub(super) reading: LocatedValue<ReadingVersion>,
     pub(super) event_timestamp: Option<LocatedValue<FieldPlan>>,
     pub(super) event_id: Option<LocatedValue<FieldPlan>>,
+    pub(super) explode: Option<LocatedValue<Vec<PathStep>>>,
     /// If omitted: the default, located at the source's name.
     pub(super) allowed_lateness: LocatedValue<Span>,
     pub(super) max_skew: LocatedValue<Span>,

@@ -76,7 +76,7 @@ impl PathStep {
     #[must_use]
     pub fn join(path: &[Self]) -> String {
         let names = path.iter().map(|step| step.name().filter(|name| !name.is_empty() && !name.contains('.')));
-        if let Some(names) = names.collect::<Option<Vec<_>>>() {
+        if let Some(names) = names.collect::<Option<Vec<_>>>().filter(|names| !names.is_empty()) {
             return names.join(".");
         }
         let steps = path.iter().map(|step| match step {

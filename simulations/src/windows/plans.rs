@@ -147,6 +147,7 @@ fn source(at: u64, extent: &CaseParameters, random: &mut RandomStream) -> Source
         event_timestamp: FieldPlan::plain("event_timestamp", &["ts"], None),
         event_id: random.chance(800).then(|| FieldPlan::plain("event_id", &["id"], None)),
         allowed_lateness,
+        explode: None,
         max_skew: Span::seconds(5),
         slack: allowed_lateness + Span::seconds(random.between(0, 10)),
         lateness_clock: LatenessClock::ALL[random.below(2) as usize],

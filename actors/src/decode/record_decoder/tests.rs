@@ -63,6 +63,7 @@ fn plan() -> Arc<Plan> {
             event_timestamp: FieldPlan::plain("event_timestamp", &["t"], None),
             event_id: None,
             allowed_lateness: Span::seconds(10),
+            explode: None,
             max_skew: Span::seconds(60),
             slack: Span::seconds(60),
             lateness_clock: LatenessClock::default(),

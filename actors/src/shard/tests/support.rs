@@ -68,6 +68,7 @@ pub(super) fn source(slack: Span, max_skew: Span) -> SourcePlan {
         event_timestamp: FieldPlan::plain("event_timestamp", &["ts"], None),
         event_id: None,
         allowed_lateness: ALLOWED_LATENESS,
+        explode: None,
         max_skew,
         slack,
         lateness_clock: LatenessClock::default(),

@@ -7,7 +7,7 @@ use std::fmt::Display;
 use crate::definition::draft::SourceDraft;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, TextLocation};
-use crate::plan::{Plan, SourcePlan};
+use crate::plan::{PathStep, Plan, SourcePlan};
 
 /// Reports differences from `previous`. `sources` has the order of the previous plan.
 pub(super) fn check(
@@ -43,6 +43,10 @@ fn check_source(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorColl
     for (key, now, was) in spans {
         require_unchanged(now.at, key, &was, now.value == was, errors);
     }
+    let explode = draft.explode.as_ref();
+    let was = before.explode.as_ref().map_or_else(|| "absent".to_owned(), |path| quoted(&PathStep::join(path)));
+    let is_same = explode.map(|path| &path.value) == before.explode.as_ref();
+    require_unchanged(explode.map_or(draft.name.at, |path| path.at), "explode", &was, is_same, errors);
     let clock = &draft.lateness_clock;
     let was = before.lateness_clock;
     require_unchanged(clock.at, "lateness_clock", &was.name(), clock.value == was, errors);

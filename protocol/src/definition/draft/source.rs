@@ -3,13 +3,13 @@
 use super::field::{self, one_of};
 use super::{FieldDraft, SourceDraft};
 use crate::definition::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, duration, reject};
-use crate::definition::yaml::YamlNode;
+use crate::definition::yaml::{YamlNode, YamlValue};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
 use crate::format_level::FormatLevel;
 use crate::limits;
 use crate::number::{NumericDomain, SCALE_MAX, WIDE_DIGITS};
-use crate::plan::{FieldKind, LatePolicy, LatenessClock, ReadingVersion};
+use crate::plan::{FieldKind, LatePolicy, LatenessClock, PathStep, ReadingVersion};
 use crate::time::Span;
 
 pub(super) const SOURCE: SectionKeys = SectionKeys {
@@ -17,6 +17,7 @@ pub(super) const SOURCE: SectionKeys = SectionKeys {
         "kafka",
         "format",
         "reading",
+        "explode",
         "fields",
         "event_timestamp",
         "event_id",
@@ -64,6 +65,7 @@ pub(super) fn read(
     section.require("event_timestamp", "event_timestamp: metadata.timestamp", errors);
     let event_timestamp = field::of_event(&section, "event_timestamp", reading.value, errors);
     let event_id = field::of_event(&section, "event_id", reading.value, errors);
+    let explode = explode(&section, reading.value, errors);
     let mut span = |key: &str, default: Span| {
         let word = section.text(key, errors);
         let read = word
@@ -93,6 +95,7 @@ pub(super) fn read(
         reading,
         event_timestamp,
         event_id,
+        explode,
         allowed_lateness,
         max_skew,
         slack,
@@ -126,6 +129,23 @@ fn fields_of(
         field::declared(name.clone(), node, reading, text, errors)
     });
     Some(fields.collect())
+}
+
+fn explode(
+    source: &YamlSection<'_>,
+    reading: ReadingVersion,
+    errors: &mut ErrorCollector,
+) -> Option<LocatedValue<Vec<PathStep>>> {
+    let node = source.get("explode")?;
+    let what = source.label("explode");
+    errors.require_level(FormatLevel::TWO, node.at, "`explode`");
+    if !matches!(&node.value, YamlValue::List(steps) if steps.is_empty()) {
+        return field::path_of(node, &what, errors);
+    }
+    if reading == ReadingVersion::One {
+        errors.add(node.at, format!("{what}: a payload that is itself a list needs `reading: 2`"));
+    }
+    Some(LocatedValue { at: node.at, value: Vec::new() })
 }
 
 /// Parses a type name.

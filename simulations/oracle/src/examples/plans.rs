@@ -31,6 +31,7 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
         event_timestamp: FieldPlan::plain("event_timestamp", &["ts"], None),
         event_id: None,
         allowed_lateness: Span::seconds(60),
+        explode: None,
         max_skew: Span::seconds(300),
         slack: Span::seconds(300),
         lateness_clock: LatenessClock::default(),

@@ -14,6 +14,7 @@ fn plan(index: u64) -> Arc<Plan> {
         event_timestamp: FieldPlan::plain("event_timestamp", &["ts"], None),
         event_id: None,
         allowed_lateness: Span::seconds(60),
+        explode: None,
         max_skew: Span::seconds(300),
         slack: Span::seconds(300),
         lateness_clock: LatenessClock::default(),

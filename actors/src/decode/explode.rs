@@ -1,0 +1,148 @@
+//! Splits a JSON payload into the rows that `explode` names.
+//!
+//! Each value on that path may be a list, and is a *level*, unless the next step selects one of its elements. A field
+//! is read in the elements of the deepest level that its own path passes, and is shared by the rows below each of them.
+
+use std::borrow::Cow;
+
+use featuregrid_protocol::limits::RECORD_ROWS_MAX;
+use featuregrid_protocol::plan::{FieldSlot, PathStep, ReadingVersion, RecordPart, SourcePlan};
+use serde_json::value::RawValue;
+
+use super::field::DecodedField;
+use super::json::JsonDecoder;
+
+/// The payload's fields for each row of a record. At most one row beyond [`RECORD_ROWS_MAX`] is read.
+#[derive(Debug)]
+pub(super) struct ExplodedRows<'a> {
+    /// Rows share values by index, because a copy for each could take a thousand times the size of the record.
+    values: Vec<DecodedField<'a>>,
+    /// For each row and slot, an index into `values`.
+    cells: Vec<usize>,
+    slots: usize,
+}
+
+impl ExplodedRows<'_> {
+    pub(super) fn len(&self) -> usize {
+        self.cells.len() / self.slots
+    }
+
+    /// Replaces `fields` by those of a row.
+    pub(super) fn load<'r>(&'r self, row: usize, fields: &mut Vec<DecodedField<'r>>) {
+        fields.clear();
+        fields.extend(self.cells[row * self.slots..][..self.slots].iter().map(|at| self.values[*at].borrowed()));
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct JsonExploder {
+    /// Outermost first. Level 0 has the whole payload as its only element, and the elements of the last are the rows.
+    levels: Vec<ListLevel>,
+    slots: usize,
+    /// Reads the JSON inside a text, with `reading: 2`.
+    inner_text: Option<JsonDecoder>,
+}
+
+#[derive(Debug)]
+struct ListLevel {
+    slots: Vec<FieldSlot>,
+    /// Reads those slots from an element, followed by the list of the next level.
+    decoder: JsonDecoder,
+}
+
+impl JsonExploder {
+    /// `None` if the source has no `explode`.
+    pub(super) fn new(source: &SourcePlan) -> Option<Self> {
+        let path = source.explode.as_deref()?;
+        let lists = (0..=path.len()).filter(|depth| !matches!(path.get(*depth), Some(PathStep::Index(_))));
+        let prefixes: Vec<&[PathStep]> = [0].into_iter().chain(lists).map(|depth| &path[..depth]).collect();
+        let levels = prefixes.iter().enumerate().map(|(level, prefix)| {
+            let own = source.slots().enumerate().filter(|(_, field)| {
+                let deepest = prefixes.iter().rposition(|prefix| field.path.starts_with(prefix));
+                field.from == RecordPart::Payload && deepest == Some(level)
+            });
+            let (slots, mut paths): (Vec<_>, Vec<_>) =
+                own.map(|(slot, field)| (slot, Some(&field.path[prefix.len()..]))).unzip();
+            paths.push(prefixes.get(level + 1).map(|next| &next[prefix.len()..]));
+            ListLevel { slots, decoder: JsonDecoder::new(paths, source.reading) }
+        });
+        let inner_text =
+            (source.reading == ReadingVersion::Two).then(|| JsonDecoder::new([Some(&[][..])], source.reading));
+        Some(Self { levels: levels.collect(), slots: source.slots().count(), inner_text })
+    }
+
+    /// `None` if the payload is undecodable. Slots outside the payload are missing.
+    pub(super) fn rows<'a>(&self, payload: &'a [u8]) -> Option<ExplodedRows<'a>> {
+        let mut found = Vec::new();
+        self.levels[0].decoder.decode(payload, &mut found).then(|| {
+            let mut rows = ExplodedRows { values: vec![DecodedField::Missing], cells: Vec::new(), slots: self.slots };
+            self.add_element(0, &mut found, |field| field, &mut rows);
+            rows
+        })
+    }
+
+    /// Adds the rows of an element, from what the decoder of its level has `found`. `keep` makes a value outlive the
+    /// text that it was found in.
+    fn add_element<'t, 'a>(
+        &self,
+        level: usize,
+        found: &mut [DecodedField<'t>],
+        keep: fn(DecodedField<'t>) -> DecodedField<'a>,
+        rows: &mut ExplodedRows<'a>,
+    ) {
+        let slots = &self.levels[level].slots;
+        let first = rows.cells.len();
+        match self.json_of(std::mem::take(&mut found[slots.len()])) {
+            _ if level + 1 == self.levels.len() => rows.cells.resize(first + self.slots, 0),
+            Some(Cow::Borrowed(list)) => self.add_list(level + 1, list, keep, rows),
+            Some(Cow::Owned(list)) => self.add_list(level + 1, &list, |field| field.into_owned(), rows),
+            None => {}
+        }
+        if rows.cells.len() == first {
+            return;
+        }
+        for (slot, value) in slots.iter().zip(found) {
+            rows.cells[first..].chunks_mut(self.slots).for_each(|row| row[*slot] = rows.values.len());
+            rows.values.push(keep(std::mem::take(value)));
+        }
+    }
+
+    /// Any other value than a list counts as a list of one.
+    fn add_list<'t, 'a>(
+        &self,
+        level: usize,
+        list: &'t str,
+        keep: fn(DecodedField<'t>) -> DecodedField<'a>,
+        rows: &mut ExplodedRows<'a>,
+    ) {
+        let ListLevel { slots, decoder } = &self.levels[level];
+        let elements: Option<Vec<&RawValue>> = list.starts_with('[').then(|| serde_json::from_str(list).ok()).flatten();
+        let single = elements.is_none().then_some(list);
+        let mut found = vec![DecodedField::Missing; slots.len() + 1];
+        for element in elements.into_iter().flatten().map(RawValue::get).chain(single) {
+            if rows.len() > RECORD_ROWS_MAX {
+                return;
+            }
+            // The whole payload has been validated.
+            decoder.decode_value(element, &mut found);
+            self.add_element(level, &mut found, keep, rows);
+        }
+    }
+
+    /// The JSON text of the value where a list is expected; `None` if there is no value.
+    fn json_of<'t>(&self, value: DecodedField<'t>) -> Option<Cow<'t, str>> {
+        match value {
+            DecodedField::Composite(json) | DecodedField::Number(json) => Some(json),
+            DecodedField::Bool(truth) => Some(truth.to_string().into()),
+            DecodedField::Text(text) | DecodedField::Invalid(text) => {
+                let mut inner = [DecodedField::Missing];
+                let is_json = self.inner_text.as_ref().is_some_and(|decoder| decoder.decode_value(&text, &mut inner));
+                match &inner {
+                    [DecodedField::Composite(json)] if is_json => Some(json.to_string().into()),
+                    _ => serde_json::to_string(&text).ok().map(Cow::Owned),
+                }
+            }
+            _ => None,
+        }
+    }
+}

@@ -122,7 +122,7 @@ pub struct HistoryFileMetadata {
     pub to: HistoryLink,
     /// Records of the log in its interval.
     pub records: u64,
-    /// Rows in the file.
+    /// Accepted records. Each is one row of the file, or with `explode` one for each element.
     pub events: u64,
     /// Records that were late, and are in no file.
     pub late: u64,

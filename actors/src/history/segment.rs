@@ -41,12 +41,12 @@ impl HistorySegment {
     }
 
     /// Processes the next record, which became visible at `applied_at`. If it is an event, calls `keep` with its fields
-    /// and visibility time.
+    /// and visibility time; with `explode`, for each of its rows.
     pub fn record(
         &mut self,
         record: &RawRecord<'_>,
         applied_at: Timestamp,
-        keep: impl FnOnce(&ParsedRecord<'_>, Timestamp),
+        mut keep: impl FnMut(&ParsedRecord<'_>, Timestamp),
     ) -> SegmentStep {
         // A producer's clock may be years ahead, but a record cannot be logged after it became visible.
         let logged = record.log_timestamp.min(applied_at).max(self.to.logged);

@@ -64,6 +64,8 @@ pub(super) struct EventEncoder {
     event_id: StringBuilder,
     partitions: Int32Builder,
     offset: Int64Builder,
+    /// Only sources with `explode` have this column.
+    row: Option<Int32Builder>,
     log_timestamp: TimestampMicrosecondBuilder,
     applied_at: TimestampMicrosecondBuilder,
     admit: BooleanBuilder,
@@ -91,9 +93,10 @@ fn timestamp_builder() -> TimestampMicrosecondBuilder {
 
 impl EventEncoder {
     pub(super) fn new(source: &SourcePlan, partition: PartitionId) -> Result<Self, ParquetError> {
+        let row_column = source.explode.as_ref().map(|_| "row");
         let mut fields = Vec::new();
         for (slot, field) in source.fields.iter().enumerate() {
-            if !RESERVED_COLUMNS.iter().any(|own| own.eq_ignore_ascii_case(&field.name)) {
+            if !RESERVED_COLUMNS.iter().chain(&row_column).any(|own| own.eq_ignore_ascii_case(&field.name)) {
                 fields.push((slot, ColumnBuilder::of(field.kind)?));
             }
         }
@@ -112,6 +115,7 @@ impl EventEncoder {
             Column::new("applied_at", timestamp_type(), false),
             Column::new("admit", DataType::Boolean, false),
         ]);
+        columns.extend(row_column.map(|name| Column::new(name, DataType::Int32, false)));
         columns.extend(RawColumns::schema(source));
         let schema = Arc::new(Schema::new(columns));
         Ok(Self {
@@ -124,6 +128,7 @@ impl EventEncoder {
             event_id: StringBuilder::new(),
             partitions: Int32Builder::new(),
             offset: Int64Builder::new(),
+            row: row_column.map(|_| Int32Builder::new()),
             log_timestamp: timestamp_builder(),
             applied_at: timestamp_builder(),
             admit: BooleanBuilder::new(),
@@ -135,11 +140,12 @@ impl EventEncoder {
         })
     }
 
-    /// Appends an event, visible since `applied_at`.
+    /// Appends an event, visible since `applied_at`. The record itself is stored with its first `row` only.
     pub(super) fn push(
         &mut self,
         event: &ParsedRecord<'_>,
         applied_at: Timestamp,
+        row: i32,
         record: &RawRecord<'_>,
     ) -> Result<(), ParquetError> {
         for (slot, builder) in &mut self.fields {
@@ -154,7 +160,17 @@ impl EventEncoder {
         self.applied_at.append_value(applied_at.0);
         self.admit.append_value(event.admit);
         self.rows += 1;
-        self.payload_bytes += self.raw.push(record);
+        if let Some(rows) = &mut self.row {
+            rows.append_value(row);
+        }
+        if row == 0 {
+            self.payload_bytes += self.raw.push(record);
+        } else {
+            self.raw.push_null();
+            // Every row repeats the texts that it shares with the others.
+            self.payload_bytes +=
+                event.fields.iter().filter_map(DecodedField::text).map(|text| text.len()).sum::<usize>();
+        }
         if self.rows == BATCH_ROWS || self.payload_bytes >= BATCH_BYTES { self.flush_batch() } else { Ok(()) }
     }
 
@@ -174,6 +190,7 @@ impl EventEncoder {
             Arc::new(self.applied_at.finish()),
             Arc::new(self.admit.finish()),
         ]);
+        columns.extend(self.row.as_mut().map(|row| Arc::new(row.finish()) as ArrayRef));
         columns.extend(self.raw.finish());
         (self.rows, self.payload_bytes) = (0, 0);
         self.writer.write(&RecordBatch::try_new(Arc::clone(&self.schema), columns)?)?;

@@ -52,8 +52,12 @@ impl HistoryFileBuilder {
     pub fn record(&mut self, record: &RawRecord<'_>, applied_at: Timestamp) -> bool {
         let encoder = &mut self.encoder;
         let failed = &mut self.failed;
+        let mut row = 0;
         let step = self.passage.record(record, applied_at, |event, applied| {
-            *failed = encoder.push(event, applied, record).err();
+            if failed.is_none() {
+                *failed = encoder.push(event, applied, row, record).err();
+            }
+            row += 1;
         });
         self.is_open = step != SegmentStep::NextDay && self.failed.is_none() && self.encoder.bytes() < self.bytes_max;
         self.is_open

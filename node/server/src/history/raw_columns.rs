@@ -72,6 +72,13 @@ impl RawColumns {
         bytes
     }
 
+    pub(super) fn push_null(&mut self) {
+        self.payload.append_null();
+        self.payload_bytes.append_null();
+        self.key.append_null();
+        self.headers.append(false);
+    }
+
     pub(super) fn finish(&mut self) -> [ArrayRef; 4] {
         [
             Arc::new(self.payload.finish()),

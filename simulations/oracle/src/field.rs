@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::expression::{Expression, ValueType};
 use featuregrid_protocol::number::NumericDomain;
-use featuregrid_protocol::plan::{FieldSlot, SourcePlan};
+use featuregrid_protocol::plan::{FieldPlan, FieldSlot, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
 
 use crate::expression::{ReferenceValue, evaluate};
@@ -16,15 +16,18 @@ pub(crate) struct ReferenceTypeError;
 
 /// The declared fields of one record, by slot.
 #[derive(Debug)]
-pub(crate) struct ReferenceFields<'a>(Vec<ReferenceJson<'a>>);
+pub(crate) struct ReferenceFields<'a> {
+    source: &'a SourcePlan,
+    values: Vec<ReferenceJson<'a>>,
+}
 
 impl<'a> ReferenceFields<'a> {
-    pub(crate) fn new(source: &SourcePlan, json: &ReferenceJson<'a>) -> Self {
-        Self(source.fields.iter().map(|field| json.at(&field.path)).collect())
+    pub(crate) fn new(source: &'a SourcePlan, json: &ReferenceJson<'a>) -> Self {
+        Self { source, values: source.fields.iter().map(|field| json.at(&field.path)).collect() }
     }
 
     fn value(&self, slot: FieldSlot) -> &ReferenceJson<'a> {
-        self.0.get(slot).unwrap_or(&ReferenceJson::Null)
+        self.values.get(slot).unwrap_or(&ReferenceJson::Null)
     }
 
     fn text(&self, slot: FieldSlot) -> Result<Option<&str>, ReferenceTypeError> {
@@ -49,10 +52,12 @@ impl<'a> ReferenceFields<'a> {
         slot: FieldSlot,
         domain: NumericDomain,
     ) -> Result<Option<ReferenceNumber>, ReferenceTypeError> {
+        let parse =
+            if self.source.fields.get(slot).is_some_and(FieldPlan::is_wide) { number::read_wide } else { number::read };
         let read = match self.value(slot) {
             ReferenceJson::Null => return Ok(None),
-            ReferenceJson::Number(text) => number::read(text, domain.scale()),
-            ReferenceJson::Text(text) => number::read(text, domain.scale()),
+            ReferenceJson::Number(text) => parse(text, domain.scale()),
+            ReferenceJson::Text(text) => parse(text, domain.scale()),
             _ => return Err(ReferenceTypeError),
         };
         if read == ReferenceNumber::Malformed { Err(ReferenceTypeError) } else { Ok(Some(read)) }
@@ -83,7 +88,7 @@ impl<'a> ReferenceFields<'a> {
     fn typed(&self, slot: FieldSlot, of: ValueType) -> Result<ReferenceValue, ReferenceTypeError> {
         let value = match (of, of.domain()) {
             (_, Some(domain)) => self.number(slot, domain)?.map(|number| match number {
-                ReferenceNumber::Unscaled(unscaled) => ReferenceValue::Number(unscaled.into()),
+                ReferenceNumber::Unscaled(unscaled) => ReferenceValue::Number(unscaled),
                 ReferenceNumber::Bad | ReferenceNumber::Malformed => ReferenceValue::Bad,
             }),
             (ValueType::Bool, _) => self.bool(slot)?.map(ReferenceValue::Bool),

@@ -42,7 +42,7 @@ impl<'a> ReferenceJson<'a> {
     }
 
     /// `text` must be valid JSON.
-    fn value(text: &'a str) -> Self {
+    pub(crate) fn value(text: &'a str) -> Self {
         match text.as_bytes().first() {
             Some(b'n') | None => ReferenceJson::Null,
             Some(b't') => ReferenceJson::Bool(true),

@@ -2,9 +2,8 @@
 //! maximum event time.
 
 use featuregrid_protocol::expression::Expression;
-use featuregrid_protocol::ids::{ColumnId, PartitionId, ViewId};
-use featuregrid_protocol::plan::{JoinKey, LatenessClock, Plan, ViewPlan};
-use featuregrid_protocol::row::Position;
+use featuregrid_protocol::ids::{ColumnId, Offset, PartitionId, ViewId};
+use featuregrid_protocol::plan::{JoinKey, LatenessClock, MeasureType, Plan, ViewPlan};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::{key, limits};
 
@@ -13,7 +12,7 @@ use crate::field::{self, ReferenceFields, ReferenceTypeError};
 use crate::item::ReferenceItem;
 use crate::json::ReferenceJson;
 use crate::log::ReferenceRecord;
-use crate::timestamp;
+use crate::{explode, timestamp, wide};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReferenceVerdict {
@@ -27,9 +26,9 @@ pub(crate) enum ReferenceVerdict {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ClassifiedRecord {
     pub(crate) verdict: ReferenceVerdict,
-    /// The event time, if the record passed the source-level checks.
+    /// The newest event time, if the record passed the source-level checks.
     pub(crate) accepted_time: Option<Timestamp>,
-    /// Every view whose filter matched; `None` if the view rejects the record.
+    /// For each event, every view whose filter matched; `None` if the view rejects the event.
     pub(crate) views: Vec<(ViewId, Option<ReferenceKeyedRow>)>,
 }
 
@@ -40,13 +39,25 @@ pub(crate) struct ReferenceKeyedRow {
     pub(crate) row: ReferenceRow,
 }
 
-/// A record's contribution to one key of one view.
+/// Where an event is in its source; breaks ties between equal event times.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ReferencePlace {
+    pub(crate) partition: PartitionId,
+    pub(crate) offset: Offset,
+    /// Its number in the record.
+    row: usize,
+}
+
+/// The text of an event id, and the number of the row if several share it.
+type ReferenceId = (String, Option<usize>);
+
+/// An event's contribution to one key of one view.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ReferenceRow {
     pub(crate) ts: Timestamp,
-    pub(crate) at: Position,
+    pub(crate) at: ReferencePlace,
     /// The event id, if the record has one.
-    pub(crate) id: Option<String>,
+    pub(crate) id: Option<ReferenceId>,
     /// Inputs of the measures that match the row.
     pub(crate) measures: Vec<(ColumnId, ReferenceInput)>,
 }
@@ -63,6 +74,8 @@ pub(crate) enum ReferenceInput {
     /// Counted, without a value.
     Counted,
     Value(ReferenceItem),
+    /// An unscaled number of `decimal(38, s)`.
+    Wide(i128),
     /// Rank and value.
     Ranked(i64, ReferenceItem),
     /// Not a finite number of the domain, or a text that is too long.
@@ -90,6 +103,13 @@ impl ReferenceInput {
 }
 
 impl ReferenceInput {
+    fn wide(value: ReferenceValue) -> Option<Self> {
+        match value {
+            ReferenceValue::Number(number) => Some(wide::within_digits(&number.into()).map_or(Self::Bad, Self::Wide)),
+            absent => Self::of(absent),
+        }
+    }
+
     /// `None` if rank or value is null.
     fn ranked(rank: ReferenceValue, value: ReferenceValue) -> Option<Self> {
         Some(match (Self::of(rank)?, Self::of(value)?) {
@@ -115,30 +135,45 @@ pub(crate) fn classify(
         return refused(ReferenceVerdict::DeadLettered);
     }
     let Some(json) = ReferenceJson::object(payload) else { return refused(ReferenceVerdict::DeadLettered) };
-    let Some(ts) = timestamp::read(&json.at(&source.event_timestamp.path)) else {
+    let texts =
+        source.explode.as_ref().map(|path| explode::rows(&String::from_utf8_lossy(payload), path, source.reading));
+    let events = match &texts {
+        None => vec![json],
+        Some(texts) => texts.iter().map(|text| ReferenceJson::value(text.trim())).collect(),
+    };
+    let times: Option<Vec<Timestamp>> =
+        events.iter().map(|json| timestamp::read(&json.at(&source.event_timestamp.path))).collect();
+    let Some(times) = times.filter(|times| times.len() <= limits::RECORD_ROWS_MAX) else {
         return refused(ReferenceVerdict::DeadLettered);
     };
-    let ahead = i128::from(ts.0) - i128::from(record.log_timestamp.0);
-    if ahead > i128::from(source.max_skew.0) {
+    let is_ahead =
+        |ts: &Timestamp| i128::from(ts.0) - i128::from(record.log_timestamp.0) > i128::from(source.max_skew.0);
+    if times.iter().any(is_ahead) {
         return refused(ReferenceVerdict::DeadLettered);
     }
     let clock = match source.lateness_clock {
         LatenessClock::EventTime => max_event_time,
         LatenessClock::AppendTime => record.log_timestamp,
     };
-    let behind = i128::from(clock.0) - i128::from(ts.0);
-    if behind > i128::from(source.allowed_lateness.0) && !record.admit {
+    let is_behind = |ts: &Timestamp| i128::from(clock.0) - i128::from(ts.0) > i128::from(source.allowed_lateness.0);
+    if times.iter().any(is_behind) && !record.admit {
         return refused(ReferenceVerdict::Late);
     }
-    let fields = ReferenceFields::new(source, &json);
-    let at = Position { partition, offset: record.offset };
-    let id = source.event_id.as_ref().map_or(Ok(None), |id| field::id(&json.at(&id.path)));
+    let is_id_shared =
+        source.event_id.as_ref().zip(source.explode.as_ref()).is_some_and(|(id, list)| !id.path.starts_with(list));
     let mut views = Vec::new();
-    for view in plan.views.iter().filter(|view| view.source == partition.source()) {
-        match row(view, &fields, ts, at, &id) {
-            Ok(None) => {}
-            Ok(Some(row)) => views.push((view.id, Some(row))),
-            Err(ReferenceTypeError) => views.push((view.id, None)),
+    for (number, (json, &ts)) in events.iter().zip(&times).enumerate() {
+        let fields = ReferenceFields::new(source, json);
+        let at = ReferencePlace { partition, offset: record.offset, row: number };
+        let id = source.event_id.as_ref().map_or(Ok(None), |id| field::id(&json.at(&id.path)));
+        // An id outside the rows identifies a row together with its number.
+        let id = id.map(|id| id.map(|id| (id, is_id_shared.then_some(number))));
+        for view in plan.views.iter().filter(|view| view.source == partition.source()) {
+            match row(view, &fields, ts, at, &id) {
+                Ok(None) => {}
+                Ok(Some(row)) => views.push((view.id, Some(row))),
+                Err(ReferenceTypeError) => views.push((view.id, None)),
+            }
         }
     }
     let verdict = if views.is_empty() {
@@ -148,7 +183,7 @@ pub(crate) fn classify(
     } else {
         ReferenceVerdict::Routed
     };
-    ClassifiedRecord { verdict, accepted_time: Some(ts), views }
+    ClassifiedRecord { verdict, accepted_time: times.into_iter().max(), views }
 }
 
 /// The row of a view, or `None` if its filter does not match.
@@ -156,8 +191,8 @@ fn row(
     view: &ViewPlan,
     fields: &ReferenceFields<'_>,
     ts: Timestamp,
-    at: Position,
-    id: &Result<Option<String>, ReferenceTypeError>,
+    at: ReferencePlace,
+    id: &Result<Option<ReferenceId>, ReferenceTypeError>,
 ) -> Result<Option<ReferenceKeyedRow>, ReferenceTypeError> {
     let holds = |filter: &Option<Expression>| match filter {
         None => Ok(true),
@@ -192,6 +227,7 @@ fn row(
         }
         let input = match (&measure.value, &measure.rank) {
             (None, _) => Some(ReferenceInput::Counted),
+            (Some((value, MeasureType::WideDecimals(_))), _) => ReferenceInput::wide(fields.evaluate(value, ts)?),
             (Some((value, _)), None) => ReferenceInput::of(fields.evaluate(value, ts)?),
             (Some((value, _)), Some(rank)) => {
                 ReferenceInput::ranked(fields.evaluate(rank, ts)?, fields.evaluate(value, ts)?)

@@ -4,7 +4,8 @@
 //! keeps every record, parses JSON, numbers and timestamps itself, checks lateness record by record, has no tiles, and
 //! answers reads by scanning all rows of the key. Mutations of the product therefore cannot affect it.
 //!
-//! Reading order: [`log`], [`judge`] (with [`json`], [`timestamp`], [`number`], [`field`], [`item`]), [`fold`], [`cut`]
+//! Reading order: [`log`], [`judge`] (with [`json`], [`explode`],
+//! [`timestamp`], [`number`], [`field`], [`item`]), [`fold`], [`cut`]
 //! (with [`window`], [`session`], [`derived`], [`expression`]), [`feature`] (with [`statistics`], [`decay`],
 //! [`percentile`], [`anomaly`], [`distinct`], [`list`], [`category`], [`wide`]).
 //!
@@ -17,6 +18,7 @@
 
 mod log;
 mod json;
+mod explode;
 mod timestamp;
 mod number;
 mod field;

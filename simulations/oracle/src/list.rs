@@ -1,13 +1,12 @@
 //! List operators: first n, last n, last n distinct, and ordering by rank.
 
-use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::Timestamp;
 
 use crate::item::ReferenceItem;
-use crate::judge::ReferenceInput;
+use crate::judge::{ReferenceInput, ReferencePlace};
 
 /// An input and its place in the total order.
-pub(crate) type OrderedInput = (Timestamp, Position, ReferenceInput);
+pub(crate) type OrderedInput = (Timestamp, ReferencePlace, ReferenceInput);
 
 /// The `n` earliest items, earliest first; `items` are in the total order.
 pub(crate) fn first(items: &[ReferenceItem], n: u8) -> Vec<ReferenceItem> {

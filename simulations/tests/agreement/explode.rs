@@ -19,7 +19,7 @@ sources:
     fields:
       site: site
       device: devices.name
-      value: { path: devices.samples.value, type: int }
+      value: { path: devices.samples.value, type: int, on_error: reject }
     event_timestamp: TIME
     event_id: ID
     lateness_clock: CLOCK

@@ -34,7 +34,9 @@ struct SelectedView {
 }
 
 struct DecodedEvent {
+    /// The event time; with `explode`, that of the newest row.
     ts: Timestamp,
+    oldest: Timestamp,
     /// The canonical key bytes for each view that accepts the event.
     keys: Vec<(usize, Arc<[u8]>)>,
 }
@@ -96,7 +98,10 @@ fn decode_event(plan: &Arc<Plan>, source: SourceId, now: Timestamp, payload: &[u
     let rows = reader.cut().map(|chunk| (chunk.max_after, chunk.rows));
     let Some((ts, rows)) = rows else { return Err(Status::internal("the event has no offsets")) };
     let keys = rows.iter().map(|row| (usize::from(row.head.view), Arc::from(row.key))).collect();
-    Ok(DecodedEvent { ts, keys })
+    // A record with an empty list has no event time.
+    let ts = if ts == Timestamp::MIN { now } else { ts };
+    let oldest = rows.heads().iter().map(|head| head.ts).min().unwrap_or(ts);
+    Ok(DecodedEvent { ts, oldest, keys })
 }
 
 fn dead_letter_status(reason: DeadReason) -> Status {
@@ -129,6 +134,7 @@ fn read_failure_status(error: ReadError) -> Status {
 }
 
 /// Reads the event's entity in every requested view, at the event time and one tick later, from the same state.
+/// With `explode`, reads the entity of the view's first row, before and after all rows.
 async fn read(
     node: &Arc<Node>,
     plan: &Plan,
@@ -159,7 +165,7 @@ async fn read(
             index: plan.index,
             selections: group.as_slice().into(),
             sent: sent.into(),
-            entities: vec![entity_at(decoded.ts), entity_at(decoded.ts + Span::TICK)],
+            entities: vec![entity_at(decoded.oldest), entity_at(decoded.ts + Span::TICK)],
             at_least: token.clone(),
             deadline,
         };

@@ -1,7 +1,7 @@
 //! Prints the upper bound of an entity's size, part by part, together with the limit.
 
-use featuregrid_protocol::limits::{ENTITY_BYTES_MAX, ID_BYTES_MAX, ID_OFFSETS_MAX};
-use featuregrid_protocol::plan::{LargestPage, Plan, ViewPlan};
+use featuregrid_protocol::limits::{ENTITY_BYTES_MAX, ID_BYTES_MAX, ID_OFFSETS_MAX, RECORD_ROWS_MAX};
+use featuregrid_protocol::plan::{LargestPage, Plan, SourcePlan, ViewPlan};
 use serde_json::{Value as Json, json};
 
 use crate::cli::output::table;
@@ -23,12 +23,17 @@ pub(super) fn as_json(plan: &Plan, view: &ViewPlan) -> Json {
     // Event ids are stored outside the entities and are bounded per partition.
     let ids = source.event_id.is_some().then(|| {
         let known_for = source.id_retention().to_string();
-        json!({"bytes_per_id": ID_BYTES_MAX, "per_partition_max": ID_OFFSETS_MAX, "known_for": known_for})
+        json!({"bytes_per_id": ID_BYTES_MAX, "per_partition_max": ids_max(source), "known_for": known_for})
     });
     json!({
         "ladders": largest.pages.iter().map(page).collect::<Json>(), "event_ids": ids, "bytes": largest.bytes(),
         "max_entity_bytes": ENTITY_BYTES_MAX,
     })
+}
+
+/// The most event ids that a view remembers for one partition.
+fn ids_max(source: &SourcePlan) -> u64 {
+    if source.explode.is_some() { ID_OFFSETS_MAX * RECORD_ROWS_MAX as u64 } else { ID_OFFSETS_MAX }
 }
 
 /// Prints a table for all views.
@@ -62,7 +67,10 @@ fn rows(plan: &Plan, view: &ViewPlan) -> Vec<Vec<String>> {
     rows.push(row("total", [None, None, Some(largest.bytes())]));
     rows.push(row("limit", [None, None, Some(ENTITY_BYTES_MAX)]));
     if plan.source_of(view).event_id.is_some() {
-        rows.push(row("separately: event ids of a partition", [Some(ID_OFFSETS_MAX), Some(ID_BYTES_MAX), None]));
+        rows.push(row(
+            "separately: event ids of a partition",
+            [Some(ids_max(plan.source_of(view))), Some(ID_BYTES_MAX), None],
+        ));
     }
     rows
 }

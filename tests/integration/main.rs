@@ -9,6 +9,7 @@ mod demo;
 mod digest;
 mod durable;
 mod eval;
+mod explode;
 mod harness;
 mod kafka;
 mod kills;

@@ -5,6 +5,7 @@ mod mistakes;
 mod page;
 mod plans;
 mod properties;
+mod rows_and_widths;
 mod schema;
 mod plan_evolution;
 

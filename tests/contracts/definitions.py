@@ -13,18 +13,18 @@ USERS = range(4)
 
 def push(node, amount):
     for user in USERS:
-        event = {"id": f"{user}-{amount}", "user_id": f"u{user}", "amount": amount + user, "ts": int(time.time() * 1000)}
+        event = {"id": f"{user}-{amount}", "user_id": f"buyer-{user}", "amount": amount + user, "ts": int(time.time() * 1000)}
         node.command("push", "payments", json.dumps(event))
 
 
 def features(node, user=0):
-    return node.json("get", "spend", f"user_id=u{user}")[-1]["features"]
+    return node.json("get", "spend", f"user_id=buyer-{user}")[-1]["features"]
 
 
 def main():
     with Servers() as servers:
         brokers = servers.kafka().address
-        featuregrid("produce", "payments", "--brokers", brokers, "--create", 4, "--count", 0)
+        featuregrid("produce", "payments", "--brokers", brokers, "--create", 4, "--count", 1)
         file = servers.write("definitions.yaml", FIRST)
         node = servers.node("--definitions", file, "--brokers", brokers, "--store", f"{servers.s3().url}/definitions", "--ranges", 8).ready()
 

@@ -1,7 +1,9 @@
 """upgrade [EVENTS_PER_SECOND READS_PER_SECOND]: replaces the nodes of release 0.1.0 one by one under `load --verify`, goes back, forward again,
 and raises the format level while a node is killed. Definitions change in the mixed cluster and after the upgrade."""
 
+import base64
 import collections
+import secrets
 import subprocess
 import sys
 import time
@@ -61,9 +63,9 @@ def main(events="500", reads="100"):
         featuregrid("produce", "payments", "--brokers", brokers, "--create", 4, "--count", 10 * int(events))
         flags = ["--definitions", DEFINITIONS, "--brokers", brokers, "--store", f"{servers.s3().url}/upgrade", "--ranges", 16]
         flags += ["--snapshot-interval", "10s", "--history-every", "10s"]
-        nodes = first, second, third = servers.cluster(*flags, program=old)
+        nodes = first, second, third = servers.cluster(*flags, program=old, env={"FEATUREGRID_GOSSIP__KEYS": base64.b64encode(secrets.token_bytes(32)).decode()})
         addresses = ",".join(node.address for node in nodes)
-        load = Load(servers, ["--brokers", brokers, "--addresses", addresses, "--events", f"{events}/s", "--reads", f"{reads}/s"])
+        load = Load(servers, ["--brokers", brokers, "--addresses", addresses, "--entities", "4", "--events", f"{events}/s", "--reads", f"{reads}/s"])
 
         def replace(program, *replaced):
             for node in replaced:
@@ -106,4 +108,8 @@ def main(events="500", reads="100"):
         load.step("node-2 starts with the new release")
         rejoin(third, PROGRAM)
         load.finish()
+        if load.totals["failed"] or load.totals["differing"]:
+            for node in nodes:
+                problems = [line for line in node.log().splitlines() if "WARN" in line or "ERROR" in line]
+                print(node.address, *problems[-15:], sep="\n", file=sys.stderr)
         return dict(load.totals, old_release_refused=old_release_refused, format_level=format_level(third))

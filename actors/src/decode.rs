@@ -5,13 +5,14 @@
 //! ```
 //!
 //! An [`RecordDecoder`] processes one partition in offset order. Live reads and replays produce the same rows, because
-//! they depend only on the plan and the starting [`PartitionPosition`](featuregrid_protocol::position). [`JsonDecoder`]
-//! parses payloads, `typed` converts fields, `project` builds rows, a [`DecodedChunk`] collects them, and
-//! [`LogEndHistory`] bounds staleness.
+//! they depend only on the plan and the starting [`PartitionPosition`](featuregrid_protocol::position). A
+//! [`FieldExtractor`] finds the fields, `typed` converts them, `project` builds rows, a [`DecodedChunk`] collects them,
+//! `explain` describes what could not be used, and [`LogEndHistory`] bounds staleness.
 
 mod chunk;
 mod encoding;
 mod explode;
+mod explain;
 mod extract;
 mod fault;
 mod field;
@@ -23,6 +24,7 @@ mod project;
 mod typed;
 
 pub use chunk::DecodedChunk;
+pub use explain::InputReport;
 pub use extract::FieldExtractor;
 pub use fault::FieldFault;
 pub use field::DecodedField;

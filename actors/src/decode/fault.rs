@@ -36,11 +36,14 @@ impl FieldFaults {
         if self.0.iter().any(|fault| fault.slot == slot) {
             return;
         }
-        let value = match fields.get(slot).cloned().unwrap_or_default().into_owned() {
+        let value = match fields.get(slot).unwrap_or(&DecodedField::Missing) {
             DecodedField::Text(text) => DecodedField::Text(excerpt(text.as_bytes()).into()),
             DecodedField::Number(text) => DecodedField::Number(excerpt(text.as_bytes()).into()),
             DecodedField::Composite(text) => DecodedField::Composite(excerpt(text.as_bytes()).into()),
-            short => short,
+            DecodedField::Bytes(bytes) if std::str::from_utf8(bytes).is_ok() => {
+                DecodedField::Text(excerpt(bytes).into())
+            }
+            short => short.clone().into_owned(),
         };
         self.0.push(FieldFault { slot, kind, value });
     }

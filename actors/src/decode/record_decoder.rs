@@ -75,6 +75,16 @@ pub enum RecordOutcome {
 }
 
 impl RecordOutcome {
+    /// The reason of a late or unusable record, as dead letters name it.
+    #[must_use]
+    pub fn refusal(self) -> Option<&'static str> {
+        match self {
+            Self::Late => Some("late"),
+            Self::Dead(reason) => Some(reason.name()),
+            Self::Routed(_) | Self::Unmatched | Self::Tombstone => None,
+        }
+    }
+
     /// Whether the record passed the time checks, and so affects the lateness of later records.
     #[must_use]
     pub fn is_accepted(self) -> bool {
@@ -225,6 +235,12 @@ impl RecordDecoder {
             this.extractor.rewrite(&mut fields);
             this.classify_event(source, &ParsedRecord { fields: &fields, ..*event }, ts)
         })
+    }
+
+    /// The active plan.
+    #[must_use]
+    pub fn plan(&self) -> &Plan {
+        &self.plan
     }
 
     /// The partition's source in the active plan.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::expression::Expression;
-use crate::plan::{FieldPlan, JoinKey, PathStep, Plan, RecordPart, ViewPlan};
+use crate::plan::{FieldPlan, JoinKey, PathStep, Plan, ViewPlan};
 
 /// One sentence for each doubtful field.
 #[must_use]
@@ -43,10 +43,7 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
 
 /// The line that declares an untyped field with a type.
 pub(super) fn typed_declaration(field: &FieldPlan, kind: &str) -> String {
-    let from = (field.from != RecordPart::Payload).then(|| format!("from: {}, ", field.from.name()));
-    let path = (!field.path.is_empty()).then(|| format!("path: {}, ", PathStep::join(&field.path)));
-    let place: String = from.into_iter().chain(path).collect();
-    format!("`{}: {{ {place}type: {kind}{} }}`", field.name, field.rules.settings())
+    format!("`{}: {{ {}, type: {kind}{} }}`", field.name, field.place_settings(), field.rules.settings())
 }
 
 fn expressions(view: &ViewPlan) -> impl Iterator<Item = &Expression> {

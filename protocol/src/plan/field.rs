@@ -44,6 +44,17 @@ impl FieldPlan {
         matches!(self.kind, Some(FieldKind::WideDecimal(_)))
     }
 
+    /// Its `from` and `path` in the syntax of definitions.
+    #[must_use]
+    pub fn place_settings(&self) -> String {
+        let from = format!("from: {}", self.from.name());
+        match (self.from, self.path.as_slice()) {
+            (_, []) => from,
+            (RecordPart::Payload, path) => format!("path: {}", PathStep::join(path)),
+            (_, path) => format!("{from}, path: {}", PathStep::join(path)),
+        }
+    }
+
     /// Its place in a record, for messages: `after.total`, `tenant of the headers`.
     #[must_use]
     pub fn location(&self) -> String {
@@ -75,7 +86,7 @@ impl PathStep {
     /// A path in the syntax of definitions: with dots where that is possible, else as a list.
     #[must_use]
     pub fn join(path: &[Self]) -> String {
-        let names = path.iter().map(|step| step.name().filter(|name| !name.is_empty() && !name.contains('.')));
+        let names = path.iter().map(|step| step.name().filter(|name| needs_no_quotes(name)));
         if let Some(names) = names.collect::<Option<Vec<_>>>().filter(|names| !names.is_empty()) {
             return names.join(".");
         }
@@ -85,6 +96,10 @@ impl PathStep {
         });
         format!("[{}]", steps.collect::<Vec<_>>().join(", "))
     }
+}
+
+fn needs_no_quotes(name: &str) -> bool {
+    !name.is_empty() && name.chars().all(|c| c.is_alphanumeric() || "_-$/ ".contains(c))
 }
 
 /// The part of a record at which a path starts.

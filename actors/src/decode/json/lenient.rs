@@ -14,7 +14,7 @@ pub(in crate::decode) fn without_prefix(payload: &[u8]) -> &[u8] {
 }
 
 /// Quotes `NaN` and `Infinity` as Python writes them. `None` if there are none.
-pub(in crate::decode) fn quote_non_finite(text: &str) -> Option<String> {
+pub(super) fn quote_non_finite(text: &str) -> Option<String> {
     let mut repaired = String::new();
     let mut copied = 0;
     let mut at = 0;

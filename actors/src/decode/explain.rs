@@ -1,0 +1,122 @@
+//! Puts into words why a record, or a value in it, was not used, with the setting that helps.
+//!
+//! `value` describes bad values, `search` looks for what a missing path may have meant, and `report` summarizes many
+//! records. None of this affects the outcome of a record.
+
+mod report;
+mod search;
+mod value;
+
+use featuregrid_protocol::limits::RECORD_BYTES_MAX;
+use featuregrid_protocol::plan::{FieldSlot, LatenessClock, ReadingVersion, TimeUnit};
+use featuregrid_protocol::time::{Timestamp, epoch};
+pub use report::InputReport;
+use serde::de::IgnoredAny;
+
+use super::fault::FieldFault;
+use super::field::{DecodedField, excerpt};
+use super::json::JsonDecoder;
+use super::record_decoder::{DeadReason, RawRecord, RecordDecoder, RecordOutcome};
+
+/// The number of bad values that one explanation names.
+const FAULTS_MAX: usize = 3;
+
+/// All of these refer to the record that was processed last.
+impl RecordDecoder {
+    /// Why the record was refused, or which of its values were left out. `None` if nothing is wrong with it.
+    #[must_use]
+    pub fn explain(&self, record: &RawRecord<'_>, outcome: RecordOutcome) -> Option<String> {
+        let source = self.source_plan();
+        let payload = record.payload.unwrap_or_default();
+        let time = self.last_event_time();
+        Some(match outcome {
+            RecordOutcome::Late => {
+                let (clock, what) = match source.lateness_clock {
+                    LatenessClock::EventTime => (self.position().max, "the newest event before it"),
+                    LatenessClock::AppendTime => (record.log_timestamp, "the timestamp of the record"),
+                };
+                let allowed = source.allowed_lateness;
+                format!("event_timestamp: {time} is {} behind {what}; allowed_lateness is {allowed}", clock - time)
+            }
+            RecordOutcome::Dead(DeadReason::Future) => format!(
+                "event_timestamp: {time} is ahead of the timestamp of the record, {}; max_skew is {}",
+                record.log_timestamp, source.max_skew
+            ),
+            RecordOutcome::Dead(DeadReason::TooLarge) if payload.len() > RECORD_BYTES_MAX => {
+                format!("the payload has {} bytes; the limit is {RECORD_BYTES_MAX}", payload.len())
+            }
+            RecordOutcome::Dead(DeadReason::Undecodable) => undecodable_json(payload),
+            _ if !self.faults().is_empty() => {
+                // The fault that made a view reject the record is the last one of that view.
+                let faults = self.faults().iter().rev().take(FAULTS_MAX);
+                faults.map(|fault| self.explain_fault(record, fault)).collect::<Vec<_>>().join("; ")
+            }
+            RecordOutcome::Dead(reason) => reason.name().replace('_', " "),
+            RecordOutcome::Routed(_) | RecordOutcome::Unmatched | RecordOutcome::Tombstone => return None,
+        })
+    }
+
+    #[must_use]
+    pub fn explain_fault(&self, record: &RawRecord<'_>, fault: &FieldFault) -> String {
+        let Some(field) = self.source_plan().slots().nth(fault.slot) else { return String::new() };
+        match fault.value {
+            DecodedField::Missing => {
+                format!("{}: `{}` is missing{}", field.name, field.location(), search::advice(field, record))
+            }
+            _ => format!("{}: {}", field.name, value::describe(field, fault)),
+        }
+    }
+
+    /// Describes one of [`Self::unseen_slots`].
+    #[must_use]
+    pub fn explain_unseen(&self, record: &RawRecord<'_>, slot: FieldSlot) -> String {
+        let Some(field) = self.source_plan().slots().nth(slot) else { return String::new() };
+        format!("{}: no event has `{}`{}", field.name, field.location(), search::advice(field, record))
+    }
+
+    /// `None` unless the event time is before 1980.
+    #[must_use]
+    pub fn explain_early_time(&self) -> Option<String> {
+        let time = self.last_event_time();
+        if time == Timestamp::MIN || time >= epoch::PLAUSIBLE_FROM {
+            return None;
+        }
+        let field = &self.source_plan().event_timestamp;
+        let default = if field.rules.reading == ReadingVersion::One { TimeUnit::Millis } else { TimeUnit::Seconds };
+        let count = match field.rules.unit.unwrap_or(default).timestamp(1) {
+            Some(Timestamp(micros @ 1..)) => time.0 / micros,
+            _ => time.0.saturating_mul(1_000),
+        };
+        let unit = value::likely_unit(count.into()).name();
+        let place = field.place_settings();
+        Some(format!(
+            "event_timestamp: {time} is before 1980; if it is a number in another unit, write, for example, event_timestamp: {{ {place}, type: timestamp({unit}) }}"
+        ))
+    }
+}
+
+fn undecodable_json(payload: &[u8]) -> String {
+    let is_repairable = JsonDecoder::new([], ReadingVersion::Two).decode(payload, &mut Vec::new());
+    let problem = match payload.trim_ascii_start() {
+        [] => return "the payload is empty".to_owned(),
+        [0xef, 0xbb, 0xbf, ..] if is_repairable => "begins with a byte order mark; reading: 2 skips it",
+        [0, ..] if is_repairable => "begins with the schema id of a registry; reading: 2 skips it",
+        [b'[', ..] if is_repairable => "is a list, not an object; reading: 2 takes lists",
+        [b'"', ..] if is_repairable => "is a text that holds JSON; reading: 2 reads it",
+        _ if is_repairable => "has a bare NaN or Infinity, which is not JSON; reading: 2 reads it",
+        [0, _, _, _, _, ..] => "begins with a schema id and is not JSON; write format: avro or format: protobuf",
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => "is UTF-16; write it as UTF-8",
+        _ => &match (std::str::from_utf8(payload), serde_json::from_slice::<IgnoredAny>(payload)) {
+            (Err(error), _) => format!("is not UTF-8 at byte {}", error.valid_up_to()),
+            (_, Err(error)) => format!("is not JSON: {error}").replace("line 1 column", "column"),
+            (Ok(text), _) if text.trim_start().starts_with('{') => "has half of a surrogate pair (\\ud800)".to_owned(),
+            _ => "is not a JSON object".to_owned(),
+        },
+    };
+    format!("the payload `{}` {problem}", one_line(&excerpt(payload)))
+}
+
+/// Keeps the control characters of a record out of terminals and logs.
+fn one_line(text: &str) -> String {
+    text.replace(|c: char| c.is_control() || c == '\u{feff}', " ").trim().to_owned()
+}

@@ -1,0 +1,101 @@
+//! Searches a record for the value that a missing path was probably meant to reach.
+
+use featuregrid_protocol::diagnostics::suggest;
+use featuregrid_protocol::plan::{FieldPlan, PathStep, ReadingVersion, RecordPart};
+use serde_json::Value;
+
+use super::one_line;
+use crate::decode::field::excerpt;
+use crate::decode::json::lenient;
+use crate::decode::record_decoder::RawRecord;
+
+/// Bounds of the search, which may run on a thread that reads the log.
+const DOCUMENT_BYTES_MAX: usize = 64 << 10;
+const PATHS_MAX: usize = 512;
+const NAME_BYTES_MAX: usize = 128;
+const DEPTH_MAX: usize = 12;
+/// Paths that are listed if none is similar.
+const LISTED_MAX: usize = 8;
+
+/// A path at which the record has a value.
+#[derive(Clone, Default)]
+struct ExistingPath {
+    steps: Vec<PathStep>,
+    /// The number of steps to the first text with JSON on the way.
+    text_at: Option<usize>,
+}
+
+/// Advice that starts with `; `, or nothing.
+pub(super) fn advice(field: &FieldPlan, record: &RawRecord<'_>) -> String {
+    let mut paths = Vec::new();
+    let document = match field.from {
+        RecordPart::Payload => record.payload,
+        RecordPart::Key => record.key,
+        RecordPart::Headers => {
+            let names = record.headers.to_vec().into_iter().take(PATHS_MAX).map(|(name, _)| excerpt(name.as_bytes()));
+            paths.extend(names.map(|name| ExistingPath { steps: vec![PathStep::Name(name)], text_at: None }));
+            None
+        }
+        RecordPart::Record => None,
+    };
+    let document = document.filter(|bytes| bytes.len() <= DOCUMENT_BYTES_MAX).map(lenient::without_prefix);
+    if let Some(value) = document.and_then(|bytes| serde_json::from_slice(bytes).ok()) {
+        collect(&value, ExistingPath::default(), &mut paths);
+    }
+    compare(field, &paths).map_or_else(String::new, |advice| format!("; {}", one_line(&advice)))
+}
+
+fn compare(field: &FieldPlan, paths: &[ExistingPath]) -> Option<String> {
+    let wanted = loose_spelling(&field.path);
+    let spellings: Vec<String> = paths.iter().map(|path| loose_spelling(&path.steps)).collect();
+    let find = |is_meant: &dyn Fn(&str) -> bool| spellings.iter().position(|it| is_meant(it)).map(|at| &paths[at]);
+    if let Some(same) = find(&|spelling| spelling == wanted) {
+        return Some(match same.text_at.filter(|_| field.rules.reading == ReadingVersion::One) {
+            Some(at) => {
+                format!("`{}` is a text that holds JSON; reading: 2 looks inside", PathStep::join(&same.steps[..at]))
+            }
+            None if same.steps == field.path => return None,
+            None => format!("the record has it as path: {}", PathStep::join(&same.steps)),
+        });
+    }
+    let closest = suggest::closest(&wanted, spellings.iter().map(String::as_str));
+    let similar = find(&|spelling| spelling.rsplit('.').next() == wanted.rsplit('.').next());
+    if let Some(similar) = similar.or_else(|| find(&|spelling| Some(spelling) == closest)) {
+        return Some(format!("did you mean path: {}?", PathStep::join(&similar.steps)));
+    }
+    let listed: Vec<String> = paths.iter().take(LISTED_MAX).map(|path| PathStep::join(&path.steps)).collect();
+    let more = if paths.len() > LISTED_MAX { " and more" } else { "" };
+    (!listed.is_empty()).then(|| format!("the record has {}{more}", listed.join(", ")))
+}
+
+/// Equal for paths that differ in letter case, in where they are split, or by the syntax of JSONPath or JSON Pointer.
+fn loose_spelling(path: &[PathStep]) -> String {
+    let text = PathStep::join(path).to_lowercase().replace('_', "");
+    let words = text.split(['.', '/', '[', ']', '"', '\'', '`', '\\', ',', ' ', '$']).filter(|word| !word.is_empty());
+    words.collect::<Vec<_>>().join(".")
+}
+
+fn collect(value: &Value, at: ExistingPath, paths: &mut Vec<ExistingPath>) {
+    if paths.len() >= PATHS_MAX || at.steps.len() > DEPTH_MAX {
+        return;
+    }
+    let below = |step| ExistingPath { steps: at.steps.iter().cloned().chain([step]).collect(), text_at: at.text_at };
+    match value {
+        Value::Object(members) => {
+            for (name, member) in members.iter().filter(|(name, _)| name.len() <= NAME_BYTES_MAX).take(PATHS_MAX) {
+                collect(member, below(PathStep::Name(name.clone())), paths);
+            }
+        }
+        Value::Array(elements) => {
+            for (index, element) in (0..4).zip(elements) {
+                collect(element, below(PathStep::Index(index)), paths);
+            }
+        }
+        _ => match value.as_str().filter(|text| text.starts_with(['{', '['])).map(serde_json::from_str::<Value>) {
+            Some(Ok(inner)) => {
+                collect(&inner, ExistingPath { text_at: at.text_at.or(Some(at.steps.len())), ..at }, paths)
+            }
+            _ => paths.push(at),
+        },
+    }
+}

@@ -1,0 +1,126 @@
+//! Describes a value that does not have the wanted type, and suggests a setting that would read it.
+
+use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
+use featuregrid_protocol::number::{self, SCALE_MAX};
+use featuregrid_protocol::plan::{FieldEncoding, FieldPlan, FieldRules, ReadingVersion, TimeUnit};
+use featuregrid_protocol::time::civil;
+
+use super::one_line;
+use crate::decode::encoding::bytes_of;
+use crate::decode::fault::{FaultKind, FieldFault};
+use crate::decode::field::DecodedField;
+
+/// Digits that always fit `decimal(38, s)`.
+const WIDE_DIGITS: usize = 37;
+
+pub(super) fn describe(field: &FieldPlan, fault: &FieldFault) -> String {
+    let value = &fault.value;
+    let problem = match (fault.kind, value) {
+        (_, DecodedField::Invalid(text)) => match field.rules.encoding {
+            _ if text.contains(char::REPLACEMENT_CHARACTER) => {
+                "is not UTF-8; a big-endian number needs type: int, encoding: binary".to_owned()
+            }
+            Some(encoding) => format!("is not valid {}", encoding.name()),
+            None => format!("is not valid JSON, so `{}` cannot be read", field.location()),
+        },
+        (FaultKind::Key, _) => {
+            format!("is no join key, which is a text or number of at most {KEY_PART_BYTES_MAX} bytes")
+        }
+        (FaultKind::ComputedKey, _) => "is an input of a computed join key that is null or too long".to_owned(),
+        (FaultKind::EventId, _) => "is no event id, which is a text or number".to_owned(),
+        (FaultKind::EventTime, _) => format!("is no timestamp{}", suffix(time_advice(value, &field.rules))),
+        (FaultKind::WrongType(of), _) => format!("is no {}{}", type_name(of), suffix(advice(value, of, &field.rules))),
+        (FaultKind::OutOfRange(of), _) => {
+            format!("is out of range for {}{}", type_name(of), suffix(fitting_type(value)))
+        }
+        (FaultKind::Rounded, _) => {
+            format!("loses digits, because a number without a type is decimal(6){}", suffix(fitting_type(value)))
+        }
+    };
+    format!("{} {problem}", show(value))
+}
+
+/// Like [`TimeUnit::of_size`], but takes five digits for days.
+pub(super) fn likely_unit(count: i128) -> TimeUnit {
+    if (10_000..100_000).contains(&count) { TimeUnit::Days } else { TimeUnit::of_size(count) }
+}
+
+fn suffix(advice: Option<String>) -> String {
+    advice.map_or_else(String::new, |advice| format!("; {advice}"))
+}
+
+fn show(value: &DecodedField<'_>) -> String {
+    match value {
+        DecodedField::Text(text) | DecodedField::Invalid(text) => format!("{text:?}"),
+        DecodedField::Composite(json) if json.is_empty() => "an object or list".to_owned(),
+        DecodedField::Composite(json) => one_line(json),
+        DecodedField::Bool(truth) => truth.to_string(),
+        DecodedField::Time { count, unit } => format!("{count} {}", unit.name()),
+        _ => value.text().map_or_else(|| "null".to_owned(), String::from),
+    }
+}
+
+fn type_name(of: ValueType) -> String {
+    match of {
+        ValueType::Bool => "bool".to_owned(),
+        ValueType::Int => "int".to_owned(),
+        ValueType::Timestamp => "timestamp".to_owned(),
+        _ => of.to_string(),
+    }
+}
+
+fn advice(value: &DecodedField<'_>, of: ValueType, rules: &FieldRules) -> Option<String> {
+    const DEBEZIUM: &str = "Debezium's decimals need encoding: base64";
+    let lenient = FieldRules::of(ReadingVersion::Two);
+    let advice = match (of, value) {
+        _ if value.is_null(&lenient) => "reading: 2 takes it as null",
+        (ValueType::Timestamp, _) => return time_advice(value, rules),
+        (ValueType::Decimal(_), DecodedField::Composite(json)) if json.contains("\"scale\"") => DEBEZIUM,
+        (_, DecodedField::Composite(_)) => "extend the path to a value inside it",
+        (ValueType::Bool, _) => value.truth(&lenient).map(|_| "reading: 2 takes it as one")?,
+        (ValueType::Text, _) if rules.reading == ReadingVersion::One => "reading: 2 takes it as text",
+        (_, DecodedField::Text(text)) if text.starts_with("0x") => "hexadecimal numbers need encoding: hex",
+        (_, DecodedField::Text(text)) if text.starts_with('\0') => "big-endian numbers need encoding: binary",
+        (ValueType::Decimal(_) | ValueType::Int, DecodedField::Text(text)) if resembles_base64(text) => DEBEZIUM,
+        _ => return None,
+    };
+    Some(advice.to_owned())
+}
+
+/// Words such as `none` and `NULL` are valid base64 too.
+fn resembles_base64(text: &str) -> bool {
+    let is_word = text.bytes().skip(1).all(|byte| byte.is_ascii_lowercase()) || text == "NULL";
+    !is_word && text.len().is_multiple_of(4) && bytes_of(text, FieldEncoding::Base64).is_some()
+}
+
+fn time_advice(value: &DecodedField<'_>, rules: &FieldRules) -> Option<String> {
+    if let DecodedField::Composite(_) = value {
+        return Some("extend the path to a value inside it".to_owned());
+    }
+    let text = value.text().filter(|text| !text.is_empty())?;
+    Some(if let Some(pattern) = &rules.pattern {
+        format!("it does not match the pattern {pattern:?}")
+    } else if let Some(number) = number::shortest(&text) {
+        let unit = likely_unit(number.split('.').next()?.parse().ok()?);
+        format!("name its unit, for example type: timestamp({})", unit.name())
+    } else if civil::parse(&text, "UTC").is_some() {
+        "it has no offset: name its zone, for example zone: UTC".to_owned()
+    } else {
+        "a time that is not RFC 3339 needs a pattern, for example pattern: \"%d/%m/%Y %H:%M:%S\"".to_owned()
+    })
+}
+
+fn fitting_type(value: &DecodedField<'_>) -> Option<String> {
+    let text = value.text()?;
+    let number = number::shortest(&text)?;
+    let unsigned = number.trim_start_matches(['-', '0']);
+    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+    let scale = fraction.len();
+    let kind = match whole.len() + scale {
+        digits if digits > WIDE_DIGITS || scale > SCALE_MAX.into() => "no type".to_owned(),
+        digits if digits > SCALE_MAX.into() => format!("type: decimal(38, {scale})"),
+        _ => format!("type: decimal({scale})"),
+    };
+    Some(format!("it has {} digits before the point and {scale} after it, which {kind} holds", whole.len()))
+}

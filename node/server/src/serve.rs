@@ -13,6 +13,7 @@ mod members;
 mod named_keys;
 pub mod monitoring;
 mod push;
+mod reexamine;
 mod response;
 mod service;
 mod requested;

@@ -20,6 +20,7 @@ mod ingested;
 pub mod logs;
 pub mod metrics;
 pub mod names;
+pub mod input_problems;
 pub mod obstacles;
 pub mod traceparent;
 pub mod traces;

@@ -51,7 +51,12 @@ pub(super) fn validate(arguments: &ValidateArguments) -> anyhow::Result<ExitCode
     match compile(&arguments.definitions)? {
         Ok(plan) => match arguments.output {
             OutputFormat::Json => say!("{}", as_json(&plan)),
-            OutputFormat::Table => show(&plan),
+            OutputFormat::Table => {
+                show(&plan);
+                for warning in definition::warnings(&plan) {
+                    eprintln!("{}: warning: {warning}", arguments.definitions.display());
+                }
+            }
         },
         Err(mistakes) => return Ok(print_errors(&mistakes, "valid", arguments.output)),
     }
@@ -177,7 +182,7 @@ fn as_json(plan: &Plan) -> serde_json::Value {
     });
     let services = plan.services.iter().map(|service| json!({"name": service.name, "features": service.results.len()}));
     json!({
-        "valid": true, "project": plan.project, "views": views.collect::<Vec<_>>(),
+        "valid": true, "warnings": definition::warnings(plan), "project": plan.project, "views": views.collect::<Vec<_>>(),
         "services": services.collect::<Vec<_>>(), "description": Description::from(plan),
     })
 }

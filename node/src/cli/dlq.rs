@@ -108,11 +108,15 @@ async fn show(arguments: &DlqArguments) -> anyhow::Result<ExitCode> {
         match arguments.output {
             OutputFormat::Json => say!("{}", as_json(&dead_letter)),
             OutputFormat::Table => {
-                let (stage, why) = explain(&dead_letter.reason);
+                let (stage, _) = explain(&dead_letter.reason);
+                let why = explanation(&dead_letter);
                 say!("{} partition {} offset {}", dead_letter.source, dead_letter.partition, dead_letter.offset);
                 say!("{} ({stage}): {why}", dead_letter.reason);
                 say!("appended {}", Timestamp(dead_letter.timestamp_micros));
                 say!("key {}", dead_letter.key.as_deref().map_or("-".into(), String::from_utf8_lossy));
+                for header in &dead_letter.headers {
+                    say!("header {}={}", header.name, String::from_utf8_lossy(header.value()));
+                }
                 say!(
                     "{}",
                     dead_letter.payload.as_deref().map_or("(only in the topic)".into(), String::from_utf8_lossy)
@@ -160,12 +164,18 @@ async fn for_each_dead_letter(
     Ok(())
 }
 
+fn explanation(dead_letter: &DeadLetter) -> &str {
+    if dead_letter.explanation.is_empty() { explain(&dead_letter.reason).1 } else { &dead_letter.explanation }
+}
+
 fn as_json(dead_letter: &DeadLetter) -> serde_json::Value {
     let text = |bytes: &Option<Vec<u8>>| bytes.as_deref().map(|bytes| String::from_utf8_lossy(bytes).into_owned());
+    let headers = dead_letter.headers.iter().map(|header| json!({"name": header.name, "value": text(&header.value)}));
     json!({
         "source": dead_letter.source, "partition": dead_letter.partition, "offset": dead_letter.offset, "reason": dead_letter.reason,
         "timestamp": Timestamp(dead_letter.timestamp_micros).to_string(), "key": text(&dead_letter.key),
         "payload": text(&dead_letter.payload), "replayed": dead_letter.replayed,
+        "headers": headers.collect::<Vec<_>>(), "explanation": explanation(dead_letter),
     })
 }
 

@@ -1,12 +1,13 @@
 //! `featuregrid push`: appends one event and prints its entity's features before and after it.
 
 use std::io::Read as _;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::wire::v1::PushRequest;
+use featuregrid_protocol::wire::v1::{Header, PushRequest};
 use serde_json::json;
 
 use super::client;
@@ -21,7 +22,11 @@ pub(super) struct PushArguments {
     /// Source of the event, as in the definitions.
     source: String,
     /// The event in the format of the source; `-` reads it from standard input.
-    event: String,
+    #[arg(required_unless_present = "file")]
+    event: Option<String>,
+    /// File whose bytes are the event.
+    #[arg(long, conflicts_with = "event")]
+    file: Option<PathBuf>,
     /// Feature views to show.
     #[arg(long, value_delimiter = ',', conflicts_with = "service")]
     features: Vec<String>,
@@ -34,6 +39,9 @@ pub(super) struct PushArguments {
     /// Key of the record [default: the first join key].
     #[arg(long)]
     key: Option<String>,
+    /// Header of the record; may be repeated.
+    #[arg(long = "header", value_name = "NAME=VALUE", value_parser = parse_header)]
+    headers: Vec<Header>,
     /// Address of the node.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
@@ -42,12 +50,23 @@ pub(super) struct PushArguments {
     output: OutputFormat,
 }
 
+fn parse_header(text: &str) -> Result<Header, &'static str> {
+    let (name, value) = text.split_once('=').filter(|(name, _)| !name.is_empty()).ok_or("write NAME=VALUE")?;
+    Ok(Header { name: name.to_owned(), value: Some(value.into()) })
+}
+
 pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
-    let mut payload = arguments.event.into_bytes();
-    if payload == b"-" {
-        payload.clear();
-        std::io::stdin().read_to_end(&mut payload).context("standard input")?;
-    }
+    let payload = match (arguments.file, arguments.event.unwrap_or_default()) {
+        (Some(file), _) if file.as_os_str() != "-" => {
+            std::fs::read(&file).with_context(|| file.display().to_string())?
+        }
+        (None, event) if event != "-" => event.into_bytes(),
+        _ => {
+            let mut payload = Vec::new();
+            std::io::stdin().read_to_end(&mut payload).context("standard input")?;
+            payload
+        }
+    };
     let values = client::request_values(&arguments.request)?;
     let mut client = client::connect(&arguments.address, STARTUP_WAIT).await?;
     let request = PushRequest {
@@ -57,11 +76,15 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
         views: arguments.features,
         service: arguments.service.unwrap_or_default(),
         request: values,
+        headers: arguments.headers,
     };
     let reply = match client.push(request).await {
         Ok(reply) => reply.into_inner(),
         Err(status) => bail!("{}: {}", arguments.address, status.message()),
     };
+    if !reply.warning.is_empty() {
+        eprintln!("warning: {}", reply.warning);
+    }
     let before = reply.before.unwrap_or_default();
     let after = reply.after.unwrap_or_default();
     let before = first_entity(&before);

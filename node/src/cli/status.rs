@@ -66,7 +66,7 @@ fn as_json(state: &GetStatusResponse) -> serde_json::Value {
     json!({
         "project": state.project, "control_index": state.control_index, "accounting": accounting(state),
         "partitions": partitions.collect::<Vec<_>>(), "views": views.collect::<Vec<_>>(), "ranges": state.ranges,
-        "held_ranges": state.held_ranges, "format_level": definitions::format_level(state),
+        "held_ranges": state.held_ranges, "input_problems": state.input_problems, "format_level": definitions::format_level(state),
         "partial_features": definitions::partial_as_json(&state.partial_features),
         "obstacles": state.obstacles.iter().map(obstacle_as_json).collect::<Vec<_>>(),
         "keys": state.keys, "state_bytes": state.state_bytes, "memory_budget_bytes": state.memory_budget_bytes,
@@ -203,6 +203,9 @@ fn show(state: &GetStatusResponse) {
     );
     for obstacle in &state.obstacles {
         say!("{}", obstacles::describe(obstacle));
+    }
+    for problem in &state.input_problems {
+        say!("{problem}");
     }
     if state.passivated_keys > 0 {
         let mib = state.passivated_bytes as f64 / f64::from(1 << 20);

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::{FieldPlan, JoinKey, Plan, ReadingVersion, ViewPlan};
-use crate::number;
+use crate::{key, number};
 
 impl ReadingVersion {
     /// The key of a value that is known to be a number.
@@ -35,6 +35,24 @@ fn is_whole_float(text: &str) -> bool {
 }
 
 impl Plan {
+    /// The canonical bytes of a requested key.
+    pub fn encode_read_key<'t>(&self, view: &ViewPlan, parts: impl Iterator<Item = &'t str>) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        if self.source_of(view).reading == ReadingVersion::One {
+            key::encode(parts, &mut bytes);
+        } else {
+            parts.enumerate().for_each(|(at, part)| key::encode([&*self.read_key(view, at, part)], &mut bytes));
+        }
+        bytes
+    }
+
+    /// Whether two views with the same join keys are certain to spell each key in the same way.
+    #[must_use]
+    pub fn spell_keys_alike(&self, one: &ViewPlan, other: &ViewPlan) -> bool {
+        one.source == other.source
+            || [one, other].iter().all(|view| self.source_of(view).reading == ReadingVersion::One)
+    }
+
     /// The spelling under which a view stores `text`, part number `part` of a requested key.
     #[must_use]
     pub fn read_key<'t>(&self, view: &ViewPlan, part: usize, text: &'t str) -> Cow<'t, str> {

@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::expression::{Expression, ValueType};
 use featuregrid_protocol::number::NumericDomain;
-use featuregrid_protocol::plan::{FieldPlan, FieldSlot, SourcePlan};
+use featuregrid_protocol::plan::{FieldPlan, FieldRules, FieldSlot, RecordPart, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
 
 use crate::expression::{ReferenceValue, evaluate};
@@ -100,6 +100,11 @@ impl<'a> ReferenceFields<'a> {
         };
         Ok(value.unwrap_or(ReferenceValue::Null))
     }
+}
+
+pub(crate) fn is_supported(field: &FieldPlan) -> bool {
+    let has_only_names = field.path.iter().all(|step| step.name().is_some());
+    field.from == RecordPart::Payload && field.rules == FieldRules::default() && has_only_names
 }
 
 /// The event id, if any: text, or a number verbatim.

@@ -71,6 +71,11 @@ pub enum ReferenceError {
     /// Genesis or the requested entry was never activated.
     #[error("control index {0} is not active; call activate with its offsets and plan first")]
     UnknownIndex(ControlIndex),
+    /// Computing values by the default rules instead would report false differences.
+    #[error(
+        "the reference implementation reads only names in the payload with `reading: 1` and no other settings; field `{0}` needs more"
+    )]
+    UnsupportedField(String),
     /// The plan has no such view.
     #[error("control index {index} has no feature view `{view}`")]
     UnknownView { index: ControlIndex, view: String },
@@ -126,10 +131,16 @@ impl ReferenceModel {
     /// The expected state F(control log cut at `index`, `v`).
     ///
     /// # Errors
-    /// [`ReferenceError::UnknownIndex`] when the entry is not active.
+    /// [`ReferenceError::UnknownIndex`] when the entry is not active, or [`ReferenceError::UnsupportedField`].
     pub fn state_at(&mut self, index: ControlIndex, v: &OffsetVector) -> Result<ReferenceState<'_>, ReferenceError> {
         let plan = &self.control.get(&index).ok_or(ReferenceError::UnknownIndex(index))?.plan;
         let control = &self.control;
+        if !self.folds.contains_key(&index) {
+            let sources = control.range(..=index).flat_map(|(_, activation)| &activation.plan.sources);
+            if let Some(field) = sources.flat_map(|source| source.slots()).find(|it| !field::is_supported(it)) {
+                return Err(ReferenceError::UnsupportedField(field.name.clone()));
+            }
+        }
         let fold = self.folds.entry(index).or_insert_with(|| {
             ReferenceFold::new(
                 control.range(..=index).map(|(index, activation)| (*index, activation.clone())).collect(),

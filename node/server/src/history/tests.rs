@@ -334,7 +334,8 @@ fn columns_are_typed_and_the_payload_is_whole() {
     let [batch] = &rows(&file.bytes)[..] else { panic!("one batch") };
     let schema = batch.schema();
     let names: Vec<&str> = schema.fields().iter().map(|field| field.name().as_str()).collect();
-    let logged = ["partition", "offset", "log_timestamp", "applied_at", "admit", "payload"];
+    let logged =
+        ["partition", "offset", "log_timestamp", "applied_at", "admit", "payload", "payload_bytes", "key", "headers"];
     assert_eq!(names, [&["event_timestamp", "event_id", "user", "amount"][..], &logged].concat());
     let column = |name: &str| batch.column_by_name(name).unwrap();
     let texts = |name: &str| column(name).as_string::<i32>().iter().collect::<Vec<_>>();

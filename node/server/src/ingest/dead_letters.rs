@@ -8,6 +8,8 @@ pub mod writer;
 
 use std::borrow::Cow;
 
+use featuregrid_actors::decode::RecordHeaders;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::time::Timestamp;
 use thiserror::Error;
@@ -30,6 +32,8 @@ pub struct DeadLetter {
     pub offset: Offset,
     /// `late`, or the name of the rejection reason.
     pub reason: Cow<'static, str>,
+    /// Names the field and its value. It is written to a topic and not read back.
+    pub explanation: Option<String>,
     /// The record's timestamp in the log; [`Timestamp::MAX`] if it has none.
     pub timestamp: Timestamp,
     pub key: Option<Vec<u8>>,
@@ -42,14 +46,20 @@ impl DeadLetter {
     /// The record that replays this one. It returns to its own partition, whichever partitioner its producer used,
     /// because the order of a key and the detection of duplicates hold only within a partition.
     #[must_use]
-    pub fn into_replay(self, now: Timestamp) -> NewRecord {
+    pub fn into_replay(mut self, now: Timestamp, level: FormatLevel) -> NewRecord {
+        // Without a timestamp it could be rejected again.
+        let timestamp = if self.timestamp == Timestamp::MAX { now } else { self.timestamp };
+        let first = RecordHeaders::FIRST_TIMESTAMP;
+        // At level 1 no field reads this header, and the embedded log must stay without headers.
+        if level >= FormatLevel::TWO && self.headers.iter().all(|(name, _)| name != first) {
+            self.headers.push((first.to_owned(), Some(timestamp.to_string().into_bytes())));
+        }
         NewRecord {
             source: self.partition.source(),
             partition: Some(self.partition.number()),
             key: self.key,
             headers: self.headers,
-            // Without a timestamp it could be rejected again.
-            timestamp: if self.timestamp == Timestamp::MAX { now } else { self.timestamp },
+            timestamp,
             admit: true,
             payload: self.payload,
         }

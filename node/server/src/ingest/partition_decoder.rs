@@ -76,6 +76,12 @@ impl PartitionDecoder {
         self.interpreter.advance_to(next);
     }
 
+    /// For the details of the last record.
+    #[must_use]
+    pub fn record_decoder(&self) -> &RecordDecoder {
+        &self.interpreter
+    }
+
     /// Ends the open chunk, whatever its size.
     pub fn cut(&mut self) {
         self.ready.extend(self.interpreter.cut());

@@ -16,6 +16,7 @@ pub(super) fn dead_letter(
     record: &RawRecord<'_>,
     outcome: RecordOutcome,
     late: LatePolicy,
+    explanation: Option<String>,
 ) -> Option<DeadLetter> {
     let reason = match (outcome, late) {
         (RecordOutcome::Late, LatePolicy::DeadLetter | LatePolicy::SideOutput) => "late",
@@ -34,6 +35,7 @@ pub(super) fn dead_letter(
         partition,
         offset: record.offset,
         reason: reason.into(),
+        explanation,
         timestamp: record.log_timestamp,
         key: record.key.filter(|key| key.len() <= METADATA_BYTES_MAX).map(<[u8]>::to_vec),
         headers,
@@ -58,7 +60,7 @@ mod tests {
             ..RawRecord::default()
         };
         let reason = |outcome, late| {
-            let dead_letter = dead_letter(PartitionId(0), &record, outcome, late);
+            let dead_letter = dead_letter(PartitionId(0), &record, outcome, late, None);
             dead_letter.map(|dead_letter| dead_letter.reason.to_string())
         };
         let late = Some("late".to_owned());

@@ -33,6 +33,7 @@ use super::rejection::dead_letter;
 use super::replay::ActiveReplays;
 use super::retrying_consumer::RetryingConsumer;
 use crate::clock;
+use crate::telemetry::input_problems::ProblemSampler;
 use crate::telemetry::obstacles::ObstacleCause;
 use crate::telemetry::watchdog::WatchedLoop;
 use crate::telemetry::{BackpressureCause, PartitionMeter, PipelineStage, PollTally};
@@ -88,6 +89,7 @@ struct PartitionState {
     /// Records before this offset belong to the initial replay.
     rebuild_end: Offset,
     tally: PollTally,
+    sampler: ProblemSampler,
     /// Decoded chunks in order. Each is released once its dead letters are written.
     decoded: VecDeque<(DecodedChunk, DeadLetterTicket)>,
     /// The partition is not fetched until these dead letters are written; the time is that of the last metrics update.
@@ -334,12 +336,18 @@ impl IngestWorker {
                 }
                 let outcome = decoder.record(&record);
                 let late = decoder.late_policy();
-                if let Some(outcome) = outcome.filter(|_| record.offset >= state.counted) {
+                let decoder = decoder.record_decoder();
+                let Some(outcome) = outcome.filter(|it| state.sampler.selects(decoder, record.offset, *it)) else {
+                    return;
+                };
+                let is_new = record.offset >= state.counted;
+                if is_new {
                     state.tally.add(outcome, late);
                 }
-                dead_letters.extend(
-                    outcome.filter(|_| keep).and_then(|outcome| dead_letter(partition, &record, outcome, late)),
-                );
+                let explanation = self.context.metrics.input_problems.observe(decoder, &record, outcome, is_new);
+                if keep {
+                    dead_letters.extend(dead_letter(partition, &record, outcome, late, explanation));
+                }
             }
             LogEvent::End(partition, end) => {
                 progress.set_log_end(partition, end);
@@ -600,6 +608,7 @@ impl PartitionState {
             meter: None,
             rebuild_end: context.progress.rebuild.until(partition),
             tally: PollTally::default(),
+            sampler: ProblemSampler::default(),
             decoded: VecDeque::new(),
             held_for: None,
             halted: context.progress.halted(partition).is_some(),

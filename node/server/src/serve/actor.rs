@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use featuregrid_actors::shard::{ActorFacts, PageFacts};
-use featuregrid_protocol::key;
 use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
 use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::time::Timestamp;
@@ -24,8 +23,10 @@ pub(super) async fn show(node: &Node, request: &v1::GetActorRequest) -> Result<v
     let mut reply = v1::GetActorResponse { node: node.me.node.0.into(), boot: node.me.boot, ..Default::default() };
     for view in views(&plan, request)? {
         let named = &plan.views[view];
-        let mut bytes = Vec::new();
-        key::encode(named.keys.iter().filter_map(|(name, _)| request.keys.get(name)).map(String::as_str), &mut bytes);
+        let bytes = plan.encode_read_key(
+            named,
+            named.keys.iter().filter_map(|(name, _)| request.keys.get(name)).map(String::as_str),
+        );
         let facts = node.router.inspect(plan.index, view, Arc::from(bytes)).await.map_err(read_status)?;
         reply.views.push(of_view(&plan, named, &facts));
         // Inspecting the first view loads the whole entity back into memory.

@@ -13,6 +13,7 @@ use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
+use super::reexamine::DeadLetterExaminer;
 use super::service::{deadline, event_micros, read_status};
 use super::{actor, apply, members, upgrade};
 use crate::clock;
@@ -165,6 +166,7 @@ impl Admin for AdminService {
             state_bytes: state.bytes,
             memory_budget_bytes: state.memory_budget,
             paused: state.paused,
+            input_problems: self.node.metrics.input_problems.lines(state.index),
             obstacles: obstacles::active().into_iter().map(Into::into).collect(),
             accounting_holds: state.accounting_holds,
             freshness_micros_p50: micros(50),
@@ -242,12 +244,14 @@ impl Admin for AdminService {
         let (sender, receiver) = tokio::sync::mpsc::channel(STREAM_BUFFER);
         tokio::task::spawn_blocking(move || {
             let mut shown = 0;
+            let mut examiner = DeadLetterExaminer::new(node.router.plan());
             let listed = node.dead_letters.for_each(&mut |dead_letter| {
                 if !matches(&node, &filter, &dead_letter) {
                     return true;
                 }
                 shown += 1;
-                let wire = wire(&node, dead_letter).map_err(dead_letter_status);
+                let explanation = examiner.explain(&dead_letter);
+                let wire = wire(&node, DeadLetter { explanation, ..dead_letter }).map_err(dead_letter_status);
                 sender.blocking_send(wire).is_ok() && (limit == 0 || shown < limit)
             });
             if let Err(error) = listed {
@@ -319,9 +323,11 @@ fn replay(
     let mut replayed = 0;
     let mut batch = Vec::new();
     let mut failed = None;
+    let level = node.plans.format_level();
     let mut flush = |batch: &mut Vec<DeadLetter>| -> Result<(), DeadLetterError> {
         let places: Vec<_> = batch.iter().map(|dead_letter| (dead_letter.partition, dead_letter.offset)).collect();
-        let records: Vec<_> = batch.drain(..).map(|dead_letter| dead_letter.into_replay(clock::wall())).collect();
+        let records: Vec<_> =
+            batch.drain(..).map(|dead_letter| dead_letter.into_replay(clock::wall(), level)).collect();
         node.log.append(&records)?;
         replayed += places.len() as u64;
         node.dead_letter_file.set_replayed(&places)
@@ -371,6 +377,8 @@ fn wire(node: &Node, dead_letter: DeadLetter) -> Result<v1::DeadLetter, DeadLett
         partition: dead_letter.partition.number(),
         offset: dead_letter.offset,
         reason: dead_letter.reason.into_owned(),
+        explanation: dead_letter.explanation.unwrap_or_default(),
+        headers: dead_letter.headers.into_iter().map(|(name, value)| v1::Header { name, value }).collect(),
         timestamp_micros: dead_letter.timestamp.0,
         key: dead_letter.key,
         payload: dead_letter.payload,

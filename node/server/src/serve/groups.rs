@@ -27,11 +27,17 @@ pub(super) fn group_by_join_keys<'p, E>(
     for (selection, sent) in views {
         let view = &plan.views[selection.view];
         let names: Vec<&str> = view.keys.iter().map(|(name, _)| name.as_str()).collect();
-        if let Some((_, group)) = groups.iter_mut().find(|(known, _)| *known == names) {
+        let is_alike = |group: &ViewGroup| plan.spell_keys_alike(&plan.views[group.selections[0].view], view);
+        let mut found = groups.iter().position(|(known, group)| *known == names && is_alike(group));
+        let mut keys = Vec::new();
+        if found.is_none() {
+            keys = encode_keys(view, &names)?;
+            found = groups.iter().position(|(known, group)| *known == names && group.keys == keys);
+        }
+        if let Some((_, group)) = found.map(|at| &mut groups[at]) {
             group.selections.push(selection);
             group.sent.push(sent);
         } else {
-            let keys = encode_keys(view, &names)?;
             groups.push((names, ViewGroup { selections: vec![selection], sent: vec![sent], keys }));
         }
     }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use featuregrid_actors::window::AsOf;
-use featuregrid_protocol::key;
 use featuregrid_protocol::limits::{KEY_PART_BYTES_MAX, READ_ENTITIES_MAX};
 use featuregrid_protocol::plan::{Plan, ServiceResult, ViewPlan};
 use featuregrid_protocol::time::Timestamp;
@@ -32,7 +31,7 @@ pub(super) async fn read(
     let selections = requested.selections();
     let sent = sent(plan, &selections, rows, &request.request)?;
     let views = selections.into_iter().enumerate().map(|(at, it)| (it, sent.get(at).cloned().unwrap_or_default()));
-    let groups = group_by_join_keys(plan, views, |view, names| encode_keys(view, names, &request.keys, rows))?;
+    let groups = group_by_join_keys(plan, views, |view, names| encode_keys(plan, view, names, &request.keys, rows))?;
     let selections: Vec<_> = groups.iter().flat_map(|group| group.selections.iter().cloned()).collect();
 
     let as_of = request.as_of_micros.map_or(AsOf::Now { clock: clock::wall() }, |micros| AsOf::At(Timestamp(micros)));
@@ -76,7 +75,13 @@ fn count_rows(request: &v1::GetFeaturesRequest) -> Result<usize, Status> {
 }
 
 /// The canonical key bytes of each row.
-fn encode_keys(view: &ViewPlan, names: &[&str], keys: &[v1::KeyColumn], rows: usize) -> Result<Vec<Arc<[u8]>>, Status> {
+fn encode_keys(
+    plan: &Plan,
+    view: &ViewPlan,
+    names: &[&str],
+    keys: &[v1::KeyColumn],
+    rows: usize,
+) -> Result<Vec<Arc<[u8]>>, Status> {
     let mut columns = Vec::new();
     for name in names {
         let refuse = |problem: String| Err(Status::invalid_argument(format!("keys: `{name}` {problem}")));
@@ -92,10 +97,6 @@ fn encode_keys(view: &ViewPlan, names: &[&str], keys: &[v1::KeyColumn], rows: us
         }
         columns.push(&column.values);
     }
-    let encode = |row: usize| {
-        let mut bytes = Vec::new();
-        key::encode(columns.iter().map(|column| column[row].as_str()), &mut bytes);
-        bytes.into()
-    };
+    let encode = |row: usize| plan.encode_read_key(view, columns.iter().map(|column| column[row].as_str())).into();
     Ok((0..rows).map(encode).collect())
 }

@@ -1,15 +1,17 @@
 //! The `Push` call: appends an event to its source's log and returns the features before and after it. The event is
-//! decoded first and rejected if it would become a dead letter for a reason other than lateness.
+//! decoded first and rejected if it would become a dead letter for a reason other than lateness, or if its time is
+//! before 1980.
 
 use std::sync::Arc;
 use std::time::Instant;
 
-use featuregrid_actors::decode::{DeadReason, RawRecord, RecordDecoder, RecordOutcome};
+use featuregrid_actors::decode::{DeadReason, RawRecord, RecordDecoder, RecordHeaders, RecordOutcome};
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::key;
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::{Plan, RecordPart};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -23,7 +25,6 @@ use super::service::{read_status, sent};
 use crate::clock;
 use crate::convert::encode;
 use crate::ingest::NewRecord;
-use crate::ingest::dead_letters::topic::explain;
 use crate::node::Node;
 use crate::routing::{EntityLookup, ReadError, RoutedRead};
 
@@ -39,6 +40,7 @@ struct DecodedEvent {
     oldest: Timestamp,
     /// The canonical key bytes for each view that accepts the event.
     keys: Vec<(usize, Arc<[u8]>)>,
+    warning: String,
 }
 
 pub(super) async fn push(
@@ -60,11 +62,26 @@ pub(super) async fn push(
         sent: sent.get(at).map(|sent| sent.repeated(2)).unwrap_or_default(),
     });
     let selected: Vec<SelectedView> = selected.collect();
+    if !request.headers.is_empty() {
+        let level = node.plans.format_level().require(FormatLevel::TWO, "a record with headers");
+        level.map_err(|too_low| Status::failed_precondition(too_low.to_string()))?;
+    }
+    let reads = |part| plan.source(source).is_some_and(|source| source.slots().any(|field| field.from == part));
     let now = clock::wall();
-    let decoded = decode_event(&plan, source, now, &request.payload)?;
-    let key = request.key.or_else(|| producer_key(&decoded));
-    let record =
-        NewRecord { source, key, timestamp: now, admit: false, payload: Some(request.payload), ..NewRecord::default() };
+    let mut record = NewRecord {
+        source,
+        key: request.key,
+        // Kafka stores milliseconds, and the timestamp may be the event time.
+        timestamp: if reads(RecordPart::Record) { now.floor(Span::millis(1)) } else { now },
+        payload: Some(request.payload),
+        headers: request.headers.into_iter().map(|header| (header.name, header.value)).collect(),
+        ..NewRecord::default()
+    };
+    let decoded = decode_event(&plan, &record)?;
+    // A default key would become the value of the fields that read the key.
+    if record.key.is_none() && !reads(RecordPart::Key) {
+        record.key = producer_key(&decoded);
+    }
     let at = append(Arc::clone(&node.log), record, deadline).await?;
 
     let token = OffsetVector([(at.partition, at.offset + 1)].into());
@@ -76,6 +93,7 @@ pub(super) async fn push(
         event_micros: decoded.ts.0,
         before: Some(before),
         after: Some(after),
+        warning: decoded.warning,
     })
 }
 
@@ -86,26 +104,35 @@ fn find_source(plan: &Plan, name: &str) -> Result<SourceId, Status> {
 
 /// Decodes the event as if it were the first of a partition. Lateness is not checked: it depends on the partition at
 /// the time of the append.
-fn decode_event(plan: &Arc<Plan>, source: SourceId, now: Timestamp, payload: &[u8]) -> Result<DecodedEvent, Status> {
-    let partition = PartitionId::of(source, 0).unwrap_or_default();
+fn decode_event(plan: &Arc<Plan>, new: &NewRecord) -> Result<DecodedEvent, Status> {
+    let partition = PartitionId::of(new.source, 0).unwrap_or_default();
     let mut reader = RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0));
-    let record =
-        RawRecord { offset: 0, log_timestamp: now, admit: true, payload: Some(payload), ..RawRecord::default() };
+    let record = RawRecord {
+        offset: 0,
+        log_timestamp: new.timestamp,
+        admit: true,
+        payload: new.payload.as_deref(),
+        key: new.key.as_deref(),
+        headers: RecordHeaders::new(&new.headers),
+    };
     let outcome = reader.record(&record);
+    let warning = outcome.and_then(|outcome| reader.explain(&record, outcome)).unwrap_or_default();
     if let Some(RecordOutcome::Dead(reason)) = outcome {
-        return Err(dead_letter_status(reason));
+        return Err(dead_letter_status(reason, &warning));
+    }
+    if let Some(why) = reader.explain_early_time() {
+        return Err(Status::invalid_argument(format!("the event was not appended: {why}")));
     }
     let rows = reader.cut().map(|chunk| (chunk.max_after, chunk.rows));
     let Some((ts, rows)) = rows else { return Err(Status::internal("the event has no offsets")) };
     let keys = rows.iter().map(|row| (usize::from(row.head.view), Arc::from(row.key))).collect();
     // A record with an empty list has no event time.
-    let ts = if ts == Timestamp::MIN { now } else { ts };
+    let ts = if ts == Timestamp::MIN { new.timestamp } else { ts };
     let oldest = rows.heads().iter().map(|head| head.ts).min().unwrap_or(ts);
-    Ok(DecodedEvent { ts, oldest, keys })
+    Ok(DecodedEvent { ts, oldest, keys, warning })
 }
 
-fn dead_letter_status(reason: DeadReason) -> Status {
-    let (_, why) = explain(reason.name());
+fn dead_letter_status(reason: DeadReason, why: &str) -> Status {
     Status::invalid_argument(format!(
         "the event was not appended, because it would become a dead letter ({}): {why}",
         reason.name()

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
-use featuregrid_protocol::key;
 use featuregrid_protocol::limits::{KEY_PART_BYTES_MAX, READ_ENTITIES_MAX};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::request::{self, TypedRequestColumns};
@@ -191,8 +190,18 @@ fn keys(plan: &Plan, selections: &[ResultSelection], entities: &[v1::EntityKey])
                 format!("an entity needs a value for each join key ({keys}) of at most {KEY_PART_BYTES_MAX} bytes");
             return Err(Status::invalid_argument(message));
         }
-        let mut bytes = Vec::new();
-        key::encode(entity.parts.iter().map(String::as_str), &mut bytes);
+        let Some(view) = view else { return Ok(Arc::default()) };
+        let encode_for = |view| plan.encode_read_key(view, entity.parts.iter().map(String::as_str));
+        let bytes = encode_for(view);
+        let mut others = selections[1..].iter().map(|selection| &plan.views[selection.view]);
+        if let Some(other) = others.find(|other| !plan.spell_keys_alike(view, other) && encode_for(*other) != bytes) {
+            return Err(Status::invalid_argument(format!(
+                "`{}` and `{}` spell the key {} differently; write numbers with the fewest digits, or send `keys`",
+                view.name,
+                other.name,
+                entity.parts.join(", ")
+            )));
+        }
         Ok(bytes.into())
     };
     entities.iter().map(encode).collect()

@@ -25,6 +25,7 @@ use super::feature_status;
 use super::feature_status::FeatureStatusMeter;
 use super::histogram::{AtomicHistogram, FRESHNESS_EDGES, READ_EDGES, STAGE_EDGES};
 use super::ingested::{PartitionMeter, SourceMeter};
+use super::input_problems::InputProblems;
 use super::names::{self, ANSWERS, MEMBER_STATES, MetricDescriptor};
 use super::obstacles::{self, ObstacleCause};
 use super::traces::TracedRecords;
@@ -94,6 +95,7 @@ pub(crate) const ROW_OUTCOMES: [&str; 3] = ["applied", "duplicate", "rejected"];
 pub struct NodeMetrics {
     registry: Registry,
     sources: Vec<Arc<SourceMeter>>,
+    pub input_problems: InputProblems,
     partitions: Mutex<BTreeMap<PartitionId, Arc<PartitionMeter>>>,
     /// From event time until visible to reads, measured after the initial catch-up.
     pub event_to_feature: AtomicHistogram,
@@ -154,6 +156,7 @@ impl NodeMetrics {
         let mut registry = Registry::default();
         let to = &mut registry;
         let sources = SourceMeter::all(to, plan);
+        let input_problems = InputProblems::new(to);
         let rows = family(to, &names::VIEW_ROWS, IntCounter::default as fn() -> IntCounter);
         let event_to_feature = AtomicHistogram::new(&FRESHNESS_EDGES);
         register(to, &names::EVENT_TO_FEATURE, event_to_feature.clone());
@@ -231,6 +234,7 @@ impl NodeMetrics {
         register(to, &names::BUILD_INFO, Info::new(labels(&names::BUILD_INFO, &[env!("CARGO_PKG_VERSION")])));
         Self {
             sources,
+            input_problems,
             partitions: Mutex::default(),
             event_to_feature,
             stages: STAGES.map(|stage| of(&stages, &names::STAGE, &[stage])),

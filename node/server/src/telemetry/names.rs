@@ -85,6 +85,12 @@ pub const EVENTS_REJECTED: MetricDescriptor = counter(
     &["source", "reason"],
     "Dead-letter records by reason: too_large, undecodable, no_timestamp, future or rejected",
 );
+/// Values that could not be used.
+pub const FIELDS_BAD: MetricDescriptor = counter(
+    "featuregrid_fields_bad_total",
+    &["source", "field"],
+    "Records in which a needed field had the wrong type, was out of range, or lost digits for lack of a type",
+);
 /// Late records.
 pub const EVENTS_LATE: MetricDescriptor = counter(
     "featuregrid_events_late_total",
@@ -370,6 +376,7 @@ pub const ALL: &[&MetricDescriptor] = &[
     &EVENTS_INGESTED,
     &EVENTS_REJECTED,
     &EVENTS_LATE,
+    &FIELDS_BAD,
     &DEAD_LETTERS_WRITTEN,
     &VIEW_ROWS,
     &EVENT_TO_FEATURE,

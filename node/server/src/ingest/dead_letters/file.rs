@@ -155,7 +155,7 @@ fn decode(partition: PartitionId, offset: Offset, value: &[u8]) -> Result<DeadLe
     let (head, payload) = rest.split_at_checked(u32::from_le_bytes(*length) as usize).ok_or_else(short)?;
     let Head { reason, timestamp, key, headers, has_payload } = codec::decode(head).map_err(damaged)?;
     let payload = has_payload.then(|| payload.to_vec());
-    Ok(DeadLetter { partition, offset, reason: reason.into(), timestamp, key, headers, payload })
+    Ok(DeadLetter { partition, offset, reason: reason.into(), timestamp, key, headers, payload, explanation: None })
 }
 
 fn damaged(error: CodecError) -> redb::Error {
@@ -178,6 +178,7 @@ mod tests {
             key: Some(b"u1".to_vec()),
             headers: vec![("traceparent".to_owned(), None), ("x".to_owned(), Some(vec![1]))],
             payload: payload.map(<[u8]>::to_vec),
+            explanation: None,
         };
         let dead_letters = [dead_letter(9, "late", Some(b"{}")), dead_letter(3, "undecodable", None)];
         file.write(&dead_letters).unwrap();

@@ -84,7 +84,7 @@ impl DeadLetterTopic {
             (STAGE, stage.to_owned()),
             (CLASS, "featuregrid.reader".to_owned()),
             (EXCEPTION, format!("featuregrid.{}", dead_letter.reason)),
-            (MESSAGE, message.to_owned()),
+            (MESSAGE, dead_letter.explanation.as_deref().unwrap_or(message).to_owned()),
         ];
         for (name, value) in connect {
             add(format!("{PREFIX}{name}"), value);
@@ -172,6 +172,7 @@ impl DeadLetterStore for DeadLetterTopic {
                             key: record.key.map(<[u8]>::to_vec),
                             payload: record.payload.map(<[u8]>::to_vec),
                             headers: original_headers(headers),
+                            explanation: None,
                         });
                     }
                     LogEvent::End(_, end) => next = next.max(end),

@@ -176,6 +176,7 @@ mod tests {
                 key: None,
                 headers: Vec::new(),
                 payload: Some(vec![1]),
+                explanation: None,
             };
             let ticket = writer.submit(vec![dead_letter]);
             if offset % 7 == 0 {

@@ -8,9 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use featuregrid_protocol::key;
 use featuregrid_protocol::limits::{FEAST_VALUES_MAX, KEY_PART_BYTES_MAX, READ_ENTITIES_MAX, SERVICE_ENTRIES_MAX};
-use featuregrid_protocol::plan::{Plan, ServiceResult, ViewPlan};
+use featuregrid_protocol::plan::{Plan, ReadingVersion, ServiceResult, ViewPlan};
 use featuregrid_protocol::request::{self, RawRequestColumn, TypedRequestColumns};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -58,7 +57,7 @@ pub(super) fn parse_query<'a>(plan: &'a Plan, body: &'a [u8]) -> Result<FeastQue
     let mut used: Vec<&str> = Vec::new();
     let groups = group_by_join_keys(plan, selections.into_iter().zip(sent), |view, keys| {
         used.extend(keys.iter().filter(|key| !used.contains(key)).copied().collect::<Vec<_>>());
-        encode(&view.name, keys, &body.entities, rows)
+        encode(plan, view, keys, &body.entities, rows)
     })?;
     let written = |name: &str| body.entities.get(name).map(|column| column.iter().map(|value| value.get()).collect());
     let entities = used.into_iter().filter_map(|name| Some((name, written(name)?))).collect();
@@ -162,7 +161,8 @@ fn request_values(
 
 /// The keys of the rows.
 fn encode(
-    view: &str,
+    plan: &Plan,
+    view: &ViewPlan,
     keys: &[&str],
     entities: &BTreeMap<String, Vec<&RawValue>>,
     rows: usize,
@@ -171,6 +171,7 @@ fn encode(
     for name in keys {
         let Some(column) = entities.get(*name) else {
             let given: Vec<&str> = entities.keys().map(String::as_str).collect();
+            let view = &view.name;
             let keys = keys.join(", ");
             let given = given.join(", ");
             let message = format!(
@@ -178,23 +179,24 @@ fn encode(
             );
             return Err(FeastError::bad_request(message));
         };
-        columns
-            .push(column.iter().enumerate().map(|(row, value)| part(name, row, value)).collect::<Result<Vec<_>, _>>()?);
+        columns.push(
+            column
+                .iter()
+                .enumerate()
+                .map(|(row, value)| part(name, row, value, plan.source_of(view).reading))
+                .collect::<Result<Vec<_>, _>>()?,
+        );
     }
-    let encode = |row: usize| {
-        let mut bytes = Vec::new();
-        key::encode(columns.iter().map(|column| column[row].as_str()), &mut bytes);
-        bytes.into()
-    };
+    let encode = |row: usize| plan.encode_read_key(view, columns.iter().map(|column| column[row].as_str())).into();
     Ok((0..rows).map(encode).collect())
 }
 
-/// The text of one join key: a string, or a number verbatim.
-fn part(name: &str, row: usize, value: &RawValue) -> Result<String, FeastError> {
+/// The text of one join key: a string, or a number as the source spells it.
+fn part(name: &str, row: usize, value: &RawValue, reading: ReadingVersion) -> Result<String, FeastError> {
     let written = value.get();
     let text = match written.as_bytes().first() {
         Some(b'"') => serde_json::from_str(written).ok(),
-        Some(b'-' | b'0'..=b'9') => Some(written.to_owned()),
+        Some(b'-' | b'0'..=b'9') => Some(reading.number_key(written).into_owned()),
         _ => None,
     };
     let Some(text) = text else {

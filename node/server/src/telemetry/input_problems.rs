@@ -1,0 +1,146 @@
+//! Counts bad field values, and remembers a recent example of each problem with records for `featuregrid status`.
+
+use std::collections::BTreeMap;
+
+use featuregrid_actors::decode::{RawRecord, RecordDecoder, RecordOutcome};
+use featuregrid_protocol::ids::{ControlIndex, SourceId};
+use featuregrid_protocol::plan::FieldSlot;
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::time::epoch::PLAUSIBLE_FROM;
+use parking_lot::Mutex;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::registry::Registry;
+
+use super::metrics::{IntCounter, MetricLabels, family, of};
+use super::names;
+use crate::clock;
+
+/// An explanation may parse its record again, so a flood of dead letters gets the general text of its reason.
+const EXPLANATIONS_PER_SECOND: u32 = 100;
+/// Offsets between two samples of the missing paths and the event time of a partition.
+const SAMPLE_OFFSETS: u64 = 1024;
+
+#[derive(Debug)]
+pub struct InputProblems {
+    bad: Family<MetricLabels, IntCounter, fn() -> IntCounter>,
+    state: Mutex<ProblemState>,
+}
+
+#[derive(Debug, Default)]
+struct ProblemState {
+    second: i64,
+    /// In that second.
+    explained: u32,
+    sources: BTreeMap<SourceId, SourceProblems>,
+}
+
+/// Starts empty under each plan, so that a problem disappears with the definitions that caused it.
+#[derive(Debug, Default)]
+struct SourceProblems {
+    index: ControlIndex,
+    counters: BTreeMap<FieldSlot, IntCounter>,
+    /// By reason and field: the second in which it was written, and its text.
+    examples: BTreeMap<(&'static str, Option<FieldSlot>), (i64, String)>,
+    /// `None` before the first event.
+    unseen: Option<Vec<(FieldSlot, String)>>,
+}
+
+/// Selects the records of one partition that need attention: all that are refused or have a bad value, and a sample.
+#[derive(Debug, Default)]
+pub struct ProblemSampler {
+    unseen: usize,
+    next_sample: u64,
+}
+
+impl ProblemSampler {
+    #[inline]
+    pub fn selects(&mut self, decoder: &RecordDecoder, offset: u64, outcome: RecordOutcome) -> bool {
+        let unseen = decoder.unseen_slots().len();
+        if unseen != self.unseen || offset >= self.next_sample {
+            *self = Self { unseen, next_sample: offset + SAMPLE_OFFSETS };
+            return true;
+        }
+        matches!(outcome, RecordOutcome::Late | RecordOutcome::Dead(_)) || !decoder.faults().is_empty()
+    }
+}
+
+impl InputProblems {
+    pub(super) fn new(registry: &mut Registry) -> Self {
+        let bad = family(registry, &names::FIELDS_BAD, IntCounter::default as fn() -> IntCounter);
+        Self { bad, state: Mutex::default() }
+    }
+
+    /// Notes the record that `decoder` processed last, and returns its explanation if one was made. `is_new` is false
+    /// for a record that is read again, which must not be counted again.
+    #[cold]
+    pub fn observe(
+        &self,
+        decoder: &RecordDecoder,
+        record: &RawRecord<'_>,
+        outcome: RecordOutcome,
+        is_new: bool,
+    ) -> Option<String> {
+        let now = clock::wall().0 / 1_000_000;
+        let source = decoder.source_plan();
+        let index = decoder.plan().index;
+        let mut state = self.state.lock();
+        let ProblemState { second, explained, sources } = &mut *state;
+        if std::mem::replace(second, now) != now {
+            *explained = 0;
+        }
+        let mut outdated = SourceProblems::default();
+        let mut problems = sources.entry(decoder.partition().source()).or_default();
+        if index > problems.index {
+            *problems = SourceProblems { index, ..SourceProblems::default() };
+        } else if index < problems.index {
+            problems = &mut outdated;
+        }
+        for fault in decoder.faults().iter().filter(|_| is_new) {
+            let field = || source.slots().nth(fault.slot).map_or("", |field| field.name.as_str());
+            let register = || of(&self.bad, &names::FIELDS_BAD, &[source.name.as_str(), field()]);
+            problems.counters.entry(fault.slot).or_insert_with(register).inc();
+        }
+        let has_event = outcome.is_accepted() && decoder.last_event_time() > Timestamp::MIN;
+        if has_event && index == problems.index {
+            problems.update_unseen(decoder, record);
+        }
+
+        let slot = decoder.faults().last().map(|fault| fault.slot);
+        let reason = match outcome.refusal() {
+            Some(reason) => reason,
+            None if slot.is_some() => "partly used",
+            None if has_event && decoder.last_event_time() < PLAUSIBLE_FROM => "before 1980",
+            None => return None,
+        };
+        let is_recent = problems.examples.get(&(reason, slot)).is_some_and(|(written, _)| *written == now);
+        if *explained >= EXPLANATIONS_PER_SECOND || is_recent && outcome.refusal().is_none() {
+            return None;
+        }
+        *explained += 1;
+        let text = decoder.explain(record, outcome).or_else(|| decoder.explain_early_time())?;
+        let partition = decoder.partition().number();
+        let example = format!("{} partition {partition} offset {} ({reason}): {text}", source.name, record.offset);
+        problems.examples.insert((reason, slot), (now, example));
+        Some(text)
+    }
+
+    /// One line for each problem that was found under control entry `index`.
+    #[must_use]
+    pub fn lines(&self, index: ControlIndex) -> Vec<String> {
+        let mut lines = Vec::new();
+        for problems in self.state.lock().sources.values().filter(|problems| problems.index >= index) {
+            lines.extend(problems.examples.values().map(|(_, text)| text.clone()));
+            lines.extend(problems.unseen.iter().flatten().map(|(_, text)| text.clone()));
+        }
+        lines
+    }
+}
+
+impl SourceProblems {
+    fn update_unseen(&mut self, decoder: &RecordDecoder, record: &RawRecord<'_>) {
+        let slots = decoder.unseen_slots();
+        let source = &decoder.source_plan().name;
+        let explain = |slot: &FieldSlot| (*slot, format!("{source}: {}", decoder.explain_unseen(record, *slot)));
+        self.unseen.get_or_insert_with(|| slots.iter().map(explain).collect()).retain(|(slot, _)| slots.contains(slot));
+    }
+}

@@ -68,3 +68,5 @@ def other_11(servers):
             leave()
             assert next(health) == not_serving
     assert drained.http("/health", address=drained.feast)[0] == 503
+    drained.command("drain", "--undo")
+    until("health after --undo", lambda: drained.http("/health", address=drained.feast)[0] == 200)

@@ -107,9 +107,9 @@ impl GrpcServer {
         set_health(&self.health, ServingStatus::Serving).await;
     }
 
-    /// Sets health to `NOT_SERVING`, so that balancers choose other nodes. Calls are still answered.
-    pub async fn set_leaving(&self) {
-        set_health(&self.health, ServingStatus::NotServing).await;
+    /// A leaving node is `NOT_SERVING`, so that balancers choose other nodes. Calls are still answered.
+    pub async fn set_leaving(&self, is_leaving: bool) {
+        set_health(&self.health, if is_leaving { ServingStatus::NotServing } else { ServingStatus::Serving }).await;
     }
 
     /// Stops accepting calls and waits briefly for those in flight.

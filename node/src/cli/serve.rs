@@ -107,10 +107,10 @@ async fn serve(
         }
     };
     let fatal_error = node.take_fatal_error();
-    let set_leaving = async || {
-        server.set_leaving().await;
+    let set_leaving = async |is_leaving| {
+        server.set_leaving(is_leaving).await;
         if let Some(feast) = &feast {
-            feast.set_leaving();
+            feast.set_leaving(is_leaving);
         }
     };
     let serving = async {
@@ -130,18 +130,22 @@ async fn serve(
         if let Some(monitoring) = monitoring {
             monitoring.set_serving();
         }
-        // `featuregrid drain` also makes a node leave.
-        if let Some(cluster_members) = &node.cluster_members {
-            while !cluster_members.is_leaving() {
-                tokio::time::sleep(LEAVING_CHECK_INTERVAL).await;
+        let Some(cluster_members) = &node.cluster_members else {
+            return std::future::pending::<anyhow::Result<()>>().await;
+        };
+        // Health follows `featuregrid drain` and its `--undo`.
+        let mut is_leaving = false;
+        loop {
+            tokio::time::sleep(LEAVING_CHECK_INTERVAL).await;
+            if cluster_members.is_leaving() != is_leaving {
+                is_leaving = !is_leaving;
+                set_leaving(is_leaving).await;
             }
-            set_leaving().await;
         }
-        std::future::pending::<anyhow::Result<()>>().await
     };
     let served = tokio::select! {
             () = shutdown_signal() => {
-    set_leaving().await;
+    set_leaving(true).await;
                 node.leave().await;
                 Ok(ExitCode::SUCCESS)
             }

@@ -56,9 +56,9 @@ impl FeastServer {
         self.serving.store(true, Ordering::Relaxed);
     }
 
-    /// Makes `/health` return 503. Requests are still answered.
-    pub fn set_leaving(&self) {
-        self.serving.store(false, Ordering::Relaxed);
+    /// `/health` of a leaving node returns 503. Requests are still answered.
+    pub fn set_leaving(&self, is_leaving: bool) {
+        self.serving.store(!is_leaving, Ordering::Relaxed);
     }
 
     /// Stops accepting requests and waits briefly for those in flight.

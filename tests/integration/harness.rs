@@ -9,7 +9,6 @@ mod scratch;
 mod topic;
 
 pub(crate) use kafka::brokers;
-#[cfg(feature = "tls")]
 pub(crate) use kafka::secure_brokers;
 pub(crate) use ports::free_address;
 pub(crate) use program::{BackgroundProcess, FinishedCommand};

@@ -16,7 +16,6 @@ mod kills;
 mod on_demand;
 mod ops;
 mod released;
-#[cfg(feature = "tls")]
 mod secure;
 mod store;
 mod telemetry;

@@ -7,7 +7,6 @@ use std::sync::OnceLock;
 use super::TestFolder;
 
 /// The address of the TLS and SASL listener, and the path of its CA certificate.
-#[cfg(feature = "tls")]
 pub(crate) fn secure_brokers() -> (&'static str, &'static str) {
     static SECURED: OnceLock<(String, String)> = OnceLock::new();
     let (address, ca) = SECURED.get_or_init(|| {
@@ -32,7 +31,7 @@ fn start() -> (&'static str, &'static str) {
         let output = Command::new(script)
             .args(["start", &folder.at("kafka")])
             .env("UNTIL_PID", std::process::id().to_string())
-            .env("SECURE", if cfg!(feature = "tls") { "1" } else { "" })
+            .env("SECURE", "1")
             .stdin(Stdio::null())
             .stderr(Stdio::inherit())
             .output()

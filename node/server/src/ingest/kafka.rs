@@ -21,6 +21,7 @@ mod native;
 mod producer;
 mod consumer;
 pub mod settings;
+mod sign_in;
 mod topic;
 
 use std::collections::BTreeMap;

@@ -1,8 +1,9 @@
-//! Creates every librdkafka handle and keeps a list of the live ones. `events` serves their queues, and `diagnosis`
-//! explains their errors.
+//! Creates every librdkafka handle and keeps a list of the live ones. `events` serves their queues, `diagnosis`
+//! explains their errors, and `token_feed` signs them in.
 
 mod diagnosis;
 mod events;
+mod token_feed;
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -62,11 +63,12 @@ pub(super) struct KafkaClient<H> {
 }
 
 impl<H: ClientHandle + FromClientConfigAndContext<ClientDiagnosis>> KafkaClient<H> {
-    fn create(mut config: ClientConfig, server: QueueServer) -> Result<Self, KafkaError> {
+    fn create(cluster: &KafkaCluster, mut config: ClientConfig, server: QueueServer) -> Result<Self, KafkaError> {
         // Debug lines are produced only for the contexts in the setting `debug`.
         config.set_log_level(RDKafkaLogLevel::Debug);
         let handle: Arc<H> = Arc::new(config.create_with_context(ClientDiagnosis::default())?);
-        let registration = ClientRegistration::new(Arc::clone(&handle) as Arc<dyn ClientHandle>, server)?;
+        let tokens = cluster.tokens.clone().map(token_feed::TokenFeed::new);
+        let registration = ClientRegistration::new(Arc::clone(&handle) as Arc<dyn ClientHandle>, server, tokens)?;
         Ok(Self { _registration: registration, handle })
     }
 
@@ -89,36 +91,36 @@ impl KafkaCluster {
     pub(super) fn reading_client(&self) -> Result<ConsumerClient, KafkaError> {
         let mut config = self.consumer();
         identity::enable_metadata_logging(&mut config);
-        KafkaClient::create(config, QueueServer::Owner)
+        KafkaClient::create(self, config, QueueServer::Owner)
     }
 
     /// For metadata and offsets. Its partitions end before the first open transaction.
     pub(super) fn metadata_client(&self) -> Result<ConsumerClient, KafkaError> {
         let mut config = self.consumer();
         config.remove("group.id");
-        KafkaClient::create(config, QueueServer::EventThread)
+        KafkaClient::create(self, config, QueueServer::EventThread)
     }
 
     /// Like [`Self::metadata_client`], but its partitions end at the high watermark.
     pub(super) fn watermark_client(&self) -> Result<ConsumerClient, KafkaError> {
         let mut config = self.consumer();
         config.remove("group.id").set("isolation.level", "read_uncommitted");
-        KafkaClient::create(config, QueueServer::EventThread)
+        KafkaClient::create(self, config, QueueServer::EventThread)
     }
 
     pub(super) fn commit_client(&self, group: &str) -> Result<ConsumerClient, KafkaError> {
         let mut config = self.consumer();
         config.set("group.id", group);
-        KafkaClient::create(config, QueueServer::EventThread)
+        KafkaClient::create(self, config, QueueServer::EventThread)
     }
 
     pub(super) fn admin_client(&self) -> Result<KafkaClient<AdminClient<ClientDiagnosis>>, KafkaError> {
-        KafkaClient::create(self.client(), QueueServer::EventThread)
+        KafkaClient::create(self, self.client(), QueueServer::EventThread)
     }
 
     /// It has a polling thread of its own, because appends wait for its delivery reports.
     pub(super) fn producing_client(&self) -> Result<ProducerClient, KafkaError> {
-        KafkaClient::create(self.producer(), QueueServer::Owner)
+        KafkaClient::create(self, self.producer(), QueueServer::Owner)
     }
 }
 

@@ -1,22 +1,27 @@
 //! Client configuration for a Kafka cluster, in three layers: defaults, user settings and mandatory settings.
 
+use std::sync::Arc;
+
 use rdkafka::ClientConfig;
 
 use super::settings::{KafkaSettings, KafkaSettingsError, refused};
+use super::sign_in::TokenSource;
 
 /// The brokers, and the settings of every client that talks to them.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct KafkaCluster {
     brokers: String,
     settings: KafkaSettings,
     group: Option<String>,
+    pub(super) tokens: Option<Arc<TokenSource>>,
 }
 
 impl KafkaCluster {
     /// Validates the settings by creating a consumer and a producer.
     pub fn new(brokers: &str, settings: KafkaSettings) -> Result<Self, KafkaSettingsError> {
         settings.check()?;
-        let cluster = Self { brokers: brokers.to_owned(), settings, group: None };
+        let tokens = TokenSource::start(brokers, &settings)?.map(Arc::new);
+        let cluster = Self { brokers: brokers.to_owned(), settings, group: None, tokens };
         cluster.metadata_client().map_err(|error| refused(&error))?;
         cluster.producing_client().map_err(|error| refused(&error))?;
         Ok(cluster)
@@ -41,6 +46,10 @@ impl KafkaCluster {
     fn with_defaults(&self, defaults: &[(&str, &str)]) -> ClientConfig {
         let mut config = ClientConfig::new();
         config.set("client.id", "featuregrid");
+        // The built-in path of a static OpenSSL is not that of this system. Its variables would be ignored with `probe`.
+        if ["SSL_CERT_FILE", "SSL_CERT_DIR"].iter().all(|name| std::env::var_os(name).is_none()) {
+            config.set("ssl.ca.location", "probe");
+        }
         for (name, value) in defaults {
             config.set(*name, *value);
         }
@@ -87,7 +96,7 @@ impl KafkaCluster {
 /// A cluster without user settings.
 impl From<&str> for KafkaCluster {
     fn from(brokers: &str) -> Self {
-        Self { brokers: brokers.to_owned(), settings: KafkaSettings::default(), group: None }
+        Self { brokers: brokers.to_owned(), settings: KafkaSettings::default(), group: None, tokens: None }
     }
 }
 

@@ -10,6 +10,7 @@ use rdkafka::types::RDKafkaConfRes;
 use thiserror::Error;
 
 use super::native;
+use super::sign_in::SIGN_IN_SETTINGS;
 
 /// User settings for both consumers and producers; librdkafka ignores those that do not apply to a client.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -38,14 +39,9 @@ pub enum KafkaSettingsError {
         /// What depends on it.
         why: &'static str,
     },
-    /// librdkafka rejects the value or the combination.
-    #[error("Kafka settings: {why}{hint}")]
-    Refused {
-        /// librdkafka's error message.
-        why: String,
-        /// Names a capability that this build lacks, if any.
-        hint: &'static str,
-    },
+    /// The value or the combination cannot work.
+    #[error("Kafka settings: {why}")]
+    Refused { why: String },
 }
 
 const OWN_BROKERS: &str = "use --brokers";
@@ -116,7 +112,7 @@ impl KafkaSettings {
 
     /// Checks that librdkafka accepts every name and value, and that none is reserved.
     pub fn check(&self) -> Result<(), KafkaSettingsError> {
-        for (name, value) in &self.0 {
+        for (name, value) in self.native() {
             if let Some((_, why)) = RESERVED.iter().find(|(own, _)| own == name) {
                 return Err(KafkaSettingsError::Reserved { name: name.clone(), why });
             }
@@ -145,8 +141,17 @@ impl KafkaSettings {
         self.0.iter().map(|(name, value)| (name.as_str(), if Self::is_secret(name) { HIDDEN } else { value.as_str() }))
     }
 
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
+    }
+
+    /// The settings for librdkafka.
+    fn native(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.0.iter().filter(|(name, _)| !SIGN_IN_SETTINGS.contains(&name.as_str()))
+    }
+
     pub(super) fn apply(&self, config: &mut ClientConfig) {
-        for (name, value) in &self.0 {
+        for (name, value) in self.native() {
             config.set(name, value);
         }
     }
@@ -166,13 +171,7 @@ pub(super) fn refused(error: &KafkaError) -> KafkaSettingsError {
         KafkaError::ClientCreation(message) => message.clone(),
         other => other.to_string(),
     };
-    let lacks = ["OpenSSL", "libsasl2", "openssl", "not supported in this build"].iter().any(|word| why.contains(word));
-    let hint = if lacks && !cfg!(feature = "tls") {
-        "; this build has no TLS and SCRAM for Kafka; build it with --features tls"
-    } else {
-        ""
-    };
-    KafkaSettingsError::Refused { why, hint }
+    KafkaSettingsError::Refused { why }
 }
 
 /// Truncates a malformed setting, which may contain a secret.
@@ -183,7 +182,8 @@ fn redacted(pair: &str) -> String {
 
 fn unknown(name: &str) -> KafkaSettingsError {
     let names = native::setting_names();
-    let advice = match suggest::closest(name, names.iter().map(String::as_str)) {
+    let advice = match suggest::closest(name, names.iter().map(String::as_str).chain(SIGN_IN_SETTINGS.iter().copied()))
+    {
         Some(near) => format!("did you mean `{near}`?"),
         None => "CONFIGURATION.md of librdkafka lists all settings".to_owned(),
     };

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use rdkafka::error::KafkaError;
 use rdkafka::{ClientContext, bindings as sys};
 
+use super::token_feed::TokenFeed;
 use super::{ClientDiagnosis, ClientHandle, QueueServer};
 
 const VISIT_INTERVAL: Duration = Duration::from_millis(100);
@@ -28,17 +29,24 @@ static THREAD: LazyLock<io::Result<()>> =
 struct LiveClient {
     handle: Arc<dyn ClientHandle>,
     server: QueueServer,
+    tokens: Option<TokenFeed>,
 }
 
 /// An entry of the list, removed on drop.
 pub(super) struct ClientRegistration(u64);
 
 impl ClientRegistration {
-    pub(super) fn new(handle: Arc<dyn ClientHandle>, server: QueueServer) -> Result<Self, KafkaError> {
+    pub(super) fn new(
+        handle: Arc<dyn ClientHandle>,
+        server: QueueServer,
+        tokens: Option<TokenFeed>,
+    ) -> Result<Self, KafkaError> {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         THREAD.as_ref().map_err(|error| KafkaError::ClientCreation(format!("cannot start a thread: {error}")))?;
         let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
-        CLIENTS.lock().insert(id, LiveClient { handle, server });
+        let mut client = LiveClient { handle, server, tokens };
+        client.visit();
+        CLIENTS.lock().insert(id, client);
         Ok(Self(id))
     }
 }
@@ -52,13 +60,16 @@ impl Drop for ClientRegistration {
 fn run() {
     loop {
         std::thread::park_timeout(VISIT_INTERVAL);
-        CLIENTS.lock().values().for_each(LiveClient::visit);
+        CLIENTS.lock().values_mut().for_each(LiveClient::visit);
     }
 }
 
 impl LiveClient {
     /// Must not block: the list is locked.
-    fn visit(&self) {
+    fn visit(&mut self) {
+        if let Some(tokens) = &mut self.tokens {
+            tokens.update(&*self.handle);
+        }
         if self.server == QueueServer::Owner {
             return;
         }

@@ -48,12 +48,6 @@ fn invalid_settings_are_rejected_with_a_message() {
     assert_eq!(error(&["client.id=a", "client.id=b"]), "`client.id` is given twice; keep one of them");
 }
 
-#[cfg(not(feature = "tls"))]
-#[test]
-fn build_without_tls_names_the_missing_feature() {
-    assert!(error(&["ssl.ca.location=/tmp/ca.pem"]).ends_with("build it with --features tls"));
-}
-
 #[test]
 fn secrets_are_not_shown() {
     let settings = KafkaSettings::parse(["sasl.username=bob", "sasl.password=bob-secret"]).unwrap();

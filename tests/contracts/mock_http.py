@@ -1,0 +1,24 @@
+"""A mock HTTP server."""
+
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+
+def serve(servers, answer):
+    """An HTTP server whose `answer(request, body)` returns status, headers and body."""
+
+    class Handler(BaseHTTPRequestHandler):
+        def respond(self):
+            status, headers, body = answer(self, self.rfile.read(int(self.headers.get("content-length", 0))))
+            self.send_response_only(status)
+            for name, value in (headers | {"Content-Length": len(body), "Connection": "close"}).items():
+                self.send_header(name, value)
+            self.end_headers()
+            self.wfile.write(body)
+
+        do_GET = do_PUT = do_POST = do_DELETE = respond
+
+    server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    servers.callback(server.shutdown)
+    return f"http://127.0.0.1:{server.server_port}"

@@ -102,3 +102,21 @@ fn each_row_counts_exactly_in_serving_and_training() {
     }
     assert_eq!(node.terminate(), Some(0));
 }
+
+#[test]
+fn eval_names_the_path_that_reaches_the_rows() {
+    let folder = TestFolder::new();
+    let spine = folder.write("spine.jsonl", r#"{"wallet":"w","as_of":"2026-01-15T12:30:00Z"}"#);
+    for (from, to, rows, message) in [
+        ("explode: transfers", "explode: moves", 2, "events.jsonl:1: explode: `moves` is missing or empty"),
+        ("explode: transfers", "", 2, "write explode: transfers"),
+        ("transfers.at", "at", 2, "did you mean path: transfers.at?"),
+        ("", "", 1025, "more than 1024 rows"),
+    ] {
+        let definitions = folder.write("definitions.yaml", &DEFINITIONS.replace(from, to));
+        let transfers = vec![json!({ "at": "2026-01-15T12:00:00Z" }); rows];
+        let events = folder.write("events.jsonl", &json!({ "wallet": "w", "transfers": transfers }).to_string());
+        let run = FinishedCommand::of(&["eval", &definitions, "--events", &events, "--spine", &spine]);
+        assert!(run.code == Some(1) && run.stderr.contains(message), "{message}: {}", run.stderr);
+    }
+}

@@ -7,8 +7,8 @@ mod report;
 mod search;
 mod value;
 
-use featuregrid_protocol::limits::RECORD_BYTES_MAX;
-use featuregrid_protocol::plan::{FieldSlot, LatenessClock, ReadingVersion, TimeUnit};
+use featuregrid_protocol::limits::{RECORD_BYTES_MAX, RECORD_ROW_BYTES_MAX, RECORD_ROWS_MAX};
+use featuregrid_protocol::plan::{FieldPlan, FieldRules, FieldSlot, LatenessClock, ReadingVersion, TimeUnit};
 use featuregrid_protocol::time::{Timestamp, epoch};
 pub use report::InputReport;
 use serde::de::IgnoredAny;
@@ -46,6 +46,18 @@ impl RecordDecoder {
                 format!("the payload has {} bytes; the limit is {RECORD_BYTES_MAX}", payload.len())
             }
             RecordOutcome::Dead(DeadReason::Undecodable) => undecodable_json(payload),
+            RecordOutcome::Dead(DeadReason::TooLarge) => format!(
+                "explode: the record has more than {RECORD_ROWS_MAX} rows, or they take more than {} MiB in all views; send smaller batches",
+                RECORD_ROW_BYTES_MAX >> 20
+            ),
+            RecordOutcome::Unmatched if self.finds_no_rows(outcome) => {
+                let list = FieldPlan {
+                    path: source.explode.clone()?,
+                    rules: FieldRules::of(source.reading),
+                    ..FieldPlan::default()
+                };
+                format!("explode: `{}` is missing or empty{}", list.location(), search::advice(&list, None, record))
+            }
             _ if !self.faults().is_empty() => {
                 // The fault that made a view reject the record is the last one of that view.
                 let faults = self.faults().iter().rev().take(FAULTS_MAX);
@@ -61,17 +73,27 @@ impl RecordDecoder {
         let Some(field) = self.source_plan().slots().nth(fault.slot) else { return String::new() };
         match fault.value {
             DecodedField::Missing => {
-                format!("{}: `{}` is missing{}", field.name, field.location(), search::advice(field, record))
+                format!("{}: `{}` is missing{}", field.name, field.location(), self.path_advice(field, record))
             }
             _ => format!("{}: {}", field.name, value::describe(field, fault)),
         }
+    }
+
+    fn path_advice(&self, field: &FieldPlan, record: &RawRecord<'_>) -> String {
+        search::advice(field, self.source_plan().explode.as_deref(), record)
+    }
+
+    /// Whether neither this record nor an earlier one had a row, which suggests that `explode` has the wrong path.
+    #[must_use]
+    pub fn finds_no_rows(&self, outcome: RecordOutcome) -> bool {
+        outcome == RecordOutcome::Unmatched && self.last_event_time() == Timestamp::MIN
     }
 
     /// Describes one of [`Self::unseen_slots`].
     #[must_use]
     pub fn explain_unseen(&self, record: &RawRecord<'_>, slot: FieldSlot) -> String {
         let Some(field) = self.source_plan().slots().nth(slot) else { return String::new() };
-        format!("{}: no event has `{}`{}", field.name, field.location(), search::advice(field, record))
+        format!("{}: no event has `{}`{}", field.name, field.location(), self.path_advice(field, record))
     }
 
     /// `None` unless the event time is before 1980.

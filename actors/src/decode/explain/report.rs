@@ -19,6 +19,8 @@ pub struct InputReport {
     problems: Vec<RepeatedProblem>,
     /// The paths that no event of a source had so far, with their messages.
     unseen: BTreeMap<SourceId, Vec<(FieldSlot, String)>>,
+    /// For each source, why its first records had no rows. Shown only if it has no event at all.
+    without_rows: BTreeMap<SourceId, String>,
     records: u64,
     routed: u64,
     unmatched: u64,
@@ -60,6 +62,10 @@ impl InputReport {
         }
         if let Some(effect) = refusal.filter(|_| decoder.faults().is_empty()) {
             self.count(ProblemKind { source, effect, fault: None }, &place, || decoder.explain(record, outcome));
+        }
+        if decoder.finds_no_rows(outcome) {
+            let explain = || format!("{}: {}", place(), decoder.explain(record, outcome).unwrap_or_default());
+            self.without_rows.entry(source).or_insert_with(explain);
         }
         self.unmatched += u64::from(outcome == RecordOutcome::Unmatched);
         if let RecordOutcome::Routed(_) = outcome {
@@ -104,7 +110,14 @@ impl InputReport {
         let problems = self.problems.iter().map(|RepeatedProblem { kind, first, count }| {
             format!("{first} ({}: {count} of {} records)", kind.effect, self.records)
         });
-        problems.chain(self.unseen.values().flatten().map(|(_, message)| message.clone())).collect()
+        problems
+            .chain(self.missing_lists().cloned())
+            .chain(self.unseen.values().flatten().map(|(_, message)| message.clone()))
+            .collect()
+    }
+
+    fn missing_lists(&self) -> impl Iterator<Item = &String> {
+        self.without_rows.iter().filter(|(source, _)| !self.unseen.contains_key(*source)).map(|(_, message)| message)
     }
 
     /// Why the records cannot give a meaningful result. Events that the filters of all views exclude are usable.
@@ -113,7 +126,7 @@ impl InputReport {
         if self.routed > 0 {
             return (self.early == self.routed).then(|| "all event times are before 1980".to_owned());
         }
-        (self.unmatched < self.records && !self.problems.is_empty())
+        (self.unmatched < self.records && !self.problems.is_empty() || self.missing_lists().next().is_some())
             .then(|| format!("none of the {} records could be used", self.records))
     }
 }

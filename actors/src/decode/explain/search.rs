@@ -1,5 +1,7 @@
 //! Searches a record for the value that a missing path was probably meant to reach.
 
+use std::collections::BTreeSet;
+
 use featuregrid_protocol::diagnostics::suggest;
 use featuregrid_protocol::plan::{FieldPlan, PathStep, ReadingVersion, RecordPart};
 use serde_json::Value;
@@ -25,8 +27,30 @@ struct ExistingPath {
     text_at: Option<usize>,
 }
 
+impl ExistingPath {
+    /// Rewrites the path as a source with `explode` declares it.
+    fn drop_exploded_indexes(&mut self, explode: &[PathStep]) {
+        let is_index = |step: Option<&PathStep>| matches!(step, Some(PathStep::Index(_)));
+        for depth in 0..=explode.len() {
+            if self.steps.starts_with(&explode[..depth])
+                && is_index(self.steps.get(depth))
+                && !is_index(explode.get(depth))
+            {
+                self.steps.remove(depth);
+                self.text_at = self.text_at.map(|at| at - usize::from(at > depth));
+            }
+        }
+    }
+
+    /// The list that must be exploded for `wanted` to reach this value.
+    fn list_on<'w>(&self, wanted: &'w [PathStep]) -> Option<&'w [PathStep]> {
+        let inside = self.steps.iter().rev().position(|step| step.name().is_none())?;
+        self.steps.iter().filter(|step| step.name().is_some()).eq(wanted).then(|| &wanted[..wanted.len() - inside])
+    }
+}
+
 /// Advice that starts with `; `, or nothing.
-pub(super) fn advice(field: &FieldPlan, record: &RawRecord<'_>) -> String {
+pub(super) fn advice(field: &FieldPlan, explode: Option<&[PathStep]>, record: &RawRecord<'_>) -> String {
     let mut paths = Vec::new();
     let document = match field.from {
         RecordPart::Payload => record.payload,
@@ -41,6 +65,11 @@ pub(super) fn advice(field: &FieldPlan, record: &RawRecord<'_>) -> String {
     let document = document.filter(|bytes| bytes.len() <= DOCUMENT_BYTES_MAX).map(lenient::without_prefix);
     if let Some(value) = document.and_then(|bytes| serde_json::from_slice(bytes).ok()) {
         collect(&value, ExistingPath::default(), &mut paths);
+    }
+    if let Some(explode) = explode.filter(|_| field.from == RecordPart::Payload) {
+        paths.iter_mut().for_each(|path| path.drop_exploded_indexes(explode));
+        let mut seen = BTreeSet::new();
+        paths.retain(|path| seen.insert(path.steps.clone()));
     }
     compare(field, &paths).map_or_else(String::new, |advice| format!("; {}", one_line(&advice)))
 }
@@ -57,6 +86,10 @@ fn compare(field: &FieldPlan, paths: &[ExistingPath]) -> Option<String> {
             None if same.steps == field.path => return None,
             None => format!("the record has it as path: {}", PathStep::join(&same.steps)),
         });
+    }
+    if let Some((path, list)) = paths.iter().find_map(|path| Some((path, path.list_on(&field.path)?))) {
+        let [path, list] = [&path.steps[..], list].map(PathStep::join);
+        return Some(format!("did you mean path: {path}? For an event of each element, write explode: {list}"));
     }
     let closest = suggest::closest(&wanted, spellings.iter().map(String::as_str));
     let similar = find(&|spelling| spelling.rsplit('.').next() == wanted.rsplit('.').next());

@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
-use featuregrid_protocol::number::{self, SCALE_MAX};
+use featuregrid_protocol::number::{self, SCALE_MAX, WIDE_DIGITS};
 use featuregrid_protocol::plan::{FieldEncoding, FieldPlan, FieldRules, ReadingVersion, TimeUnit};
 use featuregrid_protocol::time::civil;
 
@@ -10,9 +10,6 @@ use super::one_line;
 use crate::decode::encoding::bytes_of;
 use crate::decode::fault::{FaultKind, FieldFault};
 use crate::decode::field::DecodedField;
-
-/// Digits that always fit `decimal(38, s)`.
-const WIDE_DIGITS: usize = 37;
 
 pub(super) fn describe(field: &FieldPlan, fault: &FieldFault) -> String {
     let value = &fault.value;
@@ -30,9 +27,11 @@ pub(super) fn describe(field: &FieldPlan, fault: &FieldFault) -> String {
         (FaultKind::ComputedKey, _) => "is an input of a computed join key that is null or too long".to_owned(),
         (FaultKind::EventId, _) => "is no event id, which is a text or number".to_owned(),
         (FaultKind::EventTime, _) => format!("is no timestamp{}", suffix(time_advice(value, &field.rules))),
-        (FaultKind::WrongType(of), _) => format!("is no {}{}", type_name(of), suffix(advice(value, of, &field.rules))),
+        (FaultKind::WrongType(of), _) => {
+            format!("is no {}{}", type_name(field, of), suffix(advice(value, of, &field.rules)))
+        }
         (FaultKind::OutOfRange(of), _) => {
-            format!("is out of range for {}{}", type_name(of), suffix(fitting_type(value)))
+            format!("is out of range for {}{}", type_name(field, of), suffix(fitting_type(value)))
         }
         (FaultKind::Rounded, _) => {
             format!("loses digits, because a number without a type is decimal(6){}", suffix(fitting_type(value)))
@@ -61,8 +60,9 @@ fn show(value: &DecodedField<'_>) -> String {
     }
 }
 
-fn type_name(of: ValueType) -> String {
+fn type_name(field: &FieldPlan, of: ValueType) -> String {
     match of {
+        ValueType::Decimal(scale) if field.is_wide() => format!("decimal(38, {scale})"),
         ValueType::Bool => "bool".to_owned(),
         ValueType::Int => "int".to_owned(),
         ValueType::Timestamp => "timestamp".to_owned(),
@@ -118,7 +118,7 @@ fn fitting_type(value: &DecodedField<'_>) -> Option<String> {
     let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
     let scale = fraction.len();
     let kind = match whole.len() + scale {
-        digits if digits > WIDE_DIGITS || scale > SCALE_MAX.into() => "no type".to_owned(),
+        digits if digits > usize::from(WIDE_DIGITS) || scale > SCALE_MAX.into() => "no type".to_owned(),
         digits if digits > SCALE_MAX.into() => format!("type: decimal(38, {scale})"),
         _ => format!("type: decimal({scale})"),
     };

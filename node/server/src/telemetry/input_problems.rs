@@ -110,6 +110,7 @@ impl InputProblems {
             Some(reason) => reason,
             None if slot.is_some() => "partly used",
             None if has_event && decoder.last_event_time() < PLAUSIBLE_FROM => "before 1980",
+            None if decoder.finds_no_rows(outcome) => "no rows",
             None => return None,
         };
         let is_recent = problems.examples.get(&(reason, slot)).is_some_and(|(written, _)| *written == now);

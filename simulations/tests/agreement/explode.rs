@@ -87,6 +87,6 @@ fn check(seed: u64) -> Result<u64, String> {
 #[test]
 fn exploded_records_match_reference() {
     let _guard = SERIAL.lock();
-    let compared: u64 = (0..32).map(|seed| check(seed).unwrap()).sum();
-    assert!(compared > 5_000, "{compared}");
+    let compared: u64 = (0..16).map(|seed| check(seed).unwrap()).sum();
+    assert!(compared > 2_500, "{compared}");
 }

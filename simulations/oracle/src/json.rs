@@ -14,10 +14,10 @@ pub(crate) enum ReferenceJson<'a> {
     Null,
     Bool(bool),
     /// Verbatim.
-    Number(&'a str),
+    Number(Cow<'a, str>),
     Text(Cow<'a, str>),
-    /// Fields cannot read arrays.
-    Array,
+    /// Unparsed.
+    Array(&'a str),
     /// Members in order, including duplicate names, with unparsed values.
     Object(Vec<(Cow<'a, str>, &'a str)>),
 }
@@ -25,15 +25,26 @@ pub(crate) enum ReferenceJson<'a> {
 impl<'a> ReferenceJson<'a> {
     /// The value of a payload, or `None` where it is not exactly one JSON object in UTF-8 with paired surrogates.
     pub(crate) fn object(payload: &'a [u8]) -> Option<Self> {
+        Self::parse(payload, &["{"])
+    }
+
+    /// Like [`Self::object`], for a value that begins with one of `starts`.
+    pub(crate) fn parse(payload: &'a [u8], starts: &[&str]) -> Option<Self> {
         let text = std::str::from_utf8(payload).ok()?;
         let raw: &RawValue = serde_json::from_str(text).ok()?;
-        let is_object = raw.get().starts_with('{') && surrogates_are_paired(raw.get());
-        is_object.then(|| ReferenceJson::value(raw.get()))
+        let is_valid = starts.iter().any(|start| raw.get().starts_with(*start)) && surrogates_are_paired(raw.get());
+        is_valid.then(|| ReferenceJson::value(raw.get()))
     }
 
     /// The value at a path, or null if it is missing. The last of duplicate names wins.
     pub(crate) fn at(&self, path: &[PathStep]) -> ReferenceJson<'a> {
         let Some((step, rest)) = path.split_first() else { return self.clone() };
+        if let (ReferenceJson::Array(text), PathStep::Index(index)) = (self, step) {
+            let elements: Vec<&'a RawValue> = serde_json::from_str(text).unwrap_or_default();
+            let index = if *index < 0 { elements.len() as i32 + index } else { *index };
+            let element = usize::try_from(index).ok().and_then(|index| elements.into_iter().nth(index));
+            return element.map_or(ReferenceJson::Null, |element| ReferenceJson::value(element.get()).at(rest));
+        }
         let ReferenceJson::Object(members) = self else { return ReferenceJson::Null };
         match members.iter().rev().find(|(member, _)| step.name() == Some(member)) {
             Some((_, text)) => ReferenceJson::value(text).at(rest),
@@ -50,10 +61,10 @@ impl<'a> ReferenceJson<'a> {
             Some(b'"') => {
                 serde_json::from_str::<Text<'_>>(text).map_or(ReferenceJson::Null, |text| ReferenceJson::Text(text.0))
             }
-            Some(b'[') => ReferenceJson::Array,
+            Some(b'[') => ReferenceJson::Array(text),
             Some(b'{') => serde_json::from_str::<Members<'_>>(text)
                 .map_or(ReferenceJson::Null, |members| ReferenceJson::Object(members.0)),
-            Some(_) => ReferenceJson::Number(text),
+            Some(_) => ReferenceJson::Number(text.into()),
         }
     }
 }
@@ -126,15 +137,15 @@ impl<'de> serde::Deserialize<'de> for Members<'de> {
 mod tests {
     use super::*;
 
-    fn path(text: &str) -> Vec<String> {
-        text.split('.').map(str::to_owned).collect()
+    fn path(text: &str) -> Vec<PathStep> {
+        text.split('.').map(|name| PathStep::Name(name.into())).collect()
     }
 
     #[test]
     fn numbers_keep_their_text() {
         let json = ReferenceJson::object(br#" {"a":{"b":12.50,"c":1e400}} "#).unwrap();
-        assert_eq!(json.at(&path("a.b")), ReferenceJson::Number("12.50"));
-        assert_eq!(json.at(&path("a.c")), ReferenceJson::Number("1e400"));
+        assert_eq!(json.at(&path("a.b")), ReferenceJson::Number("12.50".into()));
+        assert_eq!(json.at(&path("a.c")), ReferenceJson::Number("1e400".into()));
     }
 
     #[test]
@@ -149,7 +160,7 @@ mod tests {
     fn escapes_are_read_and_the_last_of_doubled_names_counts() {
         let json = ReferenceJson::object(br#"{"a":"x\u0041\n","b":1,"\u0062":2}"#).unwrap();
         assert_eq!(json.at(&path("a")), ReferenceJson::Text("xA\n".into()));
-        assert_eq!(json.at(&path("b")), ReferenceJson::Number("2"));
+        assert_eq!(json.at(&path("b")), ReferenceJson::Number("2".into()));
     }
 
     #[test]
@@ -175,7 +186,10 @@ mod tests {
     #[test]
     fn deep_nesting_is_accepted() {
         let deep = format!("{{\"a\":{}{}}}", "[".repeat(100_000), "]".repeat(100_000));
-        assert_eq!(ReferenceJson::object(deep.as_bytes()).unwrap().at(&path("a")), ReferenceJson::Array);
+        assert_eq!(
+            ReferenceJson::object(deep.as_bytes()).unwrap().at(&path("a")),
+            ReferenceJson::Array(&deep[5..deep.len() - 1])
+        );
     }
 
     #[test]

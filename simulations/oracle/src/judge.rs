@@ -3,7 +3,7 @@
 
 use featuregrid_protocol::expression::Expression;
 use featuregrid_protocol::ids::{ColumnId, Offset, PartitionId, ViewId};
-use featuregrid_protocol::plan::{JoinKey, LatenessClock, MeasureType, Plan, ViewPlan};
+use featuregrid_protocol::plan::{JoinKey, LatenessClock, MeasureType, Plan, ReadingVersion, ViewPlan};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::{key, limits};
 
@@ -11,6 +11,7 @@ use crate::expression::ReferenceValue;
 use crate::field::{self, ReferenceFields, ReferenceTypeError};
 use crate::item::ReferenceItem;
 use crate::json::ReferenceJson;
+use crate::lenient;
 use crate::log::ReferenceRecord;
 use crate::{explode, timestamp, wide};
 
@@ -134,15 +135,20 @@ pub(crate) fn classify(
     if payload.len() > limits::RECORD_BYTES_MAX {
         return refused(ReferenceVerdict::DeadLettered);
     }
-    let Some(json) = ReferenceJson::object(payload) else { return refused(ReferenceVerdict::DeadLettered) };
+    let repaired = (source.reading == ReadingVersion::Two).then(|| lenient::repair_payload(payload));
+    let payload = repaired.as_ref().unwrap_or(payload);
+    let json =
+        ReferenceJson::object(payload).or_else(|| ReferenceJson::parse(repaired.as_ref()?, &["[", "\"{", "\"["]));
+    let Some(json) = json else { return refused(ReferenceVerdict::DeadLettered) };
     let texts =
         source.explode.as_ref().map(|path| explode::rows(&String::from_utf8_lossy(payload), path, source.reading));
     let events = match &texts {
         None => vec![json],
         Some(texts) => texts.iter().map(|text| ReferenceJson::value(text.trim())).collect(),
     };
+    let time = &source.event_timestamp;
     let times: Option<Vec<Timestamp>> =
-        events.iter().map(|json| timestamp::read(&json.at(&source.event_timestamp.path))).collect();
+        events.iter().map(|json| timestamp::by_rules(&lenient::find(json, time), &time.rules, true)).collect();
     let Some(times) = times.filter(|times| times.len() <= limits::RECORD_ROWS_MAX) else {
         return refused(ReferenceVerdict::DeadLettered);
     };
@@ -165,7 +171,7 @@ pub(crate) fn classify(
     for (number, (json, &ts)) in events.iter().zip(&times).enumerate() {
         let fields = ReferenceFields::new(source, json);
         let at = ReferencePlace { partition, offset: record.offset, row: number };
-        let id = source.event_id.as_ref().map_or(Ok(None), |id| field::id(&json.at(&id.path)));
+        let id = source.event_id.as_ref().map_or(Ok(None), |id| field::id(json, id));
         // An id outside the rows identifies a row together with its number.
         let id = id.map(|id| id.map(|id| (id, is_id_shared.then_some(number))));
         for view in plan.views.iter().filter(|view| view.source == partition.source()) {
@@ -205,7 +211,7 @@ fn row(
     for (_, key) in &view.keys {
         // A null key is as unusable as one of a wrong type.
         let part = match key {
-            JoinKey::Field(slot) => fields.key_part(*slot)?.ok_or(ReferenceTypeError)?.to_owned(),
+            JoinKey::Field(slot) => fields.key_part(*slot)?.ok_or(ReferenceTypeError)?,
             JoinKey::Computed(expression) => match fields.evaluate(expression, ts)? {
                 ReferenceValue::Text(text) => text,
                 ReferenceValue::Number(number) => number.to_string(),
@@ -222,15 +228,22 @@ fn row(
     let id = id.clone()?;
     let mut measures = Vec::new();
     for measure in &view.measures {
-        if !holds(&measure.filter)? {
+        let is_included = holds(&measure.filter);
+        if let (Some(filter), Err(ReferenceTypeError)) = (&measure.filter, is_included) {
+            fields.evaluate_ignoring(filter, ts)?;
+            measures.extend(measure.value.as_ref().map(|_| (measure.id, ReferenceInput::Bad)));
+        }
+        if is_included != Ok(true) {
             continue;
         }
         let input = match (&measure.value, &measure.rank) {
             (None, _) => Some(ReferenceInput::Counted),
-            (Some((value, MeasureType::WideDecimals(_))), _) => ReferenceInput::wide(fields.evaluate(value, ts)?),
-            (Some((value, _)), None) => ReferenceInput::of(fields.evaluate(value, ts)?),
+            (Some((value, MeasureType::WideDecimals(_))), _) => {
+                ReferenceInput::wide(fields.evaluate_ignoring(value, ts)?)
+            }
+            (Some((value, _)), None) => ReferenceInput::of(fields.evaluate_ignoring(value, ts)?),
             (Some((value, _)), Some(rank)) => {
-                ReferenceInput::ranked(fields.evaluate(rank, ts)?, fields.evaluate(value, ts)?)
+                ReferenceInput::ranked(fields.evaluate_ignoring(rank, ts)?, fields.evaluate_ignoring(value, ts)?)
             }
         };
         measures.extend(input.map(|input| (measure.id, input)));

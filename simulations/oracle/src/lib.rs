@@ -30,6 +30,7 @@ mod percentile;
 mod decay;
 mod anomaly;
 mod distinct;
+mod lenient;
 mod list;
 mod category;
 mod wide;
@@ -73,7 +74,7 @@ pub enum ReferenceError {
     UnknownIndex(ControlIndex),
     /// Computing values by the default rules instead would report false differences.
     #[error(
-        "the reference implementation reads only names in the payload with `reading: 1` and no other settings; field `{0}` needs more"
+        "the reference implementation does not cover `from`, `zone`, `pattern` and `encoding`; field `{0}` has one of them"
     )]
     UnsupportedField(String),
     /// The plan has no such view.

@@ -1,8 +1,24 @@
 //! Parses event timestamps from JSON, with naive date arithmetic.
 
+use featuregrid_protocol::plan::{FieldRules, ReadingVersion};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use crate::json::ReferenceJson;
+use crate::lenient;
+
+/// Reads a time by the rules of its field. Only the size of an event time tells its unit.
+pub(crate) fn by_rules(json: &ReferenceJson<'_>, rules: &FieldRules, is_event_time: bool) -> Option<Timestamp> {
+    let is_lenient = rules.reading == ReadingVersion::Two;
+    match json {
+        ReferenceJson::Number(text) | ReferenceJson::Text(text)
+            if rules.unit.is_some() || is_lenient && is_event_time =>
+        {
+            lenient::since_1970(text, rules.unit).or_else(|| of_text(text))
+        }
+        ReferenceJson::Number(_) if is_lenient => None,
+        _ => read(json),
+    }
+}
 
 /// Parses RFC 3339 text or whole milliseconds since 1970.
 pub(crate) fn read(json: &ReferenceJson<'_>) -> Option<Timestamp> {
@@ -141,7 +157,7 @@ mod tests {
 
     #[test]
     fn whole_milliseconds() {
-        let number = |text| read(&ReferenceJson::Number(text)).map(|timestamp| timestamp.0);
+        let number = |text: &str| read(&ReferenceJson::Number(text.into())).map(|timestamp| timestamp.0);
         assert_eq!(number("1767268800000"), Some(1_767_268_800_000_000));
         assert_eq!(number("-1"), Some(-1000));
         for none in ["1.0", "1e3", "9223372036854775807", "253402300800000", "99999999999999999999"] {

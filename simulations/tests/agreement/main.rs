@@ -8,6 +8,7 @@ mod boundaries;
 mod drawn_logs;
 mod explode;
 mod expressions;
+mod field_rules;
 mod wide_decimals;
 
 use featuregrid_simulations::windows::case::WindowsCase;

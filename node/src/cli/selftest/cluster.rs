@@ -7,9 +7,7 @@ use anyhow::{Context, bail};
 use featuregrid_lab::load::definitions;
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::wire::v1::{
-    EntityKey, GetFeaturesRequest, GetMembersRequest, GetStatusRequest, PushRequest, Token,
-};
+use featuregrid_protocol::wire::v1::{EntityKey, GetFeaturesRequest, GetMembersRequest, GetStatusRequest, Token};
 use featuregrid_server::clock;
 
 use super::super::members::all_ranges;
@@ -101,8 +99,7 @@ async fn append(address: &str, plan: &Plan, name: &str) -> anyhow::Result<ProbeR
     let Some(source) = plan.sources.iter().find(has_name) else {
         bail!("the cluster has no source `{name}`; available: {}", plan.source_names());
     };
-    let payload = record(source, clock::wall()).to_string().into_bytes();
-    let request = PushRequest { source: name.to_owned(), payload, ..PushRequest::default() };
+    let request = record(source, clock::wall());
     let begin = Instant::now();
     let reply = client::connect(address, Duration::ZERO).await?.push(request).await;
     let reply = reply.map_err(|status| anyhow::anyhow!("appending to {name}: {}", status.message()))?.into_inner();

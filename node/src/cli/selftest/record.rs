@@ -1,23 +1,38 @@
 //! Builds a valid test record, and the key of its entity, from the definition of a source.
 
-use featuregrid_protocol::plan::{FieldKind, FieldPlan, JoinKey, PathStep, SourcePlan, ViewPlan};
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::plan::{FieldKind, FieldPlan, JoinKey, PathStep, RecordPart, SourcePlan, ViewPlan};
+use featuregrid_protocol::time::{Timestamp, civil};
+use featuregrid_protocol::wire::v1::{Header, PushRequest};
 use serde_json::{Map, Value, json};
 
 /// The value of all text fields, and thus the entity's key.
 const NAME: &str = "selftest";
 
 /// A record with a placeholder of the right type in each field. A view's `where` may still filter it out.
-pub(super) fn record(source: &SourcePlan, now: Timestamp) -> Value {
-    let mut record = Value::Object(Map::new());
-    for field in &source.fields {
-        put(&mut record, &field.path, value(field, now));
+pub(super) fn record(source: &SourcePlan, now: Timestamp) -> PushRequest {
+    let mut payload = json!({});
+    let mut key = Value::Null;
+    let mut headers = json!({});
+    let id = source.event_id.iter().map(|field| (field, json!(format!("{NAME}-{}", now.0))));
+    let placeholder = |field| (field, value(field, now));
+    for (field, value) in source.fields.iter().map(placeholder).chain(id).chain([placeholder(&source.event_timestamp)])
+    {
+        match field.from {
+            RecordPart::Payload => put(&mut payload, &field.path, value),
+            RecordPart::Key => put(&mut key, &field.path, value),
+            RecordPart::Headers => put(&mut headers, &field.path, value),
+            RecordPart::Record => {}
+        }
     }
-    if let Some(id) = &source.event_id {
-        put(&mut record, &id.path, json!(format!("{NAME}-{}", now.0)));
+    let bytes = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned).into_bytes();
+    let headers = headers.as_object().into_iter().flatten();
+    PushRequest {
+        source: source.name.clone(),
+        payload: bytes(&payload),
+        key: (!key.is_null()).then(|| bytes(&key)),
+        headers: headers.map(|(name, value)| Header { name: name.clone(), value: Some(bytes(value)) }).collect(),
+        ..PushRequest::default()
     }
-    put(&mut record, &source.event_timestamp.path, json!(now.to_string()));
-    record
 }
 
 /// The parts of the key that such a record has in a view.
@@ -38,18 +53,34 @@ fn value(field: &FieldPlan, now: Timestamp) -> Value {
         None | Some(FieldKind::Text) => json!(NAME),
         Some(FieldKind::Bool) => json!(true),
         Some(FieldKind::Number(_) | FieldKind::WideDecimal(_)) => json!(1),
-        Some(FieldKind::Timestamp) => json!(now.to_string()),
+        Some(FieldKind::Timestamp) => {
+            let zone = field.rules.zone.as_ref().map_or("UTC", |zone| zone.name());
+            let by_pattern = field.rules.pattern.as_ref().and_then(|pattern| civil::format(now, pattern, zone));
+            json!(by_pattern.unwrap_or_else(|| now.to_string()))
+        }
     }
 }
 
-/// Sets the value at a path (outermost name first), creating objects as needed.
+/// Sets the value at a path (outermost name first), creating objects and lists as needed.
 fn put(record: &mut Value, path: &[PathStep], value: Value) {
     let mut place = record;
-    for name in path.iter().filter_map(PathStep::name) {
-        if !place.is_object() {
-            *place = Value::Object(Map::new());
-        }
-        place = &mut place[name];
+    for step in path {
+        place = match step {
+            PathStep::Name(name) => {
+                if !place.is_object() {
+                    *place = Value::Object(Map::new());
+                }
+                &mut place[name.as_str()]
+            }
+            PathStep::Index(index) => {
+                let mut list = place.as_array().cloned().unwrap_or_default();
+                let distance = index.unsigned_abs() as usize;
+                list.resize(list.len().max(distance + 1), Value::Null);
+                let at = if *index < 0 { list.len() - distance } else { distance };
+                *place = Value::Array(list);
+                &mut place[at]
+            }
+        };
     }
     *place = value;
 }
@@ -67,7 +98,7 @@ mod tests {
         let plan = definition::compile(text, "fraud.yaml", None, ControlIndex::default()).unwrap();
         let source = &plan.sources[0];
         let view = &plan.views[0];
-        let record = record(source, Timestamp(0));
+        let record: Value = serde_json::from_slice(&record(source, Timestamp(0)).payload).unwrap();
         assert_eq!(record["payload"]["user_id"], "selftest");
         assert_eq!(record["payload"]["properties"]["amount"], 1);
         assert_eq!(record["metadata"]["timestamp"], Timestamp(0).to_string());

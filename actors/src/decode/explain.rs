@@ -36,7 +36,7 @@ impl RecordDecoder {
                     LatenessClock::AppendTime => (record.log_timestamp, "the timestamp of the record"),
                 };
                 let allowed = source.allowed_lateness;
-                format!("event_timestamp: {time} is {} behind {what}; allowed_lateness is {allowed}", clock - time)
+                format!("event_timestamp: {time} is behind {what}, {clock}; allowed_lateness is {allowed}")
             }
             RecordOutcome::Dead(DeadReason::Future) => format!(
                 "event_timestamp: {time} is ahead of the timestamp of the record, {}; max_skew is {}",
@@ -56,7 +56,7 @@ impl RecordDecoder {
                     rules: FieldRules::of(source.reading),
                     ..FieldPlan::default()
                 };
-                format!("explode: `{}` is missing or empty{}", list.location(), search::advice(&list, None, record))
+                format!("explode: {} is missing or empty{}", list.location(), search::advice(&list, None, record))
             }
             _ if !self.faults().is_empty() => {
                 // The fault that made a view reject the record is the last one of that view.
@@ -73,7 +73,7 @@ impl RecordDecoder {
         let Some(field) = self.source_plan().slots().nth(fault.slot) else { return String::new() };
         match fault.value {
             DecodedField::Missing => {
-                format!("{}: `{}` is missing{}", field.name, field.location(), self.path_advice(field, record))
+                format!("{}: {} is missing{}", field.name, field.location(), self.path_advice(field, record))
             }
             _ => format!("{}: {}", field.name, value::describe(field, fault)),
         }
@@ -93,7 +93,7 @@ impl RecordDecoder {
     #[must_use]
     pub fn explain_unseen(&self, record: &RawRecord<'_>, slot: FieldSlot) -> String {
         let Some(field) = self.source_plan().slots().nth(slot) else { return String::new() };
-        format!("{}: no event has `{}`{}", field.name, field.location(), self.path_advice(field, record))
+        format!("{}: no event has {}{}", field.name, field.location(), self.path_advice(field, record))
     }
 
     /// `None` unless the event time is before 1980.

@@ -55,13 +55,13 @@ impl FieldPlan {
         }
     }
 
-    /// Its place in a record, for messages: `after.total`, `tenant of the headers`.
+    /// Its place in a record, for messages: `after.total`, or `tenant` of the headers.
     #[must_use]
     pub fn location(&self) -> String {
         match (self.from, self.path.as_slice()) {
             (part, []) => format!("the {}", part.name()),
-            (RecordPart::Payload, path) => PathStep::join(path),
-            (part, path) => format!("{} of the {}", PathStep::join(path), part.name()),
+            (RecordPart::Payload, path) => format!("`{}`", PathStep::join(path)),
+            (part, path) => format!("`{}` of the {}", PathStep::join(path), part.name()),
         }
     }
 }

@@ -19,7 +19,7 @@ pub(super) fn describe(field: &FieldPlan, fault: &FieldFault) -> String {
                 "is not UTF-8; a big-endian number needs type: int, encoding: binary".to_owned()
             }
             Some(encoding) => format!("is not valid {}", encoding.name()),
-            None => format!("is not valid JSON, so `{}` cannot be read", field.location()),
+            None => format!("is not valid JSON, so {} cannot be read", field.location()),
         },
         (FaultKind::Key, _) => {
             format!("is no join key, which is a text or number of at most {KEY_PART_BYTES_MAX} bytes")

@@ -32,7 +32,7 @@ fn check_source(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorColl
     let is_same_reading = draft.reading.value == before.reading;
     require_unchanged(draft.reading.at, "reading", &before.reading.name(), is_same_reading, errors);
     if let Some(time) = draft.event_timestamp.as_ref().filter(|_| is_same_reading) {
-        let was = quoted(&before.event_timestamp.location()) + &before.event_timestamp.rules.settings();
+        let was = before.event_timestamp.location() + &before.event_timestamp.rules.settings();
         require_unchanged(time.at, "event_timestamp", &was, time.value == before.event_timestamp, errors);
     }
     let spans = [

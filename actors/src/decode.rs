@@ -32,3 +32,6 @@ pub use headers::{LazyHeaders, RecordHeader, RecordHeaders};
 pub use json::{JsonDecoder, follow_json};
 pub use log_ends::{LogEndHistory, LogEndSample};
 pub use record_decoder::{DeadReason, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
+
+#[cfg(test)]
+mod tests;

@@ -10,6 +10,7 @@ mod digest;
 mod durable;
 mod eval;
 mod explode;
+mod fields;
 mod harness;
 mod kafka;
 mod kills;

@@ -1,0 +1,80 @@
+//! Tests of the settings of fields: their errors, their format level, and their effect on column ids.
+
+use std::collections::BTreeSet;
+
+use super::*;
+
+/// Definitions that sum the field `free`.
+fn with_field(field: &str) -> String {
+    with_features("total: { sum: free, window: 1h }").replace("free: free", &format!("free: {field}"))
+}
+
+fn with_reading_two(text: &str) -> String {
+    text.replace("format: json", "format: json\n    reading: 2")
+}
+
+#[test]
+fn invalid_settings_name_the_remedy() {
+    for (field, want) in [
+        ("{ from: header, path: a }", "did you mean `headers`?"),
+        ("{ from: headers }", "`path` is missing"),
+        ("{ from: record, path: ofset }", "did you mean `offset`?"),
+        ("{ path: a, type: timestamp(sec) }", "write s, ms, us, ns or days"),
+        ("{ path: a, type: int, zone: UTC }", "applies to times"),
+        ("{ path: a, zone: Berlin }", "is not a time zone"),
+        ("{ path: a, pattern: yyyy-MM-dd }", "does not describe a date"),
+        ("{ path: a, pattern: '%F %T' }", "has no offset"),
+        ("{ path: a, encoding: base64 }", "add the type"),
+    ] {
+        let errors = mistakes(&with_field(field), None);
+        assert!(errors[0].contains(want), "{field}: {errors:?}");
+    }
+}
+
+#[test]
+fn each_setting_has_its_own_column_and_needs_level_two() {
+    let column = |text: &str| plan(text).views[0].measures[1].id;
+    let plain = with_field("{ path: a.0, type: int }");
+    assert_eq!(column(&plain), column(&with_field("{ from: payload, path: [a, '0'], type: int, on_error: reject }")));
+    let settings = ["[a, 0]", "[a.0]", "a.0, from: key", "a.0, encoding: hex", "a.0, on_error: ignore"];
+    let texts = settings.map(|settings| plain.replace("a.0", settings));
+    let mut columns = BTreeSet::from([column(&plain)]);
+    for text in texts.into_iter().chain([with_reading_two(&plain)]) {
+        assert!(columns.insert(column(&text)), "{text}");
+        let errors = compile_at_level(&text, "d.yaml", None, ControlIndex(0), FormatLevel::ONE).unwrap_err();
+        assert!(errors.to_string().contains("featuregrid upgrade"), "{errors}");
+    }
+}
+
+#[test]
+fn untyped_number_is_a_warning_and_with_reading_two_an_error() {
+    let text = with_field("a.c");
+    assert!(warnings(&plan(&text))[0].contains("`free: { path: a.c, type: decimal(6) }`"));
+    assert!(mistakes(&with_reading_two(&text), None)[0].contains("`free: { path: a.c, type: decimal(2) }`"));
+    assert!(warnings(&plan(&with_field("{ path: a.c, type: decimal(6) }"))).is_empty());
+}
+
+#[test]
+fn reading_and_the_rules_of_the_event_time_cannot_change() {
+    let text = with_field("{ path: a, type: int }");
+    let running = plan(&text);
+    after(&text.replace(": ts", ": { path: [ts], type: timestamp }"), &running, 1);
+    for changed in [with_reading_two(&text), text.replace(": ts", ": { path: ts, zone: UTC }")] {
+        assert!(mistakes(&changed, Some(&running))[0].contains("cannot change"));
+    }
+}
+
+#[test]
+fn type_of_a_key_decides_which_texts_are_numbers() {
+    let texts = ["7.00", "007", "1.10", "1e3", "u7.0"];
+    for (key, want) in [
+        ("id", ["7", "007", "1.10", "1e3", "u7.0"]),
+        ("{ path: id, type: int }", ["7", "7", "1.1", "1000", "u7.0"]),
+        ("{ path: id, type: text }", texts),
+    ] {
+        let text = with_field("{ path: a, type: int }").replace(": user_id", &format!(": {key}"));
+        for (plan, want) in [(plan(&text), texts), (plan(&with_reading_two(&text)), want)] {
+            assert_eq!(texts.map(|text| plan.read_key(&plan.views[0], 0, text)), want);
+        }
+    }
+}

@@ -1,0 +1,20 @@
+# An empty text stands for a missing amount: the event counts, its amount does not.
+project: cases
+entities:
+  thing: { join_keys: [customer] }
+sources:
+  events:
+    kafka: { topic: orders }
+    format: json
+    reading: 2
+    fields: { customer: customer, amount: { path: amount, type: decimal(2) } }
+    event_timestamp: ts
+feature_views:
+  v:
+    entity: thing
+    source: events
+    features:
+      n:     { count: true, windows: [1h] }
+      spend: { sum: amount, windows: [1h] }
+      mean:  { mean: amount, windows: [1h] }
+      least: { min: amount, windows: [1h] }

@@ -1,0 +1,20 @@
+# Debezium writes a NUMERIC without a declared scale as an object: 12.5 and -3.00.
+project: cases
+entities:
+  thing: { join_keys: [customer] }
+sources:
+  events:
+    kafka: { topic: orders }
+    format: json
+    reading: 2
+    fields: { customer: customer, amount: { path: amount, type: decimal(2), encoding: base64 } }
+    event_timestamp: ts
+feature_views:
+  v:
+    entity: thing
+    source: events
+    features:
+      n:     { count: true, windows: [1h] }
+      spend: { sum: amount, windows: [1h] }
+      mean:  { mean: amount, windows: [1h] }
+      least: { min: amount, windows: [1h] }

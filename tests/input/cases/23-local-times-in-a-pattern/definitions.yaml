@@ -1,0 +1,19 @@
+# Times of New York on a 12-hour clock. The first is 11:00 UTC, before the window.
+project: cases
+entities:
+  thing: { join_keys: [customer] }
+sources:
+  events:
+    kafka: { topic: orders }
+    format: json
+    fields: { customer: customer, amount: { path: amount, type: decimal(2) } }
+    event_timestamp: ts
+feature_views:
+  v:
+    entity: thing
+    source: events
+    features:
+      n:     { count: true, windows: [1h] }
+      spend: { sum: amount, windows: [1h] }
+      mean:  { mean: amount, windows: [1h] }
+      least: { min: amount, windows: [1h] }

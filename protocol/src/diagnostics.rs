@@ -3,4 +3,5 @@
 
 pub mod errors;
 pub(crate) mod location;
+mod lookalikes;
 pub mod suggest;

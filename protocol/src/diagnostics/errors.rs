@@ -5,7 +5,7 @@ use std::fmt;
 use thiserror::Error;
 
 use super::location::{SourceText, TextLocation};
-use super::suggest;
+use super::{lookalikes, suggest};
 use crate::format_level::FormatLevel;
 use crate::limits;
 
@@ -114,10 +114,19 @@ impl ErrorCollector {
         let list = self.list.into_iter().map(|(at, message)| DefinitionError {
             line: at.line,
             column: at.column,
-            message,
+            message: with_lookalike(message, at.line, source),
             snippet: snippet(source.line(at.line), at.column),
         });
         DefinitionErrors { file: file.to_owned(), list: list.collect(), more: self.more }
+    }
+}
+
+/// Adds a likely cause that the reader cannot see. YAML notices a broken key only in the next line.
+fn with_lookalike(message: String, line: usize, source: &SourceText<'_>) -> String {
+    let previous = (1..line).rev().find(|number| !source.line(*number).trim_ascii().is_empty());
+    match [line].into_iter().chain(previous).find_map(|number| lookalikes::describe(number, source.line(number))) {
+        Some(cause) => format!("{message}; {cause}"),
+        None => message,
     }
 }
 

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-pub use self::diagnosis::{explain_tls_error, probe_tls_failure};
+pub use self::diagnosis::{ProbeFailure, explain_tls_error, is_unknown_service, probe_endpoint, probe_tls_failure};
 pub use self::dial::NodeDialer;
 use self::files::{PemFiles, TlsConfigs};
 pub use self::files::{TlsError, TlsIdentity, TlsSettings};

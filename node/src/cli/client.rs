@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use featuregrid_protocol::wire::v1::RequestColumn;
+use featuregrid_protocol::wire::v1::{GetFeaturesRequest, RequestColumn};
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
-use featuregrid_server::tls::{NodeDialer, TlsContext};
+use featuregrid_server::tls::{NodeDialer, ProbeFailure, TlsContext};
 use featuregrid_server::{config, tls};
 use tonic::transport::{Channel, Endpoint};
 
@@ -44,6 +44,21 @@ pub(super) fn dial() -> anyhow::Result<NodeDialer> {
     Ok(NodeDialer::new(tls.context("cannot load the certificates of `tls`")?))
 }
 
+/// Explains why calls will fail although the port accepts connections.
+async fn explain_wrong_endpoint(channel: &Channel) -> Option<String> {
+    let advice = format!("set --address to the node's --listen, by default {}", super::ADDRESS);
+    match tls::probe_endpoint(channel).await? {
+        ProbeFailure::Tls(why) => Some(why),
+        ProbeFailure::NotHttp2(tls) => Some(format!("{tls}; or it is not a gRPC port: {advice}")),
+        ProbeFailure::NoHealthService => {
+            // A proxy may forward the node's own services alone. An empty read has no effect.
+            let read = FeatureGridClient::new(channel.clone()).get_features(GetFeaturesRequest::default()).await;
+            read.is_err_and(|status| tls::is_unknown_service(&status))
+                .then(|| format!("this is not the gRPC port for clients, but perhaps for peers, Feast or metrics; {advice}"))
+        }
+    }
+}
+
 async fn channel(address: &str, timeout: Duration) -> anyhow::Result<Channel> {
     let dial = dial()?;
     let uri = if address.contains("://") { address.to_owned() } else { format!("http://{address}") };
@@ -53,7 +68,7 @@ async fn channel(address: &str, timeout: Duration) -> anyhow::Result<Channel> {
     let begin = Instant::now();
     loop {
         let error = match dial.connect(&endpoint).await {
-            Ok(channel) => match tls::probe_tls_failure(&channel).await {
+            Ok(channel) => match explain_wrong_endpoint(&channel).await {
                 Some(why) => bail!("{address}: {why}"),
                 None => return Ok(channel),
             },

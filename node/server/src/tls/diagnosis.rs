@@ -1,9 +1,10 @@
-//! Explains TLS failures to users. In the messages, "it" is the remote side.
+//! Explains TLS failures and wrong ports to users. In the messages, "it" is the remote side.
 
 use std::error::Error;
 use std::io;
 
 use tokio_rustls::rustls::{CertificateError, Error as RustlsError};
+use tonic::{Code, Status};
 use tonic::transport::Channel;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
@@ -11,25 +12,53 @@ use tonic_health::pb::health_client::HealthClient;
 /// A plaintext client may see the connection close before the alert arrives, so the probe is repeated.
 const PROBE_ATTEMPTS: usize = 5;
 
+const REQUIRES_TLS: &str = "it requires TLS; set tls.ca (FEATUREGRID_TLS__CA) to its certificate authority";
+
 /// Substrings of errors caused by the remote side's alerts, with their explanations.
 const REMOTE_ALERTS: &[(&str, &str)] = &[
     ("alert: CertificateRequired", "it requires a client certificate; set tls.certificate and tls.key"),
     ("alert: UnknownCA", "it does not trust the authority of our certificate"),
     ("alert: CertificateExpired", "our certificate has expired"),
     // A TLS alert misread as an HTTP/2 frame of a million bytes.
-    ("frame with invalid size", "it requires TLS; set tls.ca (FEATUREGRID_TLS__CA) to its certificate authority"),
+    ("frame with invalid size", REQUIRES_TLS),
 ];
+
+/// Why a health check failed.
+#[derive(Debug)]
+pub enum ProbeFailure {
+    Tls(String),
+    /// The reply is a TLS alert or HTTP/1, which look the same. The text explains the former.
+    NotHttp2(String),
+    NoHealthService,
+}
 
 /// Probes a node and returns an explanation if TLS prevents the call.
 pub async fn probe_tls_failure(node: &Channel) -> Option<String> {
+    match probe_endpoint(node).await? {
+        ProbeFailure::Tls(why) | ProbeFailure::NotHttp2(why) => Some(why),
+        ProbeFailure::NoHealthService => None,
+    }
+}
+
+/// Sends a health check. Returns `None` if it succeeds, or if its failure may be temporary.
+pub async fn probe_endpoint(node: &Channel) -> Option<ProbeFailure> {
     let mut node = HealthClient::new(node.clone());
     for _ in 0..PROBE_ATTEMPTS {
-        let why = explain_tls_error(&node.check(HealthCheckRequest::default()).await.err()?);
-        if why.is_some() {
-            return why;
-        }
+        let status = node.check(HealthCheckRequest::default()).await.err()?;
+        return Some(match explain_tls_error(&status) {
+            Some(why) if why == REQUIRES_TLS => ProbeFailure::NotHttp2(why),
+            Some(why) => ProbeFailure::Tls(why),
+            None if is_unknown_service(&status) => ProbeFailure::NoHealthService,
+            None => continue,
+        });
     }
     None
+}
+
+/// Whether a call reached a server without its service. The body of an HTTP error is misread as a gRPC message.
+#[must_use]
+pub fn is_unknown_service(status: &Status) -> bool {
+    status.code() == Code::Unimplemented || status.message().contains("invalid compression flag")
 }
 
 /// An explanation of an error, if TLS caused it.

@@ -2,6 +2,7 @@
 //!
 //! - `queries`: the reads that the spine requests.
 //! - `history`: decodes the records of all partitions, in offset order.
+//! - `unsorted`: finds duplicates among records that are not in order of arrival.
 //! - `rows`, `visibility`: the retained rows, and the partition positions visible to each query.
 //! - `replay`: replays one entity at a time through a shard and evaluates its queries.
 //!
@@ -12,8 +13,9 @@
 mod history;
 mod queries;
 mod rows;
+mod unsorted;
 mod visibility;
 mod replay;
 
-pub use history::{TrainingHistory, TrainingHistoryError};
+pub use history::{EventOrder, TrainingHistory, TrainingHistoryError};
 pub use queries::{QueryHandler, TrainingMode, TrainingQueries, VisibilityCutoff};

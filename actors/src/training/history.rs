@@ -12,6 +12,7 @@ use thiserror::Error;
 
 use super::queries::{TrainingMode, TrainingQueries};
 use super::rows::{RetainedRow, RetainedRows};
+use super::unsorted::{EarliestIds, IdOccurrence};
 use super::visibility::{VisibilityCheckpoints, VisiblePosition};
 use crate::decode::{ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
 use crate::dedup::{DedupHorizon, KnownIds};
@@ -53,12 +54,23 @@ pub enum TrainingHistoryError {
         /// The largest offset that a token names.
         offset: Offset,
     },
+    #[error("`--order time` ignores when events arrived, which `--known as-known` needs; use `--known as-happened`")]
+    ArrivalUnknown,
     /// The memory budget is exceeded.
     #[error("the events of the requested keys need more than {budget} bytes; request fewer keys at a time")]
     TooLarge {
         /// In bytes.
         budget: usize,
     },
+}
+
+/// What the order of records means.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EventOrder {
+    /// They arrived in this order, which determines late records and duplicates.
+    Arrival,
+    /// Nothing: they count as sorted by event time. None is late, and of those with one id, the earliest counts.
+    Time,
 }
 
 #[derive(Debug)]
@@ -74,7 +86,15 @@ pub struct TrainingHistory {
     pub(super) queries: TrainingQueries,
     pub(super) visibility_times: Arc<[Timestamp]>,
     partitions: BTreeMap<PartitionId, HistoryPartition>,
+    order: EventOrder,
     known: KnownIds,
+    earliest: EarliestIds,
+    /// Remainder and divisor of the key hashes whose duplicates are counted even if they are not queried.
+    counted_keys: Option<(u64, u64)>,
+    /// For each view, the key of one row.
+    sample_keys: BTreeMap<u16, Vec<u8>>,
+    /// For each view, whether a queried key had a row.
+    matched_views: Vec<bool>,
     rows: RetainedRows,
     /// Reused buffer: the entity of each row of the current chunk.
     found: Vec<Option<u32>>,
@@ -90,9 +110,14 @@ impl TrainingHistory {
             visibility_times: queries.visibility_times().into(),
             rows: RetainedRows::new(queries.entities.len()),
             found: Vec::new(),
+            matched_views: vec![false; queries.plan.views.len()],
             queries,
             partitions: BTreeMap::new(),
+            order: EventOrder::Arrival,
             known: KnownIds::default(),
+            earliest: EarliestIds::default(),
+            counted_keys: None,
+            sample_keys: BTreeMap::new(),
             duplicates: 0,
             budget,
         }
@@ -101,6 +126,36 @@ impl TrainingHistory {
     #[must_use]
     pub fn queries(&self) -> &TrainingQueries {
         &self.queries
+    }
+
+    /// Also counts the duplicates of keys that are not queried, if their hash modulo `parts` is `part`.
+    pub fn count_all_duplicates(&mut self, part: u64, parts: u64) {
+        self.counted_keys = Some((part, parts));
+    }
+
+    /// Sets the order of the records that follow. The default is [`EventOrder::Arrival`].
+    ///
+    /// # Errors
+    /// [`TrainingHistoryError::ArrivalUnknown`] and [`TrainingHistoryError::TooLarge`].
+    pub fn set_order(&mut self, order: EventOrder) -> Result<(), TrainingHistoryError> {
+        if order == EventOrder::Time && self.queries.known == TrainingMode::AsKnown {
+            return Err(TrainingHistoryError::ArrivalUnknown);
+        }
+        if order != self.order {
+            self.flush_all()?;
+            self.order = order;
+        }
+        Ok(())
+    }
+
+    #[must_use]
+    pub fn order(&self) -> EventOrder {
+        self.order
+    }
+
+    #[must_use]
+    pub fn decoder(&self, partition: PartitionId) -> Option<&RecordDecoder> {
+        self.partitions.get(&partition).map(|partition| &partition.interpreter)
     }
 
     /// Registers a partition, so that tokens may name it even if it has no records.
@@ -122,7 +177,8 @@ impl TrainingHistory {
         record: &RawRecord<'_>,
         applied_at: Option<Timestamp>,
     ) -> Result<RecordOutcome, TrainingHistoryError> {
-        self.read(partition, record.offset, applied_at, |interpreter| interpreter.record(record))
+        let record = RawRecord { admit: record.admit || self.order == EventOrder::Time, ..*record };
+        self.read(partition, record.offset, applied_at, |interpreter| interpreter.record(&record))
     }
 
     /// Like [`TrainingHistory::record`], for an already parsed record.
@@ -135,7 +191,8 @@ impl TrainingHistory {
         event: &ParsedRecord<'_>,
         applied_at: Option<Timestamp>,
     ) -> Result<RecordOutcome, TrainingHistoryError> {
-        self.read(partition, event.offset, applied_at, |interpreter| interpreter.event(event))
+        let event = ParsedRecord { admit: event.admit || self.order == EventOrder::Time, ..*event };
+        self.read(partition, event.offset, applied_at, |interpreter| interpreter.event(&event))
     }
 
     /// The offset after the last record of a partition.
@@ -194,13 +251,29 @@ impl TrainingHistory {
         let Some(partition) = self.partitions.get_mut(&id) else { return Ok(()) };
         let Some(chunk) = partition.interpreter.cut() else { return Ok(()) };
         self.queries.find_all(&chunk.rows, &mut self.found);
+        for row in chunk.rows.iter().take(self.queries.plan.views.len()) {
+            self.sample_keys.entry(row.head.view).or_insert_with(|| row.key.to_vec());
+        }
         for (row, found) in chunk.rows.iter().zip(&self.found) {
-            let Some(entity) = *found else { continue };
-            let view = self.queries.plan.views[usize::from(row.head.view)].id;
-            if !self.known.admit(id, view, &row, partition.known_for) {
-                self.duplicates += 1;
+            if found.is_none() && self.counted_keys.is_none_or(|(part, parts)| row.head.hash.0 % parts != part) {
                 continue;
             }
+            let view = self.queries.plan.views[usize::from(row.head.view)].id;
+            let occurrence = match self.order {
+                EventOrder::Arrival if self.known.admit(id, view, &row, partition.known_for) => IdOccurrence::First,
+                EventOrder::Arrival => IdOccurrence::Duplicate,
+                EventOrder::Time => {
+                    self.earliest.insert(id, &row, found.map_or(0, |entity| self.rows.next_index(entity)))
+                }
+            };
+            self.duplicates += u64::from(occurrence != IdOccurrence::First);
+            let Some(entity) = *found else { continue };
+            match occurrence {
+                IdOccurrence::First => {}
+                IdOccurrence::Duplicate => continue,
+                IdOccurrence::Replaces(index) => self.rows.discard(entity, index),
+            }
+            self.matched_views[usize::from(row.head.view)] = true;
             let RowHead { ts, place, present, bad, .. } = *row.head;
             self.rows.push(RetainedRow::new(id, entity, ts, place, (present, bad)), row.numbers, row.texts);
         }
@@ -208,18 +281,20 @@ impl TrainingHistory {
         self.check_budget()
     }
 
+    fn flush_all(&mut self) -> Result<(), TrainingHistoryError> {
+        let ids: Vec<PartitionId> = self.partitions.keys().copied().collect();
+        ids.into_iter().try_for_each(|id| self.flush(id))
+    }
+
     fn check_budget(&self) -> Result<(), TrainingHistoryError> {
         let checkpoints: usize = self.partitions.values().map(|partition| partition.checkpoints.bytes()).sum();
-        let bytes = self.queries.bytes() + checkpoints + self.rows.bytes() + self.known.bytes();
+        let bytes = self.queries.bytes() + checkpoints + self.rows.bytes() + self.known.bytes() + self.earliest.bytes();
         if bytes > self.budget { Err(TrainingHistoryError::TooLarge { budget: self.budget }) } else { Ok(()) }
     }
 
     /// Flushes all partitions and resolves the remaining checkpoints. No record may follow.
     pub(super) fn finish(&mut self) -> Result<(), TrainingHistoryError> {
-        let ids: Vec<PartitionId> = self.partitions.keys().copied().collect();
-        for id in ids {
-            self.flush(id)?;
-        }
+        self.flush_all()?;
         for partition in self.partitions.values_mut() {
             let position = partition.interpreter.position();
             partition.checkpoints.finish(VisiblePosition { next: position.next, max: position.max });
@@ -247,6 +322,18 @@ impl TrainingHistory {
     #[must_use]
     pub fn rows(&self) -> usize {
         self.rows.len()
+    }
+
+    /// Whether a queried key has an event of the view. Final after the queries were evaluated.
+    #[must_use]
+    pub fn has_match(&self, view: usize) -> bool {
+        self.matched_views[view]
+    }
+
+    /// The key of some event of the view, if one was sampled.
+    #[must_use]
+    pub fn sample_key(&self, view: usize) -> Option<&[u8]> {
+        self.sample_keys.get(&(view as u16)).map(Vec::as_slice)
     }
 
     /// The number of duplicate rows of the requested entities.

@@ -130,6 +130,11 @@ impl TrainingQueries {
     }
 
     #[must_use]
+    pub fn mode(&self) -> TrainingMode {
+        self.known
+    }
+
+    #[must_use]
     pub fn len(&self) -> usize {
         self.list.len()
     }

@@ -57,6 +57,7 @@ pub(super) struct RetainedRows {
     /// Entities of each bucket; the last may have fewer.
     entities_per_bucket: usize,
     len: usize,
+    discarded: usize,
     numbers: usize,
     text_bytes: usize,
 }
@@ -70,7 +71,7 @@ impl RetainedRows {
             len: 0,
         };
         let buckets = (0..entities).step_by(entities_per_bucket).map(bucket).collect();
-        Self { buckets, entities_per_bucket, len: 0, numbers: 0, text_bytes: 0 }
+        Self { buckets, entities_per_bucket, len: 0, discarded: 0, numbers: 0, text_bytes: 0 }
     }
 
     pub(super) fn push(&mut self, held: RetainedRow, numbers: &[i64], texts: PackedTexts<'_>) {
@@ -100,8 +101,20 @@ impl RetainedRows {
         self.text_bytes += texts.packed().len();
     }
 
+    /// The index that the entity's next row gets in its bucket.
+    pub(super) fn next_index(&self, entity: u32) -> usize {
+        self.buckets[entity as usize / self.entities_per_bucket].len
+    }
+
+    /// Moves a row past every evaluation time, so that a replay in order of time never reaches it.
+    pub(super) fn discard(&mut self, entity: u32, index: usize) {
+        let bucket = &mut self.buckets[entity as usize / self.entities_per_bucket];
+        bucket.chunks[index / CHUNK_ROWS].held[index % CHUNK_ROWS].ts = Timestamp::MAX;
+        self.discarded += 1;
+    }
+
     pub(super) fn len(&self) -> usize {
-        self.len
+        self.len - self.discarded
     }
 
     /// Memory use, including the sort indexes.

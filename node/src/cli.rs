@@ -15,6 +15,7 @@ mod demo;
 mod dlq;
 mod doctor;
 mod eval;
+mod event_files;
 mod feast;
 mod get;
 mod load;

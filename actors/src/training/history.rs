@@ -24,7 +24,7 @@ pub enum TrainingHistoryError {
     #[error("{0} does not belong to a source of the definitions; leave it out")]
     UnknownSource(PartitionId),
     /// Records of a partition must come in the order of the log.
-    #[error("{partition}: offset {offset} follows {next_less_one}; sort the records of each partition by offset, without duplicates", next_less_one = next.saturating_sub(1))]
+    #[error("{partition}: offset {offset} follows {next_less_one}; sort the records of each partition by offset, without duplicates, or add `--order time`", next_less_one = next.saturating_sub(1))]
     OutOfOrder {
         partition: PartitionId,
         offset: Offset,
@@ -146,11 +146,6 @@ impl TrainingHistory {
             self.order = order;
         }
         Ok(())
-    }
-
-    #[must_use]
-    pub fn order(&self) -> EventOrder {
-        self.order
     }
 
     #[must_use]

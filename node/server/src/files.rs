@@ -66,7 +66,7 @@ pub fn lines(path: &Path) -> anyhow::Result<impl Iterator<Item = anyhow::Result<
 }
 
 /// The next line without its terminator; `None` at the end of the file.
-fn line(file: &mut impl BufRead) -> anyhow::Result<Option<String>> {
+pub(crate) fn line(file: &mut impl BufRead) -> anyhow::Result<Option<String>> {
     let mut line = Vec::new();
     if file.take(FILE_LINE_BYTES_MAX as u64 + 1).read_until(b'\n', &mut line)? == 0 {
         return Ok(None);

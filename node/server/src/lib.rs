@@ -12,6 +12,7 @@
 //! | [`ingest`] | Kafka and the embedded log, partition readers, dead letters, start offsets |
 //! | [`routing`] | finds the shard or the node for each key of a read |
 //! | [`state`] | plans and progress, shared between tasks |
+//! | `input` | rows of JSON, CSV and Parquet files |
 //! | [`object_store`], [`disk`] | S3 or a folder; the data folder |
 //! | [`telemetry`], [`tls`], [`convert`] | metrics, logs and traces; certificates; values as JSON and protobuf |
 
@@ -28,6 +29,7 @@ pub mod files;
 pub mod history;
 pub mod http_client;
 pub mod ingest;
+mod input;
 pub mod listening;
 pub mod node;
 pub mod object_store;

@@ -1,12 +1,11 @@
 //! Builds training sets from files: takes a spine and events, and returns the spine with feature values. The values are
 //! computed by `actors`, with the code that serves reads.
 //!
-//! Parts: [`spine`] and [`events`] read the input (JSONL or Parquet), [`results`] holds the values, [`table`] writes
+//! Parts: [`spine`] and [`events`] read the input, [`results`] holds the values, [`table`] writes
 //! the output, [`compare`] checks it against served values. [`completeness`] and [`versions`] check the spine against
-//! the event history, and [`progress`] counts the work.
+//! the event history, [`progress`] counts the work, and `warnings` points out suspicious input.
 
 pub mod results;
-mod columnar;
 pub mod compare;
 pub mod completeness;
 pub mod events;
@@ -14,14 +13,14 @@ pub mod progress;
 pub mod spine;
 pub mod table;
 pub mod versions;
+mod warnings;
 
-use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use featuregrid_actors::shard::ViewReading;
 use featuregrid_actors::training::{
-    QueryHandler, TrainingHistory, TrainingHistoryError, TrainingMode, TrainingQueries,
+    EventOrder, QueryHandler, TrainingHistory, TrainingHistoryError, TrainingMode, TrainingQueries,
 };
 use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::limits::{KEY_PART_BYTES_MAX, TRAINING_PARTS_MAX};
@@ -29,16 +28,11 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_protocol::request::TypedRequestColumns;
 
-use self::events::EventInput;
+use self::events::{EventFindings, EventInput, EventSink};
 use self::progress::TrainingProgress;
 use self::results::TrainingResults;
 use self::spine::Spine;
-
-/// Whether the file name ends in `.parquet`. All other files are JSON lines.
-#[must_use]
-pub fn is_parquet(path: &Path) -> bool {
-    path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("parquet"))
-}
+use self::warnings::KeyMatches;
 
 /// A spine with its feature values.
 #[derive(Debug)]
@@ -53,12 +47,16 @@ pub struct TrainingSet {
     pub duplicate: u64,
     /// The number of passes over the events, each for a different part of the keys.
     pub parts: u64,
+    /// Why records did not count, and what else suggests a mistake in the input.
+    pub warnings: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub struct TrainingOptions {
     /// Which events count.
     pub known: TrainingMode,
+    /// By default, tables without offsets count as sorted by time, unless the mode needs their arrival.
+    pub order: Option<EventOrder>,
     /// The approximate limit in bytes for the spine, its values and the events of one part of its keys.
     pub memory: usize,
 }
@@ -69,7 +67,8 @@ pub struct TrainingOptions {
 /// are read in several passes, each for a different part of the keys.
 ///
 /// # Errors
-/// A file cannot be read, a row is invalid (the error names file, row and column), or memory does not suffice.
+/// A file cannot be read, a row is invalid (the error names file, row and column), no record of the files can be used,
+/// or memory does not suffice.
 pub fn build(
     plan: &Arc<Plan>,
     spine: Spine,
@@ -87,68 +86,124 @@ pub fn build_with_progress(
     options: TrainingOptions,
     progress: &TrainingProgress,
 ) -> anyhow::Result<TrainingSet> {
-    let held = spine.bytes().saturating_add(TrainingResults::bytes(plan, &spine));
-    let Some(left) = options.memory.checked_sub(held).filter(|left| *left > 0) else {
-        bail!(
-            "{}: its {} rows and their values need {held} of {} bytes; split it, or increase --memory",
-            spine.path().display(),
-            spine.rows.len(),
-            options.memory
-        )
-    };
-    let mut answers = TrainingResults::new(plan, &spine);
-    let mut parts = 1;
-    loop {
-        match evaluate_parts(plan, &spine, events, (options.known, left), parts, &mut answers, progress) {
-            Ok((counters, applied, duplicate)) => {
-                answers.arrange();
-                answers.check().with_context(|| spine.path().display().to_string())?;
-                return Ok(TrainingSet { spine, answers, counters, applied, duplicate, parts });
+    let set = TrainingJob { plan, events, options, progress, counts_all_keys: false }.run(spine)?;
+    set.answers.check().with_context(|| set.spine.path().display().to_string())?;
+    Ok(set)
+}
+
+/// Like [`build`], for `eval`: values need not fit the columns of a table, and the duplicates of all keys are counted.
+pub fn evaluate(
+    plan: &Arc<Plan>,
+    spine: Spine,
+    events: &[EventInput],
+    options: TrainingOptions,
+) -> anyhow::Result<TrainingSet> {
+    TrainingJob { plan, events, options, progress: &TrainingProgress::default(), counts_all_keys: true }.run(spine)
+}
+
+struct TrainingJob<'a> {
+    plan: &'a Arc<Plan>,
+    events: &'a [EventInput],
+    options: TrainingOptions,
+    progress: &'a TrainingProgress,
+    counts_all_keys: bool,
+}
+
+/// What the passes over the events found, apart from the values.
+#[derive(Default)]
+struct PassTotals {
+    counters: PartitionCounters,
+    applied: usize,
+    duplicate: u64,
+    findings: EventFindings,
+    matches: KeyMatches,
+}
+
+impl TrainingJob<'_> {
+    fn run(&self, spine: Spine) -> anyhow::Result<TrainingSet> {
+        let held = spine.bytes().saturating_add(TrainingResults::bytes(self.plan, &spine));
+        let Some(left) = self.options.memory.checked_sub(held).filter(|left| *left > 0) else {
+            bail!(
+                "{}: its {} rows and their values need {held} of {} bytes; split it, or increase --memory",
+                spine.path().display(),
+                spine.rows.len(),
+                self.options.memory
+            )
+        };
+        let mut parts = 1;
+        loop {
+            let mut answers = TrainingResults::new(self.plan, &spine);
+            let error = match self.evaluate_parts(&spine, left, parts, &mut answers) {
+                Ok(totals) => {
+                    answers.arrange();
+                    let warnings = self.review(&spine, &totals)?;
+                    let PassTotals { counters, applied, duplicate, .. } = totals;
+                    return Ok(TrainingSet { spine, answers, counters, applied, duplicate, parts, warnings });
+                }
+                Err(error) => error,
+            };
+            if !matches!(error.downcast_ref(), Some(TrainingHistoryError::TooLarge { .. })) {
+                return Err(error);
             }
-            Err(error) if parts < TRAINING_PARTS_MAX && is_too_large(&error) => {
-                // Discard the results of completed parts.
-                answers = TrainingResults::new(plan, &spine);
-                parts *= 2;
+            if self.events.iter().any(|events| events.is_pipe(self.plan)) {
+                return Err(error.context("a pipe cannot be read twice; save it as a file, or increase --memory"));
             }
-            Err(error) if is_too_large(&error) => {
+            if parts >= TRAINING_PARTS_MAX {
                 let parts = format!("one of {parts} parts of the keys is too large");
                 return Err(error.context(parts + "; split the spine, or increase --memory"));
             }
-            Err(error) => return Err(error),
+            parts *= 2;
         }
     }
-}
 
-fn is_too_large(error: &anyhow::Error) -> bool {
-    matches!(error.downcast_ref(), Some(TrainingHistoryError::TooLarge { .. }))
-}
-
-/// Reads the events once per part of the keys. Returns the record counters, and the numbers of rows and duplicates of
-/// the requested keys.
-fn evaluate_parts(
-    plan: &Arc<Plan>,
-    spine: &Spine,
-    events: &[EventInput],
-    (known, memory): (TrainingMode, usize),
-    parts: u64,
-    answers: &mut TrainingResults,
-    progress: &TrainingProgress,
-) -> anyhow::Result<(PartitionCounters, usize, u64)> {
-    let mut counters = PartitionCounters::default();
-    let mut applied = 0;
-    let mut duplicate = 0;
-    for part in 0..parts {
-        let (queries, places) = build_queries(plan, spine, known, |hash| hash % parts == part)?;
-        let mut history = TrainingHistory::new(queries, memory);
-        progress.evaluated.set(0);
-        progress.queries.set(places.len() as u64);
-        events::read(plan, events, &mut history, progress)?;
-        history.evaluate(SpineQueries { plan, spine, places: &places, answers, progress })?;
-        counters = history.counters();
-        applied += history.rows();
-        duplicate += history.duplicates();
+    /// Reads the events for each part of the keys.
+    fn evaluate_parts(
+        &self,
+        spine: &Spine,
+        memory: usize,
+        parts: u64,
+        answers: &mut TrainingResults,
+    ) -> anyhow::Result<PassTotals> {
+        let Self { plan, progress, options: TrainingOptions { known, order, .. }, .. } = *self;
+        let mut totals = PassTotals::default();
+        for part in 0..parts {
+            let (queries, places) = build_queries(plan, spine, known, |hash| hash % parts == part)?;
+            let mut history = TrainingHistory::new(queries, memory);
+            if self.counts_all_keys {
+                history.count_all_duplicates(part, parts);
+            }
+            progress.evaluated.set(0);
+            progress.queries.set(places.len() as u64);
+            // Every pass decodes all records, so the findings and counters of the last one are complete.
+            totals.findings = EventFindings::default();
+            let findings = &mut totals.findings;
+            events::read(self.events, &mut EventSink { plan, history: &mut history, order, progress, findings })?;
+            history.evaluate(SpineQueries { plan, spine, places: &places, answers, progress })?;
+            totals.counters = history.counters();
+            totals.applied += history.rows();
+            totals.duplicate += history.duplicates();
+            totals.matches.add(plan, &history);
+        }
+        Ok(totals)
     }
-    Ok((counters, applied, duplicate))
+
+    /// Returns the warnings, or fails if the files are unusable. An event history is never refused: it was served.
+    fn review(&self, spine: &Spine, totals: &PassTotals) -> anyhow::Result<Vec<String>> {
+        let EventFindings { records, files } = &totals.findings;
+        let mut lines: Vec<String> = files.iter().map(|(warning, file)| format!("{file}: {warning}")).collect();
+        lines.extend(records.lines());
+        let has_files = self.events.iter().any(|events| matches!(events, EventInput::File(_)));
+        if let Some(failure) = records.failure().filter(|_| has_files) {
+            lines.push(failure);
+            bail!(lines.join("\n"));
+        }
+        lines.extend(warnings::about_counts(&totals.counters));
+        lines.extend(warnings::about_times(spine));
+        if totals.counters.records > 0 {
+            lines.extend(totals.matches.warnings(self.plan, spine));
+        }
+        Ok(lines)
+    }
 }
 
 /// Maps each query to its spine row and view.
@@ -192,8 +247,8 @@ fn build_queries(
             let Some((as_of, cutoff)) = row.query(*view) else { continue };
             bytes.clear();
             let mut is_whole = true;
-            for column in columns {
-                let Some(part) = spine.key(*column, number)? else {
+            for (at, column) in columns.iter().enumerate() {
+                let Some(part) = spine.key(plan, &plan.views[*view], at, *column, number)? else {
                     is_whole = false;
                     break;
                 };
@@ -204,7 +259,7 @@ fn build_queries(
                         spine.location(number)
                     );
                 }
-                key::encode([part.as_ref()], &mut bytes);
+                key::encode([part.as_str()], &mut bytes);
             }
             has_view |= is_whole;
             if is_whole && is_of_part(KeyHash::of(&bytes).0) {

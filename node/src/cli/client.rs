@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use featuregrid_protocol::wire::v1::{GetFeaturesRequest, RequestColumn};
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
+use featuregrid_protocol::wire::v1::{GetFeaturesRequest, RequestColumn};
 use featuregrid_server::tls::{NodeDialer, ProbeFailure, TlsContext};
 use featuregrid_server::{config, tls};
 use tonic::transport::{Channel, Endpoint};
@@ -53,8 +53,9 @@ async fn explain_wrong_endpoint(channel: &Channel) -> Option<String> {
         ProbeFailure::NoHealthService => {
             // A proxy may forward the node's own services alone. An empty read has no effect.
             let read = FeatureGridClient::new(channel.clone()).get_features(GetFeaturesRequest::default()).await;
-            read.is_err_and(|status| tls::is_unknown_service(&status))
-                .then(|| format!("this is not the gRPC port for clients, but perhaps for peers, Feast or metrics; {advice}"))
+            read.is_err_and(|status| tls::is_unknown_service(&status)).then(|| {
+                format!("this is not the gRPC port for clients, but perhaps for peers, Feast or metrics; {advice}")
+            })
         }
     }
 }

@@ -15,12 +15,13 @@ use featuregrid_server::history::HistoryReader;
 use featuregrid_server::training::compare::{TrainingComparison, compare};
 use featuregrid_server::training::events::EventInput;
 use featuregrid_server::training::spine::Spine;
-use featuregrid_server::training::{TrainingOptions, TrainingSet, build_with_progress, table};
+use featuregrid_server::training::{TrainingSet, build_with_progress, table};
 use serde_json::json;
 
 use self::history_checks::{HistoryCheckArguments, HistoryFindings};
 use self::parent::{ParentProcessArguments, error_report};
 use super::ReportFormat;
+use super::event_files::{EventFileArguments, print_warnings};
 use super::output::say;
 
 /// `featuregrid training-set`
@@ -28,13 +29,13 @@ use super::output::say;
 pub(super) struct TrainingSetArguments {
     /// Definitions file (YAML).
     definitions: PathBuf,
-    /// Event files (Parquet or JSON lines), or the object store of a cluster with its event history.
+    /// Event files (JSON, CSV or Parquet) or folders, or the object store of a cluster with its event history.
     ///
     /// With several sources write SOURCE=FILE. An object store is s3://BUCKET/PREFIX or file:///FOLDER and has the
     /// events of all sources.
     #[arg(long, required = true, num_args = 1..)]
     events: Vec<String>,
-    /// Spine: a file with the entities and times to compute features for (Parquet or JSON lines).
+    /// Spine: a file or folder with the entities and times to compute features for.
     ///
     /// Columns are the join keys, `as_of`, optionally `tokens`, `token` or `known_at`, request values, and any others,
     /// which are copied.
@@ -42,18 +43,15 @@ pub(super) struct TrainingSetArguments {
     spine: PathBuf,
     /// File to write: the rows of the spine with their features.
     ///
-    /// Parquet if its name ends in `.parquet`, else JSON lines. Note that `-o json` writes a file called `json`; for a
-    /// result in JSON on stdout use `--report json`.
+    /// Its ending selects the format: .parquet, .csv, .tsv or .jsonl. Note that `-o json` writes JSON lines to a file
+    /// called `json`; for a result in JSON on stdout use `--report json`.
     #[arg(short, long)]
     output: PathBuf,
     /// Events that count.
     #[arg(long, value_enum, default_value = "as-known")]
     known: KnownArgument,
-    /// Memory to use, for example 8GiB [default: half of the memory].
-    ///
-    /// If the events of all keys do not fit, the files are read several times, each time for another part of the keys.
-    #[arg(long, value_parser = featuregrid_server::config::size)]
-    memory: Option<usize>,
+    #[command(flatten)]
+    files: EventFileArguments,
     /// Compare every value, status and flag with served ones (JSON lines in the order of the spine).
     #[arg(long)]
     compare: Option<PathBuf>,
@@ -85,16 +83,17 @@ pub(super) fn run(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCode> 
 fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCode> {
     let progress = arguments.parent.start()?;
     let plan = Arc::new(files::plan(&arguments.definitions)?);
-    let memory = super::memory_budget(arguments.memory);
-    let spine = Spine::read(&arguments.spine, &plan, memory)?;
-    table::check(&plan, &spine, &arguments.output)?;
     let known = match arguments.known {
         KnownArgument::AsKnown => TrainingMode::AsKnown,
         KnownArgument::AsHappened => TrainingMode::AsHappened,
     };
+    let options = arguments.files.options(known);
+    let spine = Spine::read(&arguments.spine, &plan, options.memory)?;
+    table::check(&plan, &spine, &arguments.output)?;
     let events = arguments.events.iter().map(|given| events(given)).collect::<anyhow::Result<Vec<_>>>()?;
     let findings = arguments.history.check(&plan, &spine, &events, known)?;
-    let set = build_with_progress(&plan, spine, &events, TrainingOptions { known, memory }, &progress)?;
+    let set = build_with_progress(&plan, spine, &events, options, &progress)?;
+    print_warnings(&set);
     table::write(&set, &arguments.output)?;
     let found = arguments.compare.as_deref().map(|path| compare(&set, path)).transpose()?;
     print(arguments.report, &set, found.as_ref(), findings.as_ref());
@@ -138,7 +137,7 @@ fn print(
     let mut result = json!({
         "rows": answers.rows(), "results": answers.columns.len(), "records": records, "late": late,
         "dead_lettered": dead_lettered, "tombstones": tombstones, "unmatched": unmatched, "routed": routed,
-        "applied": applied, "duplicate": duplicate, "parts": parts,
+        "applied": applied, "duplicate": duplicate, "parts": parts, "warnings": set.warnings,
     });
     if let Some(found) = found {
         result["compared"] = found.compared.into();

@@ -53,7 +53,12 @@ pub fn training(plan: &Arc<Plan>, events: u64, rows: u64) -> anyhow::Result<[(&'
         let memory = usize::MAX;
         let given = [EventInput::File(path("events.parquet").display().to_string())];
         let (set, built) = cpu_timed(|| {
-            build(plan, Spine::read(&path("spine.parquet"), plan, memory)?, &given, TrainingOptions { known, memory })
+            build(
+                plan,
+                Spine::read(&path("spine.parquet"), plan, memory)?,
+                &given,
+                TrainingOptions { known, order: None, memory },
+            )
         })?;
         let written = cpu_timed(|| table::write(&set, &path("table.parquet")))?.1;
         Ok(TrainingBenchReport { whole: built + written, written, decoded })

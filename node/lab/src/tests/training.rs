@@ -64,7 +64,7 @@ fn plan() -> Arc<Plan> {
 }
 
 fn all(known: TrainingMode) -> TrainingOptions {
-    TrainingOptions { known, memory: usize::MAX }
+    TrainingOptions { known, order: None, memory: usize::MAX }
 }
 
 fn built(spine: &Path, events: &Path, known: TrainingMode) -> anyhow::Result<TrainingSet> {
@@ -116,7 +116,8 @@ fn column_events_equal_payload_events() {
     let mut answers = TrainingResults::new(&plan, &columns);
     answers.arrange();
     let counters = PartitionCounters::default();
-    let table = TrainingSet { spine: columns, answers, counters, applied: 0, duplicate: 0, parts: 1 };
+    let table =
+        TrainingSet { spine: columns, answers, counters, applied: 0, duplicate: 0, parts: 1, warnings: Vec::new() };
     table::write(&table, &files.path("events.parquet")).unwrap();
     let got = built(&files.path("spine.parquet"), &files.path("events.parquet"), TrainingMode::AsHappened).unwrap();
     table::write(&want, &files.path("want.jsonl")).unwrap();
@@ -138,7 +139,7 @@ fn training_reproduces_values_served_across_crashes() {
         assert!(found.compared > 50_000);
         // In less memory, the events are read part by part.
         let held = spine().bytes() + TrainingResults::bytes(&run.plan, &whole.spine);
-        let memory = |left| TrainingOptions { known, memory: held + left };
+        let memory = |left| TrainingOptions { known, order: None, memory: held + left };
         let parts = build(&run.plan, spine(), &events, memory(600_000)).unwrap();
         assert!(parts.parts > 1, "{}", parts.parts);
         assert_eq!(compare(&parts, &files.path(name)).unwrap().differing, 0);
@@ -146,8 +147,10 @@ fn training_reproduces_values_served_across_crashes() {
         assert_eq!(parts.duplicate, whole.duplicate);
         let too_little = format!("{:#}", build(&run.plan, spine(), &events, memory(1000)).unwrap_err());
         assert!(too_little.contains("events.parquet") && too_little.contains("1000 bytes"), "{too_little}");
-        let too_large =
-            format!("{:#}", build(&run.plan, spine(), &events, TrainingOptions { known, memory: held }).unwrap_err());
+        let too_large = format!(
+            "{:#}",
+            build(&run.plan, spine(), &events, TrainingOptions { known, order: None, memory: held }).unwrap_err()
+        );
         assert!(too_large.contains("spine.jsonl") && too_large.contains("--memory"), "{too_large}");
     }
 }

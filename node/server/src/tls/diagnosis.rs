@@ -4,8 +4,8 @@ use std::error::Error;
 use std::io;
 
 use tokio_rustls::rustls::{CertificateError, Error as RustlsError};
-use tonic::{Code, Status};
 use tonic::transport::Channel;
+use tonic::{Code, Status};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 

@@ -1,112 +1,100 @@
-//! Reads the events for a training set from JSON lines, Parquet files or the stored event history.
+//! Reads the events for a training set from files or from the stored event history.
 //!
 //! A file holds the records of one source (`--events FILE`, or SOURCE=FILE if there are several), or names the source
-//! in each record. Several files of one source are read in sequence. The format is detected:
+//! in each record. A row is a log record if it has `payload` and `offset`, and otherwise an event.
 //!
-//! - JSON lines of payloads: one partition, in order of arrival; no event is rejected as being in the future.
-//! - JSON lines or Parquet rows of log records: `payload`, `offset`, and optionally `source`, `partition`,
-//!   `log_timestamp`, `applied_at`, `admit`.
-//! - Parquet rows of events: a column for each declared field of the source, `event_timestamp`, `event_id`, and the
-//!   metadata columns of log records, except those with the name of a field.
+//! Parts: `json`, `table` and `stored` read rows, `log_record`, `columns` and `nested` interpret them, and `sink`
+//! passes them to the decoder and collects the reasons for which some do not count.
 
+mod columns;
 mod json;
-mod parquet;
+mod log_record;
+mod nested;
+mod sink;
 mod stored;
+mod table;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use anyhow::{Context, bail};
-use featuregrid_actors::training::TrainingHistory;
-use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
-use featuregrid_protocol::plan::{LatenessClock, Plan};
+use anyhow::bail;
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::plan::{Plan, SourcePlan};
 
-use super::progress::TrainingProgress;
+use self::log_record::LogColumn;
+pub(super) use self::sink::{EventFindings, EventSink};
 use crate::history::HistoryReader;
+use crate::input::{self, ExpectedRows, FileRows, InputFile, ParquetTypes};
 
 #[derive(Debug)]
 pub enum EventInput {
-    /// FILE, or SOURCE=FILE.
+    /// A file or a folder: PATH, or SOURCE=PATH.
     File(String),
     /// The stored event history of all sources.
     History(HistoryReader),
 }
 
-/// Reads all inputs in order.
-///
-/// # Errors
-/// When a file cannot be read, or a row of it cannot be used: file, row and column.
-pub fn read(
-    plan: &Plan,
-    given: &[EventInput],
-    history: &mut TrainingHistory,
-    progress: &TrainingProgress,
-) -> anyhow::Result<()> {
-    let mut sink = Sink { plan, history, progress };
-    for given in given {
-        let given = match given {
-            EventInput::File(given) => given,
-            EventInput::History(reader) => {
-                stored::read(reader, &mut sink)?;
-                continue;
+impl EventInput {
+    /// Whether it cannot be read a second time.
+    pub(super) fn is_pipe(&self, plan: &Plan) -> bool {
+        let Self::File(argument) = self else { return false };
+        source_of(plan, argument).is_ok_and(|(_, path)| path.exists() && !path.is_file() && !path.is_dir())
+    }
+}
+
+/// A file and the default source of its records.
+struct EventFile<'a> {
+    path: &'a Path,
+    constants: &'a [(String, Option<String>)],
+    id: SourceId,
+    source: &'a SourcePlan,
+}
+
+impl<'a> EventFile<'a> {
+    fn new(plan: &'a Plan, id: SourceId, path: &'a Path) -> Self {
+        Self { path, constants: &[], id, source: &plan.sources[usize::from(id.0)] }
+    }
+
+    fn read(&self, sink: &mut EventSink<'_>) -> anyhow::Result<()> {
+        let fields = columns::named_slots(self.source).flat_map(|(name, field)| columns::candidates(name, field));
+        let log = LogColumn::ALL.map(|column| column.name().to_owned());
+        let columns: Vec<String> = fields.map(|(name, _)| name).chain(log).collect();
+        let expected = ExpectedRows { columns: &columns, types: ParquetTypes::Plain, plain_lines: false };
+        match input::open(self.path, &expected)? {
+            FileRows::Json(rows) => json::read(self, rows, sink),
+            FileRows::Csv(rows) => table::read_csv(self, *rows, sink),
+            FileRows::Parquet(rows) => table::read_parquet(self, *rows, sink),
+        }
+    }
+}
+
+/// Reads all inputs in order. An error names the file, the row and the column.
+pub(super) fn read(inputs: &[EventInput], sink: &mut EventSink<'_>) -> anyhow::Result<()> {
+    for events in inputs {
+        match events {
+            EventInput::History(reader) => stored::read(reader, sink)?,
+            EventInput::File(argument) => {
+                let (id, path) = source_of(sink.plan, argument)?;
+                for InputFile { path, constants } in &input::list_files(path)? {
+                    EventFile { constants, ..EventFile::new(sink.plan, id, path) }.read(sink)?;
+                }
             }
-        };
-        let (source, path) = source_of(plan, given)?;
-        let file = File { path: &path, source };
-        if super::is_parquet(&path) { parquet::read(&file, &mut sink)? } else { json::read(&file, &mut sink)? }
+        }
     }
     Ok(())
 }
 
-/// A file and the default source of its records.
-struct File<'a> {
-    path: &'a Path,
-    source: SourceId,
-}
-
-impl File<'_> {
-    fn place(&self, row: usize) -> String {
-        let mark = if super::is_parquet(self.path) { ", row " } else { ":" };
-        format!("{}{mark}{row}", self.path.display())
+fn source_of<'a>(plan: &Plan, argument: &'a str) -> anyhow::Result<(SourceId, &'a Path)> {
+    let available = plan.source_names();
+    if let Some((name, path)) = argument.split_once('=') {
+        if let Some(source) = plan.source_id(name) {
+            return Ok((source, Path::new(path)));
+        }
+        if Path::new(path).exists() && !Path::new(argument).exists() {
+            bail!("--events {argument}: there is no source `{name}`; available: {available}");
+        }
     }
-}
-
-/// Where records go.
-struct Sink<'a> {
-    plan: &'a Plan,
-    history: &'a mut TrainingHistory,
-    progress: &'a TrainingProgress,
-}
-
-impl Sink<'_> {
-    /// Counts a record and returns its partition and offset. The offset defaults to the partition's next one.
-    fn position(&self, source: SourceId, number: u32, offset: Option<Offset>) -> anyhow::Result<(PartitionId, Offset)> {
-        self.progress.records.increment();
-        let partition = PartitionId::of(source, number).with_context(|| format!("there is no partition {number}"))?;
-        Ok((partition, offset.unwrap_or_else(|| self.history.next(partition))))
+    if plan.sources.len() != 1 {
+        bail!("--events {argument}: write SOURCE=FILE, because the definitions have several sources: {available}");
     }
-
-    /// Whether records of a source skip the lateness check if they have no log timestamp.
-    fn admits_undated(&self, source: SourceId) -> bool {
-        self.plan.source(source).is_some_and(|source| source.lateness_clock == LatenessClock::AppendTime)
-    }
-
-    fn source(&self, name: &str) -> anyhow::Result<SourceId> {
-        let id = self.plan.source_id(name);
-        id.with_context(|| format!("there is no source `{name}`; available: {}", self.plan.source_names()))
-    }
-}
-
-fn source_of(plan: &Plan, given: &str) -> anyhow::Result<(SourceId, PathBuf)> {
-    if let Some((name, file)) = given.split_once('=')
-        && let Some(source) = plan.source_id(name)
-    {
-        return Ok((source, PathBuf::from(file)));
-    }
-    match plan.sources.as_slice() {
-        [_] => Ok((SourceId(0), PathBuf::from(given))),
-        _ => bail!(
-            "--events {given}: write SOURCE=FILE, because the definitions have several sources: {}",
-            plan.source_names()
-        ),
-    }
+    Ok((SourceId(0), Path::new(argument)))
 }

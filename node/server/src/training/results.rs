@@ -3,6 +3,7 @@
 //! Rows are evaluated entity by entity, not in spine order. Results are appended and reordered at the end, one column
 //! at a time: writing each result directly to its row would cost a cache miss per column.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use anyhow::bail;
@@ -29,6 +30,8 @@ pub struct TrainingColumn {
     /// One per row; zero if null or not requested.
     pub values: TrainingValues,
     marks: Vec<StatusAndFlags>,
+    /// The values that do not fit the type of the column, by row.
+    unfit: BTreeMap<usize, Value>,
 }
 
 /// Values of one type.
@@ -97,8 +100,6 @@ pub struct TrainingResults {
     /// By view of the plan; `None` if the spine lacks the view's join keys.
     views: Vec<Option<RequestedView>>,
     rows: usize,
-    /// The row, column and value of the first value that does not fit its column.
-    unfit: Option<(usize, usize, Value)>,
 }
 
 #[derive(Debug)]
@@ -148,16 +149,21 @@ impl TrainingResults {
             let first = columns.len();
             for (at, name) in names.into_iter().enumerate() {
                 let values = empty(&plan.views[*view], at, rows);
-                columns.push(TrainingColumn { name, values, marks: Vec::with_capacity(rows) });
+                columns.push(TrainingColumn { name, values, marks: Vec::with_capacity(rows), unfit: BTreeMap::new() });
             }
             views[*view] = Some(RequestedView { columns: first..columns.len(), rows: Vec::with_capacity(rows) });
         }
-        Self { columns, views, rows, unfit: None }
+        Self { columns, views, rows }
     }
 
     #[must_use]
     pub fn rows(&self) -> usize {
         self.rows
+    }
+
+    /// Empty if the spine lacks the join keys of the view.
+    pub(super) fn of_view(&self, view: usize) -> &[TrainingColumn] {
+        self.views[view].as_ref().map_or(&[], |requested| &self.columns[requested.columns.clone()])
     }
 
     /// Stores the results of a view for a row. Call once per row and view.
@@ -166,10 +172,10 @@ impl TrainingResults {
         requested.rows.push(row as u32);
         let ViewReading { readings, edge, .. } = reading;
         let columns = self.columns.get_mut(requested.columns.clone()).unwrap_or_default();
-        for (at, (column, reading)) in columns.iter_mut().zip(readings).enumerate() {
+        for (column, reading) in columns.iter_mut().zip(readings) {
             column.marks.push(StatusAndFlags::of(reading, *edge));
             if !column.values.push(&reading.value) {
-                self.unfit.get_or_insert((row, requested.columns.start + at, reading.value.clone()));
+                column.unfit.insert(row, reading.value.clone());
             }
         }
     }
@@ -187,8 +193,8 @@ impl TrainingResults {
 
     /// Fails with the first value that does not fit its column.
     pub fn check(&self) -> anyhow::Result<()> {
-        let Some((row, column, value)) = &self.unfit else { return Ok(()) };
-        let name = &self.columns[*column].name;
+        let unfit = self.columns.iter().find_map(|column| Some((&column.name, column.unfit.first_key_value()?)));
+        let Some((name, (row, value))) = unfit else { return Ok(()) };
         bail!(
             "row {row}, `{name}`: {value} is too large for its column; declare the field as decimal(0), which has 38 digits"
         )
@@ -210,6 +216,9 @@ impl TrainingColumn {
     pub fn value(&self, row: usize) -> Value {
         if !self.marks[row].is_value() {
             return Value::Null;
+        }
+        if let Some(value) = self.unfit.get(&row) {
+            return value.clone();
         }
         match &self.values {
             TrainingValues::Int(values) => Value::Int(values[row].into()),

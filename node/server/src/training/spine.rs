@@ -1,25 +1,26 @@
 //! The spine: the requested rows of a training set, with join keys, `as_of`, and optionally `token` or `known_at`.
-//! Other columns are passed through. The submodules hold the column type and the JSON and Parquet readers.
+//! Other columns are passed through. The submodules hold the column type and the loader.
 
 mod cells;
-mod json;
-mod parquet;
+mod load;
 mod tokens;
 
 pub use cells::{SpineCells, SpineColumn};
 pub use tokens::ServedView;
 
-use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use featuregrid_actors::training::VisibilityCutoff;
 use featuregrid_protocol::ids::PartitionId;
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::{self, TypedRequestColumns};
 use featuregrid_protocol::time::Timestamp;
 use serde_json::Value as Json;
+
+use self::load::SpineOrigin;
+use crate::input::names;
 
 /// The column of the evaluation time. Either of the next two columns defines the events that were visible.
 pub const AS_OF: &str = "as_of";
@@ -69,38 +70,46 @@ pub struct Spine {
     path: PathBuf,
     /// The approximate memory use.
     bytes: usize,
-    /// The line of each row, where the file has lines.
-    lines: Option<Vec<usize>>,
+    origin: SpineOrigin,
     /// In file order.
     pub columns: Vec<SpineColumn>,
     pub rows: Vec<SpineRow>,
 }
 
 impl Spine {
-    /// Reads a spine from Parquet or JSON lines, by file extension, using at most `memory` bytes.
+    /// Reads a spine from a file or a folder, using at most `memory` bytes.
     ///
     /// # Errors
     /// When the file cannot be read, is too large, or has no usable `as_of`: file, row and column.
     pub fn read(path: &Path, plan: &Plan, memory: usize) -> anyhow::Result<Self> {
+        Self::load(path, plan, memory, true)
+    }
+
+    /// Like [`Self::read`], but `token`, `tokens` and `known_at` are ordinary columns, and the file may be empty.
+    pub fn read_without_cutoffs(path: &Path, plan: &Plan, memory: usize) -> anyhow::Result<Self> {
+        Self::load(path, plan, memory, false)
+    }
+
+    fn load(path: &Path, plan: &Plan, memory: usize, has_cutoffs: bool) -> anyhow::Result<Self> {
         let mut budget = Budget { path, left: memory, given: memory };
-        let (lines, columns) = if super::is_parquet(path) {
-            (None, parquet::read(path, &mut budget)?)
-        } else {
-            let (lines, columns) = json::read(path, &mut budget)?;
-            (Some(lines), columns)
-        };
-        let count = columns.first().map_or(0, |column| column.cells.len());
+        let (origin, columns) = load::load(plan, &mut budget)?;
+        let count = origin.rows;
         if u32::try_from(count).is_err() {
             bail!("{}: the spine has {count} rows; the limit is {}: split it", path.display(), u32::MAX);
         }
         budget.take(count * size_of::<SpineRow>())?;
-        let mut spine = Self { path: path.to_owned(), bytes: 0, lines, columns, rows: Vec::new() };
-        let Some(as_of) = spine.column(AS_OF) else {
-            bail!("{}: add `{AS_OF}`, for example \"{AS_OF}\": \"2026-01-01T12:00:00Z\"", path.display());
-        };
-        let token = spine.column(TOKEN);
-        let tokens = spine.column(tokens::TOKENS);
-        let known_at = spine.column(KNOWN_AT);
+        let mut spine = Self { path: path.to_owned(), bytes: 0, origin, columns, rows: Vec::new() };
+        if count == 0 && spine.columns.is_empty() && !has_cutoffs {
+            return Ok(spine);
+        }
+        let as_of = spine.time_column()?;
+        // Next to `as_of`, a column `Token` is a label.
+        let is_exact = spine.columns[as_of].name == AS_OF;
+        let cutoff =
+            |name| spine.column(name).filter(|at| has_cutoffs && (!is_exact || spine.columns[*at].name == name));
+        let token = cutoff(TOKEN);
+        let tokens = cutoff(tokens::TOKENS);
+        let known_at = spine.column(KNOWN_AT).filter(|_| has_cutoffs);
         let mut rows = Vec::with_capacity(count);
         for row in 0..count {
             let timestamp = |column: usize| {
@@ -142,14 +151,31 @@ impl Spine {
     /// The file and row, for messages.
     #[must_use]
     pub fn location(&self, row: usize) -> String {
-        match self.lines.as_ref().and_then(|lines| lines.get(row)) {
-            Some(line) => format!("{}:{line}", self.path.display()),
-            None => format!("{}, row {row}", self.path.display()),
-        }
+        self.origin.location(row).to_string()
+    }
+
+    pub(super) fn pandas_metadata(&self) -> Option<&str> {
+        self.origin.pandas.as_deref()
+    }
+
+    fn names(&self) -> impl Iterator<Item = &String> + Clone {
+        self.columns.iter().map(|column| &column.name)
     }
 
     fn column(&self, name: &str) -> Option<usize> {
-        self.columns.iter().position(|column| column.name == name)
+        names::find(self.names(), name)
+    }
+
+    fn time_column(&self) -> anyhow::Result<usize> {
+        let path = self.path.display();
+        self.column(AS_OF).with_context(|| match self.column("event_timestamp") {
+            Some(_) => format!("{path}: `event_timestamp` is called `{AS_OF}` in a spine; rename the column"),
+            None if self.columns.is_empty() => format!("{path}: it is empty; add `{AS_OF}` and the join keys"),
+            None => format!(
+                "{path}: add `{AS_OF}`, a time such as 2026-01-01T12:00:00Z; the columns are {}",
+                names::listed(self.names())
+            ),
+        })
     }
 
     /// The views whose join keys are columns, with these columns.
@@ -166,7 +192,11 @@ impl Spine {
                 .iter()
                 .map(|view| view.keys.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", "));
             let wanted = wanted.collect::<Vec<_>>().join("; ");
-            bail!("{}: its columns do not contain the join keys of a view; available: {wanted}", self.path.display());
+            bail!(
+                "{}: its columns ({}) do not contain the join keys of a view; available: {wanted}",
+                self.path.display(),
+                names::listed(self.names())
+            );
         }
         Ok(keyed)
     }
@@ -177,10 +207,23 @@ impl Spine {
             .with_context(|| self.location(row))
     }
 
-    /// A join key in the decoder's text form; `None` if null.
-    pub(super) fn key(&self, column: usize, row: usize) -> anyhow::Result<Option<Cow<'_, str>>> {
+    /// One part of a view's key, spelled as in the rows of events; `None` if null.
+    pub(super) fn key(
+        &self,
+        plan: &Plan,
+        view: &ViewPlan,
+        part: usize,
+        column: usize,
+        row: usize,
+    ) -> anyhow::Result<Option<String>> {
         let SpineColumn { name, cells } = &self.columns[column];
-        cells.key(row).with_context(|| format!("{}, column `{name}`", self.location(row)))
+        let key = cells.key(row).with_context(|| format!("{}, column `{name}`", self.location(row)))?;
+        let reading = plan.source_of(view).reading;
+        Ok(key.map(
+            |(text, is_number)| {
+                if is_number { reading.number_key(&text).into() } else { plan.read_key(view, part, &text).into() }
+            },
+        ))
     }
 }
 

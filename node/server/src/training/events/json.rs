@@ -1,86 +1,126 @@
-//! Reads events from JSON lines of payloads or of log records.
+//! Reads events from JSON: payloads, or log records. The first row determines which.
 
-use anyhow::Context;
-use featuregrid_actors::decode::RawRecord;
-use featuregrid_protocol::ids::Offset;
-use featuregrid_protocol::time::Timestamp;
-use serde::Deserialize;
+use std::collections::BTreeMap;
+
+use anyhow::{Context, bail};
+use featuregrid_actors::decode::{DecodedField, follow_json};
+use featuregrid_actors::training::EventOrder;
+use featuregrid_protocol::plan::{PathStep, RecordPart};
 use serde_json::value::RawValue;
-use serde_json::{Map, Value as Json};
 
-use super::{File, Sink};
-use crate::files::{lines, parse_timestamp};
+use super::columns::{FieldUse, named_slots};
+use super::log_record::{FileRecord, LogColumn};
+use super::{EventFile, EventSink};
+use crate::input::cell::{TableCell, json_object};
+use crate::input::{JsonLayout, JsonRows, RowLocation, members, names};
 
-/// A record of a log.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct RecordLine<'a> {
-    source: Option<String>,
-    #[serde(default)]
-    partition: u32,
-    offset: Offset,
-    log_timestamp: Option<Json>,
-    applied_at: Option<Json>,
-    #[serde(default)]
-    admit: bool,
-    #[serde(borrow)]
-    payload: Option<&'a RawValue>,
-}
+type Members<'a> = BTreeMap<String, &'a RawValue>;
 
-/// Reads a file. The first line determines the format.
-pub(super) fn read(file: &File<'_>, sink: &mut Sink<'_>) -> anyhow::Result<()> {
-    let mut is_log = None;
-    for line in lines(file.path)? {
-        let (number, text) = line?;
-        let place = || file.place(number);
-        if *is_log.get_or_insert_with(|| is_log_record(&text)) {
-            logged(file, sink, &text).with_context(place)?;
+/// The member in which `kcat -J` prints the log timestamp.
+const KCAT_TIMESTAMP: &str = "ts";
+
+pub(super) fn read(file: &EventFile<'_>, mut rows: JsonRows, sink: &mut EventSink<'_>) -> anyhow::Result<()> {
+    let Some(first) = rows.next().transpose()? else { return Ok(()) };
+    let first_members = members(&first.1).unwrap_or_default();
+    let is_log = is_log_record(file, &first.1, &first_members);
+    let is_table = rows.layout == JsonLayout::Array && !is_log;
+    let order = sink.begin_file(is_table)?;
+    let added = if is_log { AddedMembers::default() } else { AddedMembers::new(file, &first_members, is_table, sink) };
+    for row in [Ok(first)].into_iter().chain(rows) {
+        let (line, text) = row?;
+        let at = RowLocation::Line(file.path, line);
+        let text = added.extend(&text).unwrap_or(text);
+        let record = if is_log {
+            log_record(&text, order)
         } else {
-            let (partition, offset) = sink.position(file.source, 0, None)?;
-            let payload = Some(text.as_bytes()).filter(|text| *text != b"null");
-            let admit = sink.admits_undated(file.source);
-            let record = RawRecord { offset, log_timestamp: Timestamp::MAX, admit, payload, ..RawRecord::default() };
-            sink.history.record(partition, &record, None).with_context(place)?;
-        }
+            Ok(FileRecord { payload: (text != "null").then(|| text.as_bytes().into()), ..FileRecord::default() })
+        };
+        record.and_then(|record| sink.record(file.id, &record, at)).with_context(|| at.to_string())?;
     }
     Ok(())
 }
 
-/// Whether a line has the required fields of a log record and no unknown ones.
-fn is_log_record(text: &str) -> bool {
-    const MEMBERS: [&str; 7] = ["source", "partition", "offset", "log_timestamp", "applied_at", "admit", "payload"];
-    serde_json::from_str::<Map<String, Json>>(text).is_ok_and(|line| {
-        line.contains_key("offset")
-            && line.contains_key("payload")
-            && line.keys().all(|name| MEMBERS.contains(&name.as_str()))
-    })
+fn member<'a>(row: &Members<'a>, name: &str) -> Option<&'a str> {
+    let value = row.get(name).or_else(|| Some(row.iter().find(|(own, _)| own.eq_ignore_ascii_case(name))?.1));
+    value.map(|value| value.get())
 }
 
-fn logged(file: &File<'_>, sink: &mut Sink<'_>, text: &str) -> anyhow::Result<()> {
-    let logged: RecordLine<'_> = serde_json::from_str(text)?;
-    let source = logged.source.as_deref().map_or(Ok(file.source), |name| sink.source(name))?;
-    let (partition, offset) = sink.position(source, logged.partition, Some(logged.offset))?;
-    let log_timestamp =
-        logged.log_timestamp.map(|given| parse_timestamp(&given).context("log_timestamp")).transpose()?;
-    let applied_at = logged.applied_at.map(|given| parse_timestamp(&given).context("applied_at")).transpose()?;
-    // A JSON string is unquoted; any other value is the payload verbatim.
-    let unquoted;
-    let payload = match logged.payload.map(RawValue::get) {
-        None | Some("null") => None,
-        Some(raw) if raw.starts_with('"') => {
-            unquoted = serde_json::from_str::<String>(raw)?;
-            Some(unquoted.as_bytes())
+fn has_offset_and_payload(row: &Members<'_>) -> bool {
+    let has = |column: LogColumn| member(row, column.name()).is_some();
+    has(LogColumn::Offset) && [LogColumn::Payload, LogColumn::PayloadBase64].into_iter().any(has)
+}
+
+/// An event may have members `offset` and `payload` of its own. It is recognized by its time.
+fn is_log_record(file: &EventFile<'_>, text: &str, row: &Members<'_>) -> bool {
+    let time = &file.source.event_timestamp;
+    let has_time = time.from == RecordPart::Payload && follow_json(text, &time.path) != DecodedField::Missing;
+    let is_of_kcat = ["topic", "partition", KCAT_TIMESTAMP].iter().all(|name| row.contains_key(*name));
+    let has_others = row.keys().any(|name| LogColumn::ALL.iter().all(|column| column.name() != name));
+    has_offset_and_payload(row) && (is_of_kcat || !has_others || !has_time)
+}
+
+fn log_record(text: &str, order: EventOrder) -> anyhow::Result<FileRecord<'_>> {
+    let row = members(text)?;
+    if member(&row, LogColumn::Offset.name()).is_none() {
+        bail!("`offset` is missing; the first row is a log record, so all rows must be");
+    }
+    let mut record = FileRecord::default();
+    let columns = LogColumn::ALL.into_iter().filter(|column| column.applies_to(order));
+    for column in columns {
+        let value = member(&row, column.name());
+        let value = if column == LogColumn::LogTimestamp { value.or(member(&row, KCAT_TIMESTAMP)) } else { value };
+        record.set(column, value.map_or(TableCell::Null, TableCell::of_json))?;
+    }
+    Ok(record)
+}
+
+/// Members that the definitions declare, and that the payloads of a file have under another name or in a folder name.
+#[derive(Default)]
+struct AddedMembers<'a> {
+    /// The declared name and that of the file.
+    aliases: Vec<(&'a str, String)>,
+    constants: Vec<(&'a str, TableCell<'a>)>,
+}
+
+impl<'a> AddedMembers<'a> {
+    fn new(file: &EventFile<'a>, first: &Members<'_>, is_table: bool, sink: &mut EventSink<'_>) -> Self {
+        let mut added = Self::default();
+        let is_declared = |name: &str| {
+            file.source.slots().any(|field| matches!(field.path.first(), Some(PathStep::Name(own)) if own == name))
+        };
+        let unused = first.keys().filter(|name| !is_declared(name));
+        let find = |name: &str| unused.clone().nth(names::find(unused.clone(), name)?);
+        for (slot, (name, field)) in named_slots(file.source).enumerate() {
+            let (RecordPart::Payload, [PathStep::Name(step), rest @ ..]) = (field.from, &*field.path) else { continue };
+            if first.contains_key(step) {
+                continue;
+            }
+            if let Some(alias) = find(step).or(find(name).filter(|_| is_table && rest.is_empty())) {
+                if !is_table {
+                    sink.warn(
+                        file.path,
+                        format!("`{alias}` is read as `{step}`; in a topic, names must match exactly"),
+                    );
+                }
+                added.aliases.push((step, alias.clone()));
+            } else if let Some((_, Some(value))) = file.constants.iter().find(|(own, _)| names::are_alike(own, step)) {
+                let usage = FieldUse::of(sink.plan, file.id, file.source, slot);
+                added.constants.push((step, usage.typed(TableCell::Text(value.into()), field)));
+            }
         }
-        Some(raw) => Some(raw.as_bytes()),
-    };
-    let admit = logged.admit || log_timestamp.is_none() && sink.admits_undated(source);
-    let record = RawRecord {
-        offset,
-        log_timestamp: log_timestamp.unwrap_or(Timestamp::MAX),
-        admit,
-        payload,
-        ..RawRecord::default()
-    };
-    sink.history.record(partition, &record, applied_at)?;
-    Ok(())
+        added
+    }
+
+    /// The payload with the members, or `None` if it stays as it is.
+    fn extend(&self, payload: &str) -> Option<String> {
+        if self.aliases.is_empty() && self.constants.is_empty() {
+            return None;
+        }
+        let row = members(payload).ok()?;
+        let own = row.iter().map(|(name, value)| (name.as_str(), *value));
+        let aliases = self.aliases.iter().filter_map(|(name, alias)| Some((*name, *row.get(alias)?)));
+        // Of repeated members, the decoder takes the last.
+        let verbatim = aliases.chain(own).map(|(name, value)| (name, TableCell::Nested(value.get().into())));
+        Some(json_object(self.constants.iter().cloned().chain(verbatim)))
+    }
 }

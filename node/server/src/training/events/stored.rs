@@ -8,11 +8,12 @@ use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::time::Timestamp;
 
-use super::{File, Sink, parquet};
+use super::{EventFile, EventSink, table};
 use crate::history::HistoryReader;
+use crate::input::{ParquetTable, ParquetTypes};
 
 /// Reads the relevant files of every source that has a view, one at a time.
-pub(super) fn read(reader: &HistoryReader, sink: &mut Sink<'_>) -> anyhow::Result<()> {
+pub(super) fn read(reader: &HistoryReader, sink: &mut EventSink<'_>) -> anyhow::Result<()> {
     let plan = sink.plan;
     let coverage = reader.coverage()?;
     for (at, source) in plan.sources.iter().enumerate() {
@@ -76,7 +77,7 @@ fn files(
     reader: &HistoryReader,
     source: SourceId,
     names: &[HistoryFileName],
-    sink: &mut Sink<'_>,
+    sink: &mut EventSink<'_>,
 ) -> anyhow::Result<()> {
     let mut end = None;
     for name in names {
@@ -101,7 +102,8 @@ fn files(
             );
         }
         if contents.events > 0 {
-            parquet::rows(&File { path: &path, source }, bytes, sink)?;
+            let rows = ParquetTable::open(bytes, ParquetTypes::Plain).with_context(|| path.display().to_string())?;
+            table::read_parquet(&EventFile::new(sink.plan, source, &path), rows, sink)?;
         }
     }
     Ok(())

@@ -1,120 +1,93 @@
-//! The typed columns of a spine.
+//! The columns of a spine, stored as they came so that the output has the same values and types.
 
 use std::borrow::Cow;
 
-use anyhow::bail;
+use anyhow::{Context, bail};
+use arrow_array::ArrayRef;
+use arrow_schema::FieldRef;
 use featuregrid_protocol::request::RawRequestValue;
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::time::{Timestamp, epoch};
 use serde_json::Value as Json;
 
-use crate::files;
+use crate::input::cell::{TableCell, is_number, without_trailing_zeros};
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct SpineColumn {
     pub name: String,
     pub cells: SpineCells,
 }
 
-/// Cells of one type; `None` is null or missing.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub enum SpineCells {
-    Text(Vec<Option<String>>),
-    Int(Vec<Option<i64>>),
-    Float(Vec<Option<f64>>),
-    Bool(Vec<Option<bool>>),
-    /// Microseconds since 1970, UTC.
-    Timestamp(Vec<Option<i64>>),
-    /// Of several types, or composite.
-    Json(Vec<Option<Json>>),
+    /// JSON texts; `None` if the row lacks the member.
+    Json(Vec<Option<Box<str>>>),
+    /// Batches from Parquet, each with the number of its first row.
+    Arrow(FieldRef, Vec<(usize, ArrayRef)>),
 }
 
 impl SpineCells {
-    /// Chooses the narrowest type that holds all values without loss.
-    #[must_use]
-    pub fn of(values: Vec<Option<Json>>) -> Self {
-        fn all<T>(values: &[Option<Json>], one: impl Fn(&Json) -> Option<T>) -> Option<Vec<Option<T>>> {
-            values.iter().map(|value| value.as_ref().map_or(Some(None), |value| one(value).map(Some))).collect()
-        }
-        if let Some(text) = all(&values, |value| value.as_str().map(str::to_owned)) {
-            return Self::Text(text);
-        }
-        if let Some(ints) = all(&values, Json::as_i64) {
-            return Self::Int(ints);
-        }
-        // A whole number among floats would not keep its digits.
-        if let Some(floats) = all(&values, |value| value.is_f64().then(|| value.as_f64()).flatten()) {
-            return Self::Float(floats);
-        }
-        all(&values, Json::as_bool).map_or(Self::Json(values), Self::Bool)
-    }
-
-    #[must_use]
-    pub fn len(&self) -> usize {
+    pub(crate) fn cell(&self, row: usize) -> TableCell<'_> {
         match self {
-            Self::Text(cells) => cells.len(),
-            Self::Int(cells) | Self::Timestamp(cells) => cells.len(),
-            Self::Float(cells) => cells.len(),
-            Self::Bool(cells) => cells.len(),
-            Self::Json(cells) => cells.len(),
+            Self::Json(cells) => cells[row].as_deref().map_or(TableCell::Null, TableCell::of_json),
+            Self::Arrow(_, batches) => {
+                let (first, array) = &batches[batches.partition_point(|(first, _)| *first <= row) - 1];
+                TableCell::of(array.as_ref(), row - first)
+            }
         }
     }
 
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
+    pub(crate) fn is_absent(&self, row: usize) -> bool {
+        matches!(self, Self::Json(cells) if cells[row].is_none())
     }
 
     /// The cell as JSON; `None` where it is null.
     #[must_use]
     pub fn json(&self, row: usize) -> Option<Json> {
-        match self {
-            Self::Text(cells) => cells[row].clone().map(Json::String),
-            Self::Int(cells) => cells[row].map(Json::from),
-            Self::Float(cells) => cells[row].map(Json::from),
-            Self::Bool(cells) => cells[row].map(Json::from),
-            Self::Timestamp(cells) => cells[row].map(|micros| Json::String(Timestamp(micros).to_string())),
-            Self::Json(cells) => cells[row].clone(),
+        match self.cell(row) {
+            TableCell::Text(text) => Some(text.into()),
+            other => serde_json::from_str(&other.into_json()).ok()?,
         }
     }
 
     /// The cell as an unparsed request value; numbers keep their digits.
     pub(super) fn written(&self, row: usize) -> RawRequestValue<'_> {
-        let written = match self {
-            Self::Text(cells) => cells[row].as_deref().map(|text| RawRequestValue::Text(Cow::Borrowed(text))),
-            Self::Int(cells) => cells[row].map(|int| RawRequestValue::Number(int.to_string().into())),
-            Self::Float(cells) => cells[row].map(|float| RawRequestValue::Number(float.to_string().into())),
-            Self::Bool(cells) => cells[row].map(RawRequestValue::Bool),
-            Self::Timestamp(cells) => cells[row].map(|micros| RawRequestValue::Timestamp(Timestamp(micros))),
-            Self::Json(cells) => cells[row].as_ref().map(|value| match value {
-                Json::Null => RawRequestValue::Null,
-                Json::Bool(truth) => RawRequestValue::Bool(*truth),
-                Json::Number(number) => RawRequestValue::Number(number.to_string().into()),
-                Json::String(text) => RawRequestValue::Text(Cow::Borrowed(text)),
-                Json::Array(_) | Json::Object(_) => RawRequestValue::Composite,
-            }),
-        };
-        written.unwrap_or(RawRequestValue::Null)
+        match self.cell(row) {
+            TableCell::Null => RawRequestValue::Null,
+            TableCell::Bool(truth) => RawRequestValue::Bool(truth),
+            TableCell::Float(float) => RawRequestValue::Number(float.to_string().into()),
+            number @ (TableCell::Int(_) | TableCell::Number(_)) => RawRequestValue::Number(number.into_text()),
+            text @ (TableCell::Text(_) | TableCell::Bytes(_)) => RawRequestValue::Text(text.into_text()),
+            TableCell::Time(time) | TableCell::Date(time) => RawRequestValue::Timestamp(time),
+            TableCell::Nested(_) => RawRequestValue::Composite,
+        }
     }
 
-    /// A join key in the decoder's form: text, or the digits of a number.
-    pub(super) fn key(&self, row: usize) -> anyhow::Result<Option<Cow<'_, str>>> {
-        Ok(match self {
-            Self::Text(cells) => cells[row].as_deref().map(Cow::Borrowed),
-            Self::Int(cells) => cells[row].map(|int| Cow::Owned(int.to_string())),
-            _ => match self.json(row) {
-                None => None,
-                Some(Json::String(text)) => Some(Cow::Owned(text)),
-                Some(Json::Number(number)) => Some(Cow::Owned(number.to_string())),
-                Some(other) => bail!("{other} is not a key; keys are texts or numbers"),
-            },
-        })
+    /// A join key as text, and whether it is a number.
+    pub(super) fn key(&self, row: usize) -> anyhow::Result<Option<(Cow<'_, str>, bool)>> {
+        Ok(Some(match self.cell(row).with_whole_floats() {
+            TableCell::Null => return Ok(None),
+            wrong @ (TableCell::Bool(_) | TableCell::Nested(_)) => {
+                bail!("{:.60} is not a key; keys are texts or numbers", wrong.into_json())
+            }
+            TableCell::Number(decimal) if matches!(self, Self::Arrow(..)) => {
+                (without_trailing_zeros(&decimal).to_owned().into(), true)
+            }
+            number @ (TableCell::Int(_) | TableCell::Float(_) | TableCell::Number(_)) => (number.into_text(), true),
+            other => (other.into_text(), false),
+        }))
     }
 
-    /// Accepts RFC 3339, whole milliseconds since 1970, or a timestamp.
+    /// Accepts RFC 3339, a timestamp, a date, or a count since 1970 whose unit follows from its size.
     pub(super) fn timestamp(&self, row: usize) -> anyhow::Result<Option<Timestamp>> {
-        Ok(match self {
-            Self::Timestamp(cells) => cells[row].map(Timestamp),
-            _ => self.json(row).as_ref().map(files::parse_timestamp).transpose()?,
-        })
+        Ok(Some(match self.cell(row).with_whole_floats() {
+            TableCell::Null => return Ok(None),
+            TableCell::Time(time) | TableCell::Date(time) => time,
+            TableCell::Text(text) if !is_number(&text) => Timestamp::parse(text.trim())?,
+            other => {
+                let text = other.into_text();
+                epoch::by_size(&text)
+                    .with_context(|| format!("{text:.60} is not a time; write RFC 3339, or seconds since 1970"))?
+            }
+        }))
     }
 }

@@ -1,5 +1,6 @@
 //! Writes a training set as Parquet.
 
+use std::collections::HashMap;
 use std::fs::File;
 use std::ops::Range;
 use std::path::Path;
@@ -7,17 +8,17 @@ use std::sync::Arc;
 
 use arrow_array::{
     Array as _, ArrayRef, BooleanArray, Decimal128Array, DictionaryArray, Float64Array, Int8Array, Int64Array,
-    StringArray, TimestampMicrosecondArray,
+    StringArray,
 };
 use arrow_schema::{DataType, Field, Schema};
 use featuregrid_protocol::value::{Value, ValueStatus};
 use parquet::arrow::ArrowWriter;
-use parquet::arrow::arrow_writer::compute_leaves;
+use parquet::arrow::arrow_writer::{ArrowColumnWriter, compute_leaves};
 use parquet::basic::Compression;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::ColumnPath;
-use serde_json::Value as Json;
 
+use super::labels;
 use crate::training::TrainingSet;
 use crate::training::results::{TrainingColumn, TrainingValues};
 use crate::training::spine::SpineCells;
@@ -29,17 +30,13 @@ const GROUP_ROWS: usize = 1 << 20;
 /// The maximum decimal precision, so that a larger sum never changes the column type.
 const DIGITS: u8 = 38;
 
-/// The column of a result's status.
-pub(super) fn status_of(result: &str) -> String {
-    format!("{result}__status")
-}
-
 /// Writes each row group column by column, so that a column's data and encoder state stay in the CPU cache.
 pub(super) fn write(set: &TrainingSet, path: &Path) -> anyhow::Result<()> {
     let columns = columns(set);
-    let mut fields = Vec::new();
-    for (name, column) in &columns {
-        fields.push(Arc::new(Field::new(name.clone(), array(set, *column, 0..0)?.data_type().clone(), true)));
+    let mut fields: Vec<Field> = set.spine.columns.iter().map(labels::field).collect();
+    let names = super::added_columns(set.answers.columns.iter().map(|column| column.name.clone()));
+    for (name, column) in names.zip(&columns[fields.len()..]) {
+        fields.push(Field::new(name, array(set, *column, &DataType::Null, 0..0)?.data_type().clone(), true));
     }
     // Values rarely repeat, and a dictionary of them costs more than it saves; names of statuses always do.
     let properties = set.answers.columns.iter().fold(
@@ -50,22 +47,29 @@ pub(super) fn write(set: &TrainingSet, path: &Path) -> anyhow::Result<()> {
             properties.set_column_dictionary_enabled(ColumnPath::from(vec![column.name.clone()]), false)
         },
     );
-    let schema = Arc::new(Schema::new(fields.clone()));
+    let pandas = set.spine.pandas_metadata().and_then(labels::pandas_metadata);
+    let metadata: HashMap<String, String> = pandas.map(|notes| ("pandas".to_owned(), notes)).into_iter().collect();
+    let schema = Arc::new(Schema::new_with_metadata(fields.clone(), metadata));
     let writer = ArrowWriter::try_new(File::create(path)?, schema, Some(properties.build()))?;
     let (mut file, writers) = writer.into_serialized_writer()?;
     for (number, from) in (0..set.answers.rows()).step_by(GROUP_ROWS).enumerate() {
         let until = (from + GROUP_ROWS).min(set.answers.rows());
         let mut group = file.next_row_group()?;
-        for ((mut writer, field), (_, column)) in
-            writers.create_column_writers(number)?.into_iter().zip(&fields).zip(&columns)
-        {
-            for from in (from..until).step_by(BATCH_ROWS) {
-                let array = array(set, *column, from..(from + BATCH_ROWS).min(until))?;
-                for leaf in compute_leaves(field, &array)? {
-                    writer.write(&leaf)?;
-                }
+        let mut unused = writers.create_column_writers(number)?.into_iter();
+        for (field, column) in fields.iter().zip(&columns) {
+            // A nested column has one writer for each of its leaves.
+            let mut own: Vec<ArrowColumnWriter> = Vec::new();
+            let mut row = from;
+            while row < until {
+                let array = array(set, *column, field.data_type(), row..(row + BATCH_ROWS).min(until))?;
+                row += array.len();
+                let leaves = compute_leaves(field, &array)?;
+                own.extend(unused.by_ref().take(leaves.len() - own.len()));
+                own.iter_mut().zip(&leaves).try_for_each(|(writer, leaf)| writer.write(leaf))?;
             }
-            writer.close()?.append_to_row_group(&mut group)?;
+            for writer in own {
+                writer.close()?.append_to_row_group(&mut group)?;
+            }
         }
         group.close()?;
     }
@@ -83,41 +87,20 @@ enum Column<'a> {
 }
 
 /// All output columns, in order.
-fn columns(set: &TrainingSet) -> Vec<(String, Column<'_>)> {
-    let spine = set.spine.columns.iter().map(|column| (column.name.clone(), Column::Spine(&column.cells)));
-    let answers = set.answers.columns.iter().flat_map(|column| {
-        [(column.name.clone(), Column::Values(column)), (status_of(&column.name), Column::Statuses(column))]
-    });
-    spine.chain(answers).chain([(super::FLAGS.to_owned(), Column::Flags)]).collect()
+fn columns(set: &TrainingSet) -> Vec<Column<'_>> {
+    let spine = set.spine.columns.iter().map(|column| Column::Spine(&column.cells));
+    let answers = set.answers.columns.iter().flat_map(|column| [Column::Values(column), Column::Statuses(column)]);
+    spine.chain(answers).chain([Column::Flags]).collect()
 }
 
-fn array(set: &TrainingSet, column: Column<'_>, rows: Range<usize>) -> anyhow::Result<ArrayRef> {
+/// A column of the spine gets `label_type`, and may end before `rows` does.
+fn array(set: &TrainingSet, column: Column<'_>, label_type: &DataType, rows: Range<usize>) -> anyhow::Result<ArrayRef> {
     Ok(match column {
-        Column::Spine(column) => cells(column, rows.start, rows.end),
+        Column::Spine(cells) => labels::array(cells, label_type, rows),
         Column::Values(column) => values(column, rows)?,
         Column::Statuses(column) => statuses(column, rows)?,
         Column::Flags => Arc::new(rows.map(|row| super::flags(set, row)).collect::<StringArray>()),
     })
-}
-
-fn cells(cells: &SpineCells, from: usize, until: usize) -> ArrayRef {
-    match cells {
-        SpineCells::Text(cells) => Arc::new(cells[from..until].iter().map(Option::as_deref).collect::<StringArray>()),
-        SpineCells::Int(cells) => Arc::new(cells[from..until].iter().copied().collect::<Int64Array>()),
-        SpineCells::Float(cells) => Arc::new(cells[from..until].iter().copied().collect::<Float64Array>()),
-        SpineCells::Bool(cells) => Arc::new(cells[from..until].iter().copied().collect::<BooleanArray>()),
-        SpineCells::Timestamp(cells) => {
-            let micros = cells[from..until].iter().copied().collect::<TimestampMicrosecondArray>();
-            Arc::new(micros.with_timezone("UTC"))
-        }
-        SpineCells::Json(cells) => {
-            let text = cells[from..until].iter().map(|cell| match cell {
-                Some(Json::String(text)) => Some(text.clone()),
-                other => other.as_ref().map(ToString::to_string),
-            });
-            Arc::new(text.collect::<StringArray>())
-        }
-    }
 }
 
 fn values(column: &TrainingColumn, rows: Range<usize>) -> anyhow::Result<ArrayRef> {

@@ -1,0 +1,29 @@
+//! Finds a column by a name that a warehouse or a spreadsheet may have spelled differently.
+
+/// Whether two names differ at most in letter case, in outer spaces, and in spaces or hyphens for underscores.
+pub(crate) fn are_alike(a: &str, b: &str) -> bool {
+    fn folded(name: &str) -> impl Iterator<Item = char> {
+        name.trim().chars().flat_map(char::to_lowercase).map(|c| if c.is_whitespace() || c == '-' { '_' } else { c })
+    }
+    folded(a).eq(folded(b))
+}
+
+/// The index of `wanted`, or else of the only name that is like it.
+pub(crate) fn find(names: impl Iterator<Item = impl AsRef<str>> + Clone, wanted: &str) -> Option<usize> {
+    names.clone().position(|name| name.as_ref() == wanted).or_else(|| {
+        let mut alike = names.enumerate().filter(|(_, name)| are_alike(name.as_ref(), wanted));
+        let (first, _) = alike.next()?;
+        alike.next().is_none().then_some(first)
+    })
+}
+
+/// The first names, with invisible characters escaped, for messages.
+pub(crate) fn listed(names: impl Iterator<Item = impl AsRef<str>>) -> String {
+    const SHOWN: usize = 20;
+    let quoted = names.take(SHOWN + 1).map(|name| format!("`{:.60}`", name.as_ref().escape_debug().to_string()));
+    let mut quoted: Vec<String> = quoted.collect();
+    if let Some(last) = quoted.get_mut(SHOWN) {
+        *last = "...".to_owned();
+    }
+    if quoted.is_empty() { "none".to_owned() } else { quoted.join(", ") }
+}

@@ -1,0 +1,71 @@
+//! Reads selected columns of a Parquet file in batches.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::Context;
+use arrow_schema::{DataType, FieldRef, Schema, SchemaRef};
+use parquet::arrow::ProjectionMask;
+use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder};
+use parquet::file::reader::ChunkReader;
+
+use super::{BATCH_BYTES, BATCH_ROWS, TableBatch};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ParquetTypes {
+    /// Parquet's own types, which are the cheapest to read.
+    Plain,
+    /// The Arrow types that the writer noted, with time zones, durations and categories.
+    Original,
+}
+
+pub(crate) struct ParquetTable<R: ChunkReader>(ParquetRecordBatchReaderBuilder<R>);
+
+impl<R: ChunkReader + 'static> ParquetTable<R> {
+    pub(crate) fn open(content: R, types: ParquetTypes) -> anyhow::Result<Self> {
+        let options = ArrowReaderOptions::new().with_skip_arrow_metadata(types == ParquetTypes::Plain);
+        let mut footer =
+            ArrowReaderMetadata::load(&content, options).context("the Parquet file is damaged or incomplete")?;
+        let noted = Arc::clone(footer.schema());
+        let fields: Vec<FieldRef> = noted.fields().iter().map(readable).collect();
+        let schema = Arc::new(Schema::new_with_metadata(fields, noted.metadata().clone()));
+        if schema != noted {
+            let options = ArrowReaderOptions::new().with_schema(schema);
+            footer = ArrowReaderMetadata::try_new(Arc::clone(footer.metadata()), options)?;
+        }
+        Ok(Self(ParquetRecordBatchReaderBuilder::new_with_metadata(content, footer)))
+    }
+
+    pub(crate) fn schema(&self) -> SchemaRef {
+        self.0.schema().clone()
+    }
+
+    /// Batches of the columns with the `selected` indexes, in file order.
+    pub(crate) fn batches(
+        self,
+        path: &Path,
+        selected: Vec<usize>,
+    ) -> anyhow::Result<impl Iterator<Item = anyhow::Result<TableBatch>>> {
+        let name = || path.display().to_string();
+        let groups = self.0.metadata().row_groups().iter();
+        let row_bytes = groups.map(|group| group.total_byte_size() / group.num_rows().max(1)).fold(1, i64::max);
+        let rows = (BATCH_BYTES / row_bytes as usize).clamp(1, BATCH_ROWS);
+        let mask = ProjectionMask::roots(self.0.parquet_schema(), selected);
+        let reader = self.0.with_projection(mask).with_batch_size(rows).build().with_context(name)?;
+        let mut numbers = 0..;
+        Ok(reader.map(move |batch| {
+            let (_, columns, rows) = batch.with_context(name)?.into_parts();
+            Ok(TableBatch { columns, numbers: numbers.by_ref().take(rows).collect() })
+        }))
+    }
+}
+
+/// Restores only categories of texts, as pyarrow does. The Parquet library panics on some others.
+fn readable(field: &FieldRef) -> FieldRef {
+    match field.data_type() {
+        DataType::Dictionary(_, values) if !matches!(**values, DataType::Utf8 | DataType::LargeUtf8) => {
+            Arc::new(field.as_ref().clone().with_data_type(values.as_ref().clone()))
+        }
+        _ => Arc::clone(field),
+    }
+}

@@ -1,0 +1,174 @@
+//! Finds the fields of a source among the columns of a table, and converts their cells for the decoder.
+
+use anyhow::bail;
+use arrow_array::Array;
+use arrow_array::cast::AsArray as _;
+use featuregrid_actors::decode::{DecodedField, follow_json};
+use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::plan::{FieldKind, FieldPlan, JoinKey, PathStep, Plan, RecordPart, SourcePlan, TimeUnit};
+
+use crate::input::cell::{TableCell, is_number};
+use crate::input::names;
+
+/// The slots of a source, with the names that their columns have in the event history.
+pub(super) fn named_slots(source: &SourcePlan) -> impl Iterator<Item = (&str, &FieldPlan)> {
+    let names = source.fields.iter().map(|field| field.name.as_str());
+    names.chain(["event_timestamp", "event_id"]).zip(source.slots())
+}
+
+/// The column name for a path: its steps, joined with dots.
+pub(super) fn dotted(path: &[PathStep]) -> String {
+    let steps = path.iter().map(|step| match step {
+        PathStep::Name(name) => name.clone(),
+        PathStep::Index(index) => index.to_string(),
+    });
+    steps.collect::<Vec<_>>().join(".")
+}
+
+/// The names that the column of a field may have, best first, each with the rest of the path.
+pub(super) fn candidates<'p>(name: &str, field: &'p FieldPlan) -> Vec<(String, &'p [PathStep])> {
+    let steps = if field.from == RecordPart::Payload { field.path.len() } else { 0 };
+    let by_path = (1..=steps).rev().map(|at| (dotted(&field.path[..at]), &field.path[at..]));
+    by_path.chain([(name.to_owned(), &[][..])]).collect()
+}
+
+/// What the views need of a field, where that affects how a cell is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FieldUse {
+    Key,
+    Time,
+    Bool,
+    Other,
+}
+
+impl FieldUse {
+    pub(super) fn of(plan: &Plan, id: SourceId, source: &SourcePlan, slot: usize) -> Self {
+        let mut expressions = Vec::new();
+        let mut is_key = false;
+        for view in plan.views.iter().filter(|view| view.source == id) {
+            expressions.extend(&view.filter);
+            for (_, key) in &view.keys {
+                match key {
+                    JoinKey::Field(own) => is_key |= *own == slot,
+                    JoinKey::Computed(expression) => expressions.push(expression),
+                }
+            }
+            for measure in &view.measures {
+                expressions.extend(measure.filter.iter().chain(&measure.rank));
+                expressions.extend(measure.value.iter().map(|(value, _)| value));
+            }
+        }
+        let is_read_as = |kind| expressions.iter().any(|expression| expression.inputs().contains(&(slot, kind)));
+        let kind = source.fields.get(slot).and_then(|field| field.kind);
+        if is_key || slot > source.fields.len() {
+            Self::Key
+        } else if slot == source.fields.len() || kind == Some(FieldKind::Timestamp) || is_read_as(ValueType::Timestamp)
+        {
+            Self::Time
+        } else if kind == Some(FieldKind::Bool) || is_read_as(ValueType::Bool) {
+            Self::Bool
+        } else {
+            Self::Other
+        }
+    }
+
+    /// Types a text from CSV or from the name of a folder. The decoder itself reads numbers from texts.
+    pub(super) fn typed<'a>(self, cell: TableCell<'a>, field: &FieldPlan) -> TableCell<'a> {
+        let TableCell::Text(text) = cell else { return cell };
+        let is_among = |words: [&str; 4]| words.iter().any(|word| text.eq_ignore_ascii_case(word));
+        match self {
+            Self::Bool if is_among(["true", "t", "yes", "1"]) => TableCell::Bool(true),
+            Self::Bool if is_among(["false", "f", "no", "0"]) => TableCell::Bool(false),
+            Self::Time if field.rules.pattern.is_none() && is_number(&text) => TableCell::Number(text),
+            _ => TableCell::Text(text),
+        }
+    }
+}
+
+/// The place of a field in a table.
+pub(super) struct FieldColumn<'p> {
+    pub(super) column: usize,
+    pub(super) field: &'p FieldPlan,
+    /// The path inside the cell.
+    pub(super) rest: &'p [PathStep],
+    usage: FieldUse,
+}
+
+impl<'p> FieldColumn<'p> {
+    /// One for each slot of the source.
+    pub(super) fn all(
+        plan: &Plan,
+        id: SourceId,
+        source: &'p SourcePlan,
+        columns: &[String],
+    ) -> anyhow::Result<Vec<Self>> {
+        let exact = |name: &str| columns.iter().position(|column| column == name);
+        // In a table that was written by field name, the path of one field may be the name of another.
+        let is_by_name = named_slots(source).all(|(name, _)| exact(name).is_some());
+        let mut found = Vec::new();
+        for (slot, (name, field)) in named_slots(source).enumerate() {
+            let mut candidates = candidates(name, field);
+            if is_by_name {
+                candidates.retain(|(candidate, _)| candidate == name);
+            }
+            let place = candidates.iter().find_map(|(name, rest)| Some((exact(name)?, *rest))).or_else(|| {
+                candidates.iter().find_map(|(name, rest)| Some((names::find(columns.iter(), name)?, *rest)))
+            });
+            let Some((column, rest)) = place else {
+                bail!(
+                    "column `{}` is missing, which source `{}` declares; the columns are {}",
+                    candidates[0].0,
+                    source.name,
+                    names::listed(columns.iter())
+                );
+            };
+            found.push(Self { column, field, rest, usage: FieldUse::of(plan, id, source, slot) });
+        }
+        Ok(found)
+    }
+
+    /// The cell with the type that a payload would have.
+    pub(super) fn cell<'a>(&self, array: &'a dyn Array, row: usize, is_untyped: bool) -> TableCell<'a> {
+        let cell = TableCell::of(array, row);
+        match self.usage {
+            _ if is_untyped => self.usage.typed(cell, self.field),
+            FieldUse::Key | FieldUse::Time => cell.with_whole_floats(),
+            FieldUse::Bool | FieldUse::Other => cell,
+        }
+    }
+
+    pub(super) fn read<'a>(&self, mut array: &'a dyn Array, row: usize, is_untyped: bool) -> DecodedField<'a> {
+        let mut rest = self.rest;
+        while let [PathStep::Name(name), inner @ ..] = rest
+            && let Some(members) = array.as_struct_opt()
+        {
+            match names::find(members.fields().iter().map(|field| field.name()), name) {
+                Some(member) if members.is_valid(row) => array = members.column(member).as_ref(),
+                _ => return DecodedField::Missing,
+            }
+            rest = inner;
+        }
+        match self.cell(array, row, is_untyped) {
+            // A plain value where the path goes on is the field's own column, if that has the name of the first step.
+            TableCell::Nested(json) | TableCell::Text(json) if !rest.is_empty() && json.starts_with(['{', '[']) => {
+                follow_json(&json, rest)
+            }
+            TableCell::Null => DecodedField::Null,
+            TableCell::Bool(truth) => DecodedField::Bool(truth),
+            TableCell::Int(int) => DecodedField::Int(int),
+            TableCell::Float(float) if float.is_finite() => DecodedField::Float(float),
+            TableCell::Number(digits) => DecodedField::Number(digits),
+            TableCell::Nested(json) => DecodedField::Composite(json),
+            TableCell::Bytes(bytes) if self.field.rules.encoding.is_some() => DecodedField::Bytes(bytes),
+            TableCell::Time(time) | TableCell::Date(time) if self.usage == FieldUse::Time => {
+                // A declared unit would replace that of the count.
+                if self.field.rules.unit.is_some() {
+                    return DecodedField::Text(time.to_string().into());
+                }
+                DecodedField::Time { count: time.0, unit: TimeUnit::Micros }
+            }
+            other => DecodedField::Text(other.into_text()),
+        }
+    }
+}

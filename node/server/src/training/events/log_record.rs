@@ -1,0 +1,176 @@
+//! Reads the parts of a log record from named cells: a row of the event history, a line of `kcat -J`, or the like.
+
+use std::borrow::Cow;
+
+use anyhow::{Context, bail};
+use arrow_array::Array;
+use arrow_array::cast::AsArray as _;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use featuregrid_actors::training::EventOrder;
+use featuregrid_protocol::ids::Offset;
+use featuregrid_protocol::time::Timestamp;
+use serde_json::Value as Json;
+
+use crate::input::cell::TableCell;
+
+pub(super) type HeaderList = Vec<(String, Option<Vec<u8>>)>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LogColumn {
+    Source,
+    Partition,
+    Offset,
+    LogTimestamp,
+    AppliedAt,
+    Admit,
+    Payload,
+    PayloadBytes,
+    PayloadBase64,
+    Key,
+    Headers,
+}
+
+impl LogColumn {
+    /// In order of declaration.
+    pub(super) const ALL: [Self; 11] = [
+        Self::Source,
+        Self::Partition,
+        Self::Offset,
+        Self::LogTimestamp,
+        Self::AppliedAt,
+        Self::Admit,
+        Self::Payload,
+        Self::PayloadBytes,
+        Self::PayloadBase64,
+        Self::Key,
+        Self::Headers,
+    ];
+    pub(super) const PAYLOADS: [Self; 3] = [Self::Payload, Self::PayloadBytes, Self::PayloadBase64];
+
+    /// In order of time, it does not matter when a record arrived.
+    pub(super) fn applies_to(self, order: EventOrder) -> bool {
+        order == EventOrder::Arrival || !matches!(self, Self::Offset | Self::AppliedAt)
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Source => "source",
+            Self::Partition => "partition",
+            Self::Offset => "offset",
+            Self::LogTimestamp => "log_timestamp",
+            Self::AppliedAt => "applied_at",
+            Self::Admit => "admit",
+            Self::Payload => "payload",
+            Self::PayloadBytes => "payload_bytes",
+            Self::PayloadBase64 => "payload_base64",
+            Self::Key => "key",
+            Self::Headers => "headers",
+        }
+    }
+}
+
+/// A record with the parts that its file has.
+#[derive(Default)]
+pub(super) struct FileRecord<'a> {
+    pub(super) source: Option<Cow<'a, str>>,
+    pub(super) partition: u32,
+    pub(super) offset: Option<Offset>,
+    pub(super) log_timestamp: Option<Timestamp>,
+    pub(super) applied_at: Option<Timestamp>,
+    pub(super) admit: bool,
+    pub(super) payload: Option<Cow<'a, [u8]>>,
+    pub(super) key: Option<Cow<'a, [u8]>>,
+    pub(super) headers: HeaderList,
+}
+
+impl<'a> FileRecord<'a> {
+    pub(super) fn set(&mut self, column: LogColumn, cell: TableCell<'a>) -> anyhow::Result<()> {
+        self.parse(column, cell).with_context(|| format!("column `{}`", column.name()))
+    }
+
+    /// Like [`Self::set`], and reads lists of headers without the detour through JSON, which cannot hold bytes.
+    pub(super) fn set_from(&mut self, column: LogColumn, array: &'a dyn Array, row: usize) -> anyhow::Result<()> {
+        if column == LogColumn::Headers
+            && let Some(list) = array.as_list_opt::<i32>().map(|lists| lists.value(row))
+            && let Some([names, values]) = list.as_struct_opt().map(|headers| headers.columns())
+        {
+            let header =
+                |at| (TableCell::of(names, at).into_text().into(), bytes(TableCell::of(values, at)).map(Vec::from));
+            self.headers = (0..list.len()).map(header).collect();
+            return Ok(());
+        }
+        self.set(column, TableCell::of(array, row))
+    }
+
+    fn parse(&mut self, column: LogColumn, cell: TableCell<'a>) -> anyhow::Result<()> {
+        match column {
+            _ if matches!(cell, TableCell::Null) => {}
+            LogColumn::Source => self.source = Some(cell.into_text()),
+            LogColumn::Partition => self.partition = whole(cell)?.try_into()?,
+            LogColumn::Offset => self.offset = Some(whole(cell)?),
+            // Kafka marks a record without a timestamp with -1.
+            LogColumn::LogTimestamp if matches!(cell, TableCell::Int(-1)) => {}
+            LogColumn::LogTimestamp => self.log_timestamp = Some(timestamp(cell)?),
+            LogColumn::AppliedAt => self.applied_at = Some(timestamp(cell)?),
+            LogColumn::Admit => {
+                self.admit = match cell {
+                    TableCell::Bool(admit) => admit,
+                    other => other.into_text().to_lowercase().parse().ok().context("it must be true or false")?,
+                }
+            }
+            LogColumn::Payload => self.payload = bytes(cell),
+            // Next to a payload, a column of this name is a field, such as a size.
+            LogColumn::PayloadBytes | LogColumn::PayloadBase64 if self.payload.is_some() => {}
+            LogColumn::PayloadBytes => self.payload = bytes(cell),
+            LogColumn::PayloadBase64 => self.payload = Some(BASE64_STANDARD.decode(&*cell.into_text())?.into()),
+            LogColumn::Key => self.key = bytes(cell),
+            LogColumn::Headers => {
+                self.headers = headers(&cell.into_text()).context(r#"write {"NAME": "VALUE"} or ["NAME", "VALUE"]"#)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn whole(cell: TableCell<'_>) -> anyhow::Result<u64> {
+    let number = match cell.clone().with_whole_floats() {
+        TableCell::Int(int) => Some(int),
+        other => other.into_text().parse().ok(),
+    };
+    match number {
+        Some(number @ 0..) => Ok(number as u64),
+        _ => bail!("{:.60} is not a position in a log; to ignore the column, add `--order time`", cell.into_json()),
+    }
+}
+
+/// A timestamp, RFC 3339, or milliseconds since 1970.
+fn timestamp(cell: TableCell<'_>) -> anyhow::Result<Timestamp> {
+    if let TableCell::Time(time) = cell {
+        return Ok(time);
+    }
+    let text = cell.into_text();
+    Ok(text.parse().ok().and_then(Timestamp::from_millis).map_or_else(|| Timestamp::parse(&text), Ok)?)
+}
+
+/// A text loses its quotes; any other JSON value stays as written.
+fn bytes(cell: TableCell<'_>) -> Option<Cow<'_, [u8]>> {
+    Some(match cell {
+        TableCell::Null => return None,
+        TableCell::Bytes(bytes) => bytes.into(),
+        other => match other.into_text() {
+            Cow::Borrowed(text) => text.as_bytes().into(),
+            Cow::Owned(text) => text.into_bytes().into(),
+        },
+    })
+}
+
+/// An object, or names and values in turn as kcat prints them.
+fn headers(json: &str) -> Option<HeaderList> {
+    let header =
+        |name: &str, value: &Json| (name.to_owned(), bytes(TableCell::of_json(&value.to_string())).map(Vec::from));
+    match serde_json::from_str(json).ok()? {
+        Json::Object(members) => Some(members.iter().map(|(name, value)| header(name, value)).collect()),
+        Json::Array(items) => items.chunks(2).map(|pair| Some(header(pair[0].as_str()?, pair.get(1)?))).collect(),
+        _ => None,
+    }
+}

@@ -11,6 +11,7 @@ mod durable;
 mod eval;
 mod explode;
 mod fields;
+mod files;
 mod harness;
 mod kafka;
 mod kills;

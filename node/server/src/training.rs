@@ -22,6 +22,7 @@ use featuregrid_actors::shard::ViewReading;
 use featuregrid_actors::training::{
     EventOrder, QueryHandler, TrainingHistory, TrainingHistoryError, TrainingMode, TrainingQueries,
 };
+use featuregrid_protocol::definition;
 use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::limits::{KEY_PART_BYTES_MAX, TRAINING_PARTS_MAX};
 use featuregrid_protocol::plan::Plan;
@@ -190,7 +191,8 @@ impl TrainingJob<'_> {
     /// Returns the warnings, or fails if the files are unusable. An event history is never refused: it was served.
     fn review(&self, spine: &Spine, totals: &PassTotals) -> anyhow::Result<Vec<String>> {
         let EventFindings { records, files } = &totals.findings;
-        let mut lines: Vec<String> = files.iter().map(|(warning, file)| format!("{file}: {warning}")).collect();
+        let mut lines = definition::warnings(self.plan);
+        lines.extend(files.iter().map(|(warning, file)| format!("{file}: {warning}")));
         lines.extend(records.lines());
         let has_files = self.events.iter().any(|events| matches!(events, EventInput::File(_)));
         if let Some(failure) = records.failure().filter(|_| has_files) {

@@ -3,6 +3,8 @@
 
 #![expect(clippy::disallowed_methods, reason = "real processes run in real time")]
 
+mod faults;
+
 use std::time::{Duration, Instant};
 
 use serde_json::Value;

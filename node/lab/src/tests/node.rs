@@ -32,6 +32,7 @@ fn always(log: impl EventLog + 'static) -> Arc<OpenLog> {
 
 mod durable;
 mod history;
+mod outage;
 
 struct Fixture {
     data: Arc<DataDir>,

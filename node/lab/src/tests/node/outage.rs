@@ -1,0 +1,60 @@
+//! A node whose log fails now and then.
+
+use featuregrid_protocol::ids::TopicId;
+use featuregrid_protocol::row::Position;
+use featuregrid_server::ingest::backoff::OutagePolicy;
+use featuregrid_server::ingest::{LogConsumer, PartitionBounds};
+
+use super::*;
+
+/// Fails the given numbers of calls.
+struct FailingLog {
+    log: EmbeddedLog,
+    listings: AtomicU64,
+    opens: Arc<AtomicU64>,
+}
+
+fn count_down(failures: &AtomicU64) -> Result<(), LogError> {
+    match failures.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)) {
+        Ok(_) => Err(LogError::Unavailable { what: "a test".to_owned(), why: "planned".to_owned(), help: "wait" }),
+        Err(_) => Ok(()),
+    }
+}
+
+impl EventLog for FailingLog {
+    fn name(&self, partition: PartitionId) -> &str {
+        self.log.name(partition)
+    }
+    fn topic(&self, partition: PartitionId) -> TopicId {
+        self.log.topic(partition)
+    }
+    fn partitions(&self) -> Result<Vec<PartitionId>, LogError> {
+        count_down(&self.listings)?;
+        self.log.partitions()
+    }
+    fn bounds(&self, partition: PartitionId) -> Result<PartitionBounds, LogError> {
+        self.log.bounds(partition)
+    }
+    fn open(&self, from: &[(PartitionId, u64)]) -> Result<Box<dyn LogConsumer>, LogError> {
+        count_down(&self.opens)?;
+        self.log.open(from)
+    }
+    fn append(&self, records: &[NewRecord]) -> Result<Vec<Position>, LogError> {
+        self.log.append(records)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn start_and_readers_retry_a_failing_log() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut fixture = Fixture::new(&folder);
+    fixture.append(2000);
+    let opens = Arc::new(AtomicU64::new(6));
+    let log = always(FailingLog { log: fixture.log.clone(), listings: AtomicU64::new(2), opens: Arc::clone(&opens) });
+    let settings = NodeSettings { log, outage_policy: OutagePolicy::Wait, ..fixture.settings(DEFINITIONS) };
+    let node = Node::start(settings).await.unwrap();
+    fixture.digest(&node).await;
+    assert_eq!(opens.load(Ordering::Relaxed), 0);
+    assert_eq!(fixture.differing(&node).await, 0);
+    node.stop().await;
+}

@@ -13,6 +13,7 @@ mod field;
 mod key_spelling;
 mod operator;
 mod session;
+mod undated;
 
 use std::collections::BTreeMap;
 
@@ -27,6 +28,7 @@ pub use operator::{
 };
 use serde::{Deserialize, Serialize};
 pub use session::SessionWindow;
+pub use undated::UndatedPolicy;
 
 use crate::expression::{Expression, ValueType};
 use crate::ids::{ColumnId, ControlIndex, SourceId, ViewId};
@@ -151,6 +153,7 @@ pub struct SourcePlan {
     /// How far before T a read may be evaluated: max(allowed_lateness, max_skew) unless declared larger.
     pub slack: Span,
     pub late_policy: LatePolicy,
+    pub undated: UndatedPolicy,
 }
 
 /// The reference time against which lateness is measured.

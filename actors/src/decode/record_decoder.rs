@@ -11,7 +11,7 @@ use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::{FRAME_RECORDS_MAX, FRAME_ROWS_MAX, RECORD_BYTES_MAX};
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
-use featuregrid_protocol::plan::{FieldSlot, LatePolicy, LatenessClock, Plan, SourcePlan};
+use featuregrid_protocol::plan::{FieldSlot, LatePolicy, LatenessClock, Plan, SourcePlan, UndatedPolicy};
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition, ViewCounters};
 use featuregrid_protocol::row::{EventId, RowBatch, RowPlace};
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -28,7 +28,7 @@ use super::project::{ProjectionInput, ProjectionOutcome, ViewProjector, WrongTyp
 pub struct RawRecord<'a> {
     /// Its offset; larger than that of every record before it, not always by one.
     pub offset: Offset,
-    /// CreateTime or append time, as the topic keeps it.
+    /// CreateTime or append time, as the topic keeps it; [`Timestamp::MAX`] if there is none.
     pub log_timestamp: Timestamp,
     /// Bypasses the lateness check; set for replayed dead letters.
     pub admit: bool,
@@ -95,6 +95,8 @@ impl RecordOutcome {
 /// Why a record is dead-lettered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeadReason {
+    /// No log timestamp, in a source with `undated: reject`.
+    Undated,
     /// Larger than [`RECORD_BYTES_MAX`], or with too many or too large rows.
     TooLarge,
     /// Not a JSON object.
@@ -109,12 +111,14 @@ pub enum DeadReason {
 
 impl DeadReason {
     /// Every reason, in order of declaration.
-    pub const ALL: [Self; 5] = [Self::TooLarge, Self::Undecodable, Self::NoTimestamp, Self::Future, Self::Rejected];
+    pub const ALL: [Self; 6] =
+        [Self::Undated, Self::TooLarge, Self::Undecodable, Self::NoTimestamp, Self::Future, Self::Rejected];
 
     /// The name in dead letters, metrics and the command line.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
+            Self::Undated => "undated",
             Self::TooLarge => "too_large",
             Self::Undecodable => "undecodable",
             Self::NoTimestamp => "no_timestamp",
@@ -136,6 +140,7 @@ pub struct RecordDecoder {
     faults: FieldFaults,
     unseen: Vec<FieldSlot>,
     last_event_time: Timestamp,
+    reads_log: bool,
 }
 
 /// The chunk being filled.
@@ -178,7 +183,14 @@ impl RecordDecoder {
             faults,
             unseen,
             last_event_time: Timestamp::MIN,
+            reads_log: false,
         }
+    }
+
+    /// Applies the source's `undated` policy, which does not concern files: their events rarely have a log timestamp.
+    #[must_use]
+    pub fn of_log(self) -> Self {
+        Self { reads_log: true, ..self }
     }
 
     #[must_use]
@@ -293,6 +305,12 @@ impl RecordDecoder {
 
     fn classify(&mut self, record: &RawRecord<'_>, mut inspect: impl FnMut(&ParsedRecord<'_>)) -> RecordOutcome {
         let Some(payload) = record.payload else { return RecordOutcome::Tombstone };
+        if record.log_timestamp == Timestamp::MAX
+            && self.reads_log
+            && self.source_plan().undated == UndatedPolicy::Reject
+        {
+            return RecordOutcome::Dead(DeadReason::Undated);
+        }
         if payload.len() > RECORD_BYTES_MAX {
             return RecordOutcome::Dead(DeadReason::TooLarge);
         }

@@ -37,7 +37,13 @@ impl HistorySegment {
     pub fn new(plan: Arc<Plan>, partition: PartitionId, from: HistoryLink) -> Self {
         let start = PartitionPosition { next: from.next, max: from.max, counters: PartitionCounters::default() };
         let index = plan.index;
-        Self { index, interpreter: RecordDecoder::without_views(plan, partition, start), from, to: from, events: 0 }
+        Self {
+            index,
+            interpreter: RecordDecoder::without_views(plan, partition, start).of_log(),
+            from,
+            to: from,
+            events: 0,
+        }
     }
 
     /// Processes the next record, which became visible at `applied_at`. If it is an event, calls `keep` with its fields

@@ -42,7 +42,7 @@ pub(super) struct DlqArguments {
     /// Only records of this source.
     #[arg(long)]
     source: Option<String>,
-    /// Only records with this reason: late, future, undecodable, no_timestamp, rejected or too_large.
+    /// Only records with this reason: late, future, undecodable, no_timestamp, undated, rejected or too_large.
     #[arg(long)]
     reason: Option<String>,
     /// Only records of this partition.
@@ -83,7 +83,7 @@ async fn list(arguments: &DlqArguments) -> anyhow::Result<ExitCode> {
             format!("{} {}", dead_letter.source, dead_letter.partition),
             dead_letter.offset.to_string(),
             dead_letter.reason.clone(),
-            Timestamp(dead_letter.timestamp_micros).to_string(),
+            appended_at(&dead_letter).unwrap_or_else(|| "-".to_owned()),
             if dead_letter.replayed { "yes" } else { "" }.to_owned(),
             excerpt(&dead_letter),
         ]),
@@ -112,7 +112,7 @@ async fn show(arguments: &DlqArguments) -> anyhow::Result<ExitCode> {
                 let why = explanation(&dead_letter);
                 say!("{} partition {} offset {}", dead_letter.source, dead_letter.partition, dead_letter.offset);
                 say!("{} ({stage}): {why}", dead_letter.reason);
-                say!("appended {}", Timestamp(dead_letter.timestamp_micros));
+                say!("appended {}", appended_at(&dead_letter).as_deref().unwrap_or("-"));
                 say!("key {}", dead_letter.key.as_deref().map_or("-".into(), String::from_utf8_lossy));
                 for header in &dead_letter.headers {
                     say!("header {}={}", header.name, String::from_utf8_lossy(header.value()));
@@ -173,10 +173,16 @@ fn as_json(dead_letter: &DeadLetter) -> serde_json::Value {
     let headers = dead_letter.headers.iter().map(|header| json!({"name": header.name, "value": text(&header.value)}));
     json!({
         "source": dead_letter.source, "partition": dead_letter.partition, "offset": dead_letter.offset, "reason": dead_letter.reason,
-        "timestamp": Timestamp(dead_letter.timestamp_micros).to_string(), "key": text(&dead_letter.key),
+        "timestamp": appended_at(dead_letter), "key": text(&dead_letter.key),
         "payload": text(&dead_letter.payload), "replayed": dead_letter.replayed,
         "headers": headers.collect::<Vec<_>>(), "explanation": explanation(dead_letter),
     })
+}
+
+/// `None` for a record without a timestamp.
+fn appended_at(dead_letter: &DeadLetter) -> Option<String> {
+    let at = Timestamp(dead_letter.timestamp_micros);
+    (at != Timestamp::MAX).then(|| at.to_string())
 }
 
 /// The beginning of the payload, on one line.

@@ -108,8 +108,11 @@ impl ChangeCollector {
 
     /// Other changes of a source are rejected, or are reported for the features that they affect.
     fn source(&mut self, before: &SourcePlan, now: &SourcePlan) {
-        let keys =
-            [("late_policy", before.late_policy != now.late_policy), ("event_id", before.event_id != now.event_id)];
+        let keys = [
+            ("late_policy", before.late_policy != now.late_policy),
+            ("undated", before.undated != now.undated),
+            ("event_id", before.event_id != now.event_id),
+        ];
         for (key, _) in keys.into_iter().filter(|(_, differs)| *differs) {
             self.add(ChangeKind::Changed, format!("{key} of source {}", now.name), ChangeEffect::FromActivation);
         }

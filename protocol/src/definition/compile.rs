@@ -138,5 +138,6 @@ fn source_plan(draft: &SourceDraft) -> Option<SourcePlan> {
         slack: draft.slack.value,
         lateness_clock: draft.lateness_clock.value,
         late_policy: draft.late_policy,
+        undated: draft.undated,
     })
 }

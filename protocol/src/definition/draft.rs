@@ -13,7 +13,8 @@ use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText, TextLo
 use crate::expression::{self, ExpressionText, SyntaxTree};
 use crate::limits;
 use crate::plan::{
-    FieldKind, FieldPlan, LatePolicy, LatenessClock, Operator, PathStep, ReadingVersion, Window, WindowShift,
+    FieldKind, FieldPlan, LatePolicy, LatenessClock, Operator, PathStep, ReadingVersion, UndatedPolicy, Window,
+    WindowShift,
 };
 use crate::time::Span;
 
@@ -50,6 +51,7 @@ pub(super) struct SourceDraft {
     pub(super) slack: LocatedValue<Span>,
     pub(super) lateness_clock: LocatedValue<LatenessClock>,
     pub(super) late_policy: LatePolicy,
+    pub(super) undated: UndatedPolicy,
 }
 
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 
 use featuregrid_protocol::expression::Expression;
 use featuregrid_protocol::ids::{ColumnId, Offset, PartitionId, ViewId};
-use featuregrid_protocol::plan::{JoinKey, LatenessClock, MeasureType, Plan, ReadingVersion, ViewPlan};
+use featuregrid_protocol::plan::{JoinKey, LatenessClock, MeasureType, Plan, ReadingVersion, UndatedPolicy, ViewPlan};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::{key, limits};
 
@@ -132,7 +132,8 @@ pub(crate) fn classify(
         unreachable!("{partition} is of no source of the plan in force")
     };
     let Some(payload) = &record.payload else { return refused(ReferenceVerdict::Tombstone) };
-    if payload.len() > limits::RECORD_BYTES_MAX {
+    let lacks_timestamp = source.undated == UndatedPolicy::Reject && record.log_timestamp == Timestamp::MAX;
+    if lacks_timestamp || payload.len() > limits::RECORD_BYTES_MAX {
         return refused(ReferenceVerdict::DeadLettered);
     }
     let repaired = (source.reading == ReadingVersion::Two).then(|| lenient::repair_payload(payload));

@@ -9,7 +9,7 @@ use featuregrid_protocol::plan::{
     AccumulatorSet, CalendarUnit, CalendarWindow, ColumnPlan, ConstantValue, DerivedFeature, ExponentialDecay,
     FeaturePlan, FieldKind, FieldPlan, JoinKey, LadderLevel, LadderPlan, LatePolicy, LatenessClock, Measure,
     MeasureType, Operator, OperatorArgument, Plan, ReadingVersion, RequestValue, ResultType, SessionWindow, SourcePlan,
-    ViewPlan, Window, WindowShift,
+    UndatedPolicy, ViewPlan, Window, WindowShift,
 };
 use featuregrid_protocol::request::TypedRequestValue;
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -152,6 +152,7 @@ fn source(at: u64, extent: &CaseParameters, random: &mut RandomStream) -> Source
         slack: allowed_lateness + Span::seconds(random.between(0, 10)),
         lateness_clock: LatenessClock::ALL[random.below(2) as usize],
         late_policy: LatePolicy::default(),
+        undated: UndatedPolicy::default(),
     }
 }
 

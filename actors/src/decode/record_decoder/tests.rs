@@ -7,7 +7,7 @@ use featuregrid_protocol::ids::{ColumnId, ControlIndex, SourceId, ViewId};
 use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{
     AccumulatorSet, ColumnPlan, FieldPlan, JoinKey, LadderLevel, LadderPlan, LatePolicy, LatenessClock, Measure,
-    MeasureType, ReadingVersion, SourcePlan, ViewPlan,
+    MeasureType, ReadingVersion, SourcePlan, UndatedPolicy, ViewPlan,
 };
 use featuregrid_protocol::time::Span;
 
@@ -68,6 +68,7 @@ fn plan() -> Arc<Plan> {
             slack: Span::seconds(60),
             lateness_clock: LatenessClock::default(),
             late_policy: LatePolicy::default(),
+            undated: UndatedPolicy::default(),
         }],
         views: vec![view("user", 1, None, 0), view("shop", 2, Some(buys), 1)],
         services: vec![],
@@ -88,6 +89,20 @@ fn classify(decoder: &mut RecordDecoder, offset: Offset, payload: &str) -> Recor
         ..RawRecord::default()
     };
     decoder.record(&record).unwrap()
+}
+
+#[test]
+fn undated_record_is_rejected_only_in_the_log_of_a_rejecting_source() {
+    let mut rejecting = Plan::clone(&plan());
+    rejecting.sources[0].undated = UndatedPolicy::Reject;
+    let strict = || RecordDecoder::new(Arc::new(rejecting.clone()), PartitionId(0), PartitionPosition::start(0));
+    let payload = Some(&br#"{"user":"u","t":4000000000000}"#[..]);
+    let record = RawRecord { log_timestamp: Timestamp::MAX, payload, ..RawRecord::default() };
+    assert_eq!(start().of_log().record(&record), Some(RecordOutcome::Routed(1)));
+    assert_eq!(strict().record(&record), Some(RecordOutcome::Routed(1)));
+    let mut decoder = strict().of_log();
+    assert_eq!(decoder.record(&record), Some(RecordOutcome::Dead(DeadReason::Undated)));
+    assert_eq!(classify(&mut decoder, 1, r#"{"user":"u","t":100000}"#), RecordOutcome::Routed(1));
 }
 
 #[test]

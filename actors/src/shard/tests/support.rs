@@ -14,7 +14,7 @@ use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{
     AccumulatorSet, CalendarUnit, CalendarWindow, ColumnPlan, ExponentialDecay, FeaturePlan, FieldPlan, JoinKey,
     LadderLevel, LadderPlan, LatePolicy, LatenessClock, Measure, MeasureType, Operator, OperatorArgument, Plan,
-    ReadingVersion, SessionWindow, SourcePlan, VarianceKind, ViewPlan, Window, WindowShift,
+    ReadingVersion, SessionWindow, SourcePlan, UndatedPolicy, VarianceKind, ViewPlan, Window, WindowShift,
 };
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition, PartitionPositions, ViewCounters};
 use featuregrid_protocol::range::{RangeId, RangeSet};
@@ -73,6 +73,7 @@ pub(super) fn source(slack: Span, max_skew: Span) -> SourcePlan {
         slack,
         lateness_clock: LatenessClock::default(),
         late_policy: LatePolicy::default(),
+        undated: UndatedPolicy::default(),
     }
 }
 

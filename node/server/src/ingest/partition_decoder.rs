@@ -27,7 +27,7 @@ impl PartitionDecoder {
     pub fn new(history: Arc<ActivationHistory>, partition: PartitionId, start: PartitionPosition) -> Self {
         let plan = Arc::clone(history.plan_at(partition, start.next));
         let next_switch = history.next_switch(partition, start.next);
-        let interpreter = RecordDecoder::new(plan, partition, start);
+        let interpreter = RecordDecoder::new(plan, partition, start).of_log();
         let next_end = next_switch.map_or(Offset::MAX, |(at, _)| at);
         Self { history, partition, interpreter, next_switch, boundaries: Vec::new(), next_end, ready: Vec::new() }
     }

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::decode::DecodedChunk;
+use featuregrid_actors::decode::{DecodedChunk, RecordOutcome};
 use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::host::{ShardHandle, ShardStopped, SharedFrame};
 use featuregrid_actors::ownership::control::{ActivationHistory, PlanActivation};
@@ -90,6 +90,7 @@ struct PartitionState {
     rebuild_end: Offset,
     tally: PollTally,
     sampler: ProblemSampler,
+    has_warned_of_undated: bool,
     /// Decoded chunks in order. Each is released once its dead letters are written.
     decoded: VecDeque<(DecodedChunk, DeadLetterTicket)>,
     /// The partition is not fetched until these dead letters are written; the time is that of the last metrics update.
@@ -336,6 +337,15 @@ impl IngestWorker {
                 }
                 let outcome = decoder.record(&record);
                 let late = decoder.late_policy();
+                if newest == Timestamp::MAX
+                    && !state.has_warned_of_undated
+                    && outcome.is_some_and(RecordOutcome::is_accepted)
+                {
+                    state.has_warned_of_undated = true;
+                    let advice = "let the producer set timestamps, or set `undated: reject` for the source";
+                    let offset = record.offset;
+                    tracing::warn!(%partition, offset, advice, "`max_skew` cannot check a record without a timestamp");
+                }
                 let decoder = decoder.record_decoder();
                 let Some(outcome) = outcome.filter(|it| state.sampler.selects(decoder, record.offset, *it)) else {
                     return;
@@ -609,6 +619,7 @@ impl PartitionState {
             rebuild_end: context.progress.rebuild.until(partition),
             tally: PollTally::default(),
             sampler: ProblemSampler::default(),
+            has_warned_of_undated: false,
             decoded: VecDeque::new(),
             held_for: None,
             halted: context.progress.halted(partition).is_some(),

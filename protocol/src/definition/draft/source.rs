@@ -9,7 +9,7 @@ use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
 use crate::format_level::FormatLevel;
 use crate::limits;
 use crate::number::{NumericDomain, SCALE_MAX, WIDE_DIGITS};
-use crate::plan::{FieldKind, LatePolicy, LatenessClock, PathStep, ReadingVersion};
+use crate::plan::{FieldKind, LatePolicy, LatenessClock, PathStep, ReadingVersion, UndatedPolicy};
 use crate::time::Span;
 
 pub(super) const SOURCE: SectionKeys = SectionKeys {
@@ -26,6 +26,7 @@ pub(super) const SOURCE: SectionKeys = SectionKeys {
         "slack",
         "lateness_clock",
         "late_policy",
+        "undated",
     ],
     unsupported: &[("order_by", NOT_SUPPORTED), ("slack_exact", NOT_SUPPORTED), ("schema_registry", NOT_SUPPORTED)],
 };
@@ -88,6 +89,11 @@ pub(super) fn read(
     let lateness_clock = lateness_clock.unwrap_or(LocatedValue { at: name.at, value: LatenessClock::default() });
     let late_policy = one_of(&section, "late_policy", &LatePolicy::ALL, LatePolicy::name, errors);
     let late_policy = late_policy.map(|policy| policy.value).unwrap_or_default();
+    let undated = one_of(&section, "undated", &UndatedPolicy::ALL, UndatedPolicy::name, errors);
+    if let Some(undated) = &undated {
+        errors.require_level(FormatLevel::TWO, undated.at, "`undated`");
+    }
+    let undated = undated.map_or(UndatedPolicy::default_of(reading.value), |policy| policy.value);
     Some(SourceDraft {
         name,
         topic,
@@ -101,6 +107,7 @@ pub(super) fn read(
         slack,
         lateness_clock,
         late_policy,
+        undated,
     })
 }
 

@@ -35,6 +35,7 @@ fn changes_report_whether_history_is_available() {
         ("\n      s: { sum: amount, windows: [1h] }", "", "removed feature v:s_1h: forgotten"),
         ("    source: s\n", "    source: s\n    max_age: 1h\n", "changed max_age of view v: at_once"),
         ("    source: s\n", "    source: s\n    where: ok == true\n", "changed view v: from_activation"),
+        ("ts\n", "ts\n    undated: reject\n", "changed undated of source s: from_activation"),
         ("ts\n", "ts\n    late_policy: drop\n", "changed late_policy of source s: from_activation"),
         (
             "ts\n",

@@ -5,8 +5,8 @@ use featuregrid_protocol::ids::{ColumnId, ControlIndex, SourceId, ViewId};
 use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{
     AccumulatorSet, ColumnPlan, FeaturePlan, FieldKind, FieldPlan, JoinKey, LadderLevel, LadderPlan, LatePolicy,
-    LatenessClock, Measure, MeasureType, Operator, Plan, ReadingVersion, SourcePlan, ViewPlan, Window, WindowShift,
-    default_hop,
+    LatenessClock, Measure, MeasureType, Operator, Plan, ReadingVersion, SourcePlan, UndatedPolicy, ViewPlan, Window,
+    WindowShift, default_hop,
 };
 use featuregrid_protocol::time::Span;
 
@@ -36,6 +36,7 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
         slack: Span::seconds(300),
         lateness_clock: LatenessClock::default(),
         late_policy: LatePolicy::default(),
+        undated: UndatedPolicy::default(),
     };
     let mut features = Vec::new();
     let ladders = ladders.iter().enumerate().map(|(at, (since, list))| {

@@ -24,7 +24,7 @@ impl SimPartitionDecoder {
     pub(super) fn new(history: &ActivationHistory, partition: PartitionId, start: PartitionPosition) -> Self {
         let plan = history.plan_at(partition, start.next);
         let index = plan.index;
-        Self { interpreter: RecordDecoder::new(plan.clone(), partition, start), index }
+        Self { interpreter: RecordDecoder::new(plan.clone(), partition, start).of_log(), index }
     }
 
     /// The current position; the counters are those of the last cut.

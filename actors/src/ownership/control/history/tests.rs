@@ -1,5 +1,5 @@
 //! The index in force equals the naive definition: the largest activated n with A_n[p] <= offset.
-use featuregrid_protocol::plan::{FieldPlan, LatePolicy, LatenessClock, ReadingVersion, SourcePlan};
+use featuregrid_protocol::plan::{FieldPlan, LatePolicy, LatenessClock, ReadingVersion, SourcePlan, UndatedPolicy};
 use featuregrid_protocol::time::Span;
 use proptest::prelude::*;
 
@@ -19,6 +19,7 @@ fn plan(index: u64) -> Arc<Plan> {
         slack: Span::seconds(300),
         lateness_clock: LatenessClock::default(),
         late_policy: LatePolicy::default(),
+        undated: UndatedPolicy::default(),
     };
     let index = ControlIndex(index);
     Arc::new(Plan {

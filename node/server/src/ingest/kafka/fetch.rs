@@ -62,18 +62,8 @@ impl PartitionFetch {
         match (code, truncation_offset(reason)) {
             (Code::AutoOffsetReset, Some(end)) => self.conclude(self.cursor.check_truncation(end)),
             (Code::AutoOffsetReset, None) => self.phase = Phase::OutOfRange(None),
-            // The client retries these at the same offset.
-            (
-                Code::UnknownTopicOrPartition
-                | Code::UnknownTopic
-                | Code::UnknownPartition
-                | Code::TopicAuthorizationFailed,
-                _,
-            ) => {
-                self.backoff.get_or_insert_default();
-                self.error = Some(self.unavailable(code, reason));
-            }
-            // After a wrong CRC, for example, the client continues with the next batch. That would lose records.
+            // Every error needs a new fetch. After a wrong CRC the client would continue with the next batch, and after
+            // other errors nothing would show that a quiet partition has recovered.
             _ => self.fail(self.unavailable(code, reason)),
         }
     }

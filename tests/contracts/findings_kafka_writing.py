@@ -107,7 +107,8 @@ def kafka_13(servers):
     topic.produce([payment("u1")])
     wrong_password = restricted_node(servers, topic, password="wrong")
     wrong_protocol = topic.node(servers, brokers=secure_address())
-    node = restricted_node(servers, topic)
+    # A commit waits this long for the coordinator of the group.
+    node = restricted_node(servers, topic, *settings("session.timeout.ms=6000"))
     until("the right to describe is named", lambda: "TopicAuthorizationFailed" in node.http("/readyz")[1])
     allow(topic, "DESCRIBE")
     until("the right to read is named", lambda: "Topic authorization failed" in obstacles(node, "log"))
@@ -117,7 +118,7 @@ def kafka_13(servers):
     until("the protocol is named", lambda: "security.protocol" in wrong_protocol.http("/readyz")[1])
     wrong_password.kill()
     wrong_protocol.kill()
-    until("the group is named", lambda: "allow this user to read the group" in obstacles(node, "offset_commit"))
+    assert "allow this user to read the group" in (reason := until("a commit fails", lambda: obstacles(node, "offset_commit"))), reason
     assert not obstacles(node, "log")
 
 

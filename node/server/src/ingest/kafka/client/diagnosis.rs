@@ -1,6 +1,7 @@
 //! Logs the events of a client and explains its errors. A request without a connection fails as a timeout or "transport
 //! failure"; only the client's log has the cause, such as a wrong password.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -18,6 +19,8 @@ const FAILURE_AGE_MAX: Duration = Duration::from_secs(60);
 #[derive(Default)]
 pub(in crate::ingest::kafka) struct ClientDiagnosis {
     connection_failure: Mutex<Option<(Instant, String)>>,
+    /// Only an event reports this; a commit then fails as if the group had no coordinator.
+    is_group_denied: AtomicBool,
 }
 
 impl ClientDiagnosis {
@@ -38,6 +41,9 @@ impl ClientDiagnosis {
     pub(super) fn explain(&self, what: String, error: &KafkaError) -> LogError {
         let code = match error {
             KafkaError::AdminOp(code) => Some(*code),
+            KafkaError::ConsumerCommit(Code::WaitingForCoordinator) if self.is_group_denied.load(Ordering::Relaxed) => {
+                Some(Code::GroupAuthorizationFailed)
+            }
             other => other.rdkafka_error_code(),
         };
         let mut why = code.map_or_else(|| error.to_string(), |code| code.to_string());
@@ -102,6 +108,8 @@ impl ClientContext for ClientDiagnosis {
 
     /// The client recovers by itself, and a request that is affected returns its own error.
     fn error(&self, error: KafkaError, reason: &str) {
+        let is_group_denied = error.rdkafka_error_code() == Some(Code::GroupAuthorizationFailed);
+        self.is_group_denied.store(is_group_denied, Ordering::Relaxed);
         tracing::debug!(%error, reason, "librdkafka");
     }
 }

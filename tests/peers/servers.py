@@ -168,7 +168,7 @@ class Servers(contextlib.ExitStack):
     def cluster(self, *flags, size=3, **options):
         """Nodes that are ready and know each other. The flags must name definitions, brokers and store."""
         seeds = [free_address() for _ in range(size)]
-        nodes = [self.node(*flags, "--name", f"node-{n}", "--gossip", seed, "--seeds", ",".join(seeds), **options) for n, seed in enumerate(seeds)]
+        nodes = [self.node(*flags, "--name", f"node-{n}", "--insecure", "--gossip", seed, "--seeds", ",".join(seeds), **options) for n, seed in enumerate(seeds)]
         for node in nodes:
             node.ready()
         nodes[0].command("members", "--wait-for", size, "--wait", "120s")

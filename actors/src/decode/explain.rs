@@ -38,6 +38,9 @@ impl RecordDecoder {
                 let allowed = source.allowed_lateness;
                 format!("event_timestamp: {time} is behind {what}, {clock}; allowed_lateness is {allowed}")
             }
+            RecordOutcome::Dead(DeadReason::Undated) => {
+                "the record has no timestamp; let the producer set one, or write `undated: accept`".to_owned()
+            }
             RecordOutcome::Dead(DeadReason::Future) => format!(
                 "event_timestamp: {time} is ahead of the timestamp of the record, {}; max_skew is {}",
                 record.log_timestamp, source.max_skew

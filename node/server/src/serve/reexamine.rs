@@ -24,7 +24,7 @@ impl DeadLetterExaminer {
     pub(super) fn explain(&mut self, dead_letter: &DeadLetter) -> Option<String> {
         let partition = dead_letter.partition;
         let allowed = self.plan.source(partition.source())?.allowed_lateness;
-        let create = || RecordDecoder::new(Arc::clone(&self.plan), partition, PartitionPosition::start(0));
+        let create = || RecordDecoder::new(Arc::clone(&self.plan), partition, PartitionPosition::start(0)).of_log();
         let decoder = self.decoders.entry(partition).or_insert_with(create);
         let record = RawRecord {
             // A topic may hold dead letters in any order, and a decoder skips offsets that it has passed.

@@ -47,6 +47,9 @@ pub(super) struct TrainingSetArguments {
     /// called `json`; for a result in JSON on stdout use `--report json`.
     #[arg(short, long)]
     output: PathBuf,
+    /// Feature views to compute, with commas [default: all whose join keys the spine has].
+    #[arg(long, value_delimiter = ',')]
+    views: Vec<String>,
     /// Events that count.
     #[arg(long, value_enum, default_value = "as-known")]
     known: KnownArgument,
@@ -88,7 +91,7 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
         KnownArgument::AsHappened => TrainingMode::AsHappened,
     };
     let options = arguments.files.options(known);
-    let spine = Spine::read(&arguments.spine, &plan, options.memory)?;
+    let spine = Spine::read(&arguments.spine, &plan, options.memory)?.with_views(&plan, &arguments.views)?;
     table::check(&plan, &spine, &arguments.output)?;
     let events = arguments.events.iter().map(|given| events(given)).collect::<anyhow::Result<Vec<_>>>()?;
     let findings = arguments.history.check(&plan, &spine, &events, known)?;

@@ -7,7 +7,9 @@ use super::v1::{
     DataType, Description, ServiceDescription, SourceDescription, SourceField, TypedName, ViewDescription,
 };
 use crate::expression::ValueType;
-use crate::plan::{FieldPlan, Plan, RecordPart, ResultType, ServicePlan, ServiceResult, SourcePlan, ViewPlan};
+use crate::plan::{
+    FieldPlan, PathStep, Plan, RecordPart, ResultType, ServicePlan, ServiceResult, SourcePlan, ViewPlan,
+};
 
 impl From<&Plan> for Description {
     fn from(plan: &Plan) -> Self {
@@ -30,11 +32,17 @@ fn describe_source(id: u32, source: &SourcePlan) -> SourceDescription {
     }
 }
 
-/// The path is empty unless it consists of names in the payload.
 fn describe_field(field: &FieldPlan) -> SourceField {
-    let names: Option<Vec<String>> = field.path.iter().map(|step| step.name().map(str::to_owned)).collect();
-    let path = names.filter(|_| field.from == RecordPart::Payload).unwrap_or_default();
-    SourceField { name: field.name.clone(), path }
+    let FieldPlan { name, from, path, rules, .. } = field;
+    let steps = path.iter().map(|step| match step {
+        PathStep::Name(name) => name.clone(),
+        PathStep::Index(index) => index.to_string(),
+    });
+    SourceField {
+        name: name.clone(),
+        path: if *from == RecordPart::Payload { steps.collect() } else { Vec::new() },
+        has_format: rules.unit.is_some() || rules.zone.is_some() || rules.pattern.is_some() || rules.encoding.is_some(),
+    }
 }
 
 fn describe_view(plan: &Plan, view: &ViewPlan) -> ViewDescription {

@@ -71,6 +71,8 @@ pub struct Spine {
     /// The approximate memory use.
     bytes: usize,
     origin: SpineOrigin,
+    /// The views to compute; if empty, all whose join keys are columns.
+    selected: Vec<usize>,
     /// In file order.
     pub columns: Vec<SpineColumn>,
     pub rows: Vec<SpineRow>,
@@ -98,7 +100,8 @@ impl Spine {
             bail!("{}: the spine has {count} rows; the limit is {}: split it", path.display(), u32::MAX);
         }
         budget.take(count * size_of::<SpineRow>())?;
-        let mut spine = Self { path: path.to_owned(), bytes: 0, origin, columns, rows: Vec::new() };
+        let mut spine =
+            Self { path: path.to_owned(), bytes: 0, origin, selected: Vec::new(), columns, rows: Vec::new() };
         if count == 0 && spine.columns.is_empty() && !has_cutoffs {
             return Ok(spine);
         }
@@ -137,6 +140,24 @@ impl Spine {
         spine.bytes = budget.given - budget.left;
         spine.rows = rows;
         Ok(spine)
+    }
+
+    /// Restricts the training set to the named views, unless there are none.
+    ///
+    /// # Errors
+    /// A view does not exist, or the spine lacks one of its join keys.
+    pub fn with_views(mut self, plan: &Plan, views: &[String]) -> anyhow::Result<Self> {
+        for name in views {
+            let Some(view) = plan.view_index(name) else {
+                let known: Vec<&str> = plan.views.iter().map(|view| view.name.as_str()).collect();
+                bail!("there is no feature view `{name}`; available: {}", known.join(", "));
+            };
+            if let Some((key, _)) = plan.views[view].keys.iter().find(|(key, _)| self.column(key).is_none()) {
+                bail!("{}: add the column `{key}`, a join key of `{name}`", self.path.display());
+            }
+            self.selected.push(view);
+        }
+        Ok(self)
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -178,9 +199,10 @@ impl Spine {
         })
     }
 
-    /// The views whose join keys are columns, with these columns.
+    /// The selected views whose join keys are columns, with these columns.
     pub(super) fn views(&self, plan: &Plan) -> anyhow::Result<Vec<(usize, Vec<usize>)>> {
-        let own = plan.views.iter().enumerate();
+        let own =
+            plan.views.iter().enumerate().filter(|(at, _)| self.selected.is_empty() || self.selected.contains(at));
         let keyed = own.filter_map(|(at, view)| {
             let columns: Option<Vec<usize>> = view.keys.iter().map(|(name, _)| self.column(name)).collect();
             Some((at, columns?))

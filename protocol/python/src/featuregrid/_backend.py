@@ -69,7 +69,9 @@ class ClusterBackend:
                 replies = yield from run_parallel(calls)
                 # Under other definitions, a service may have other features, and a feature another type.
                 if all(reply.control_index == catalog.control_index for reply in replies):
-                    return decode(batch, [(reply, len(part.keys[0].values)) for reply, part in zip(replies, parts, strict=True)])
+                    return decode(
+                        batch, [(reply, len(part.keys[0].values)) for reply, part in zip(replies, parts, strict=True)]
+                    )
             except (InvalidRequest, NotFound, UnsupportedNode) as error:
                 catalog = yield from self._changed_catalog(catalog, error, context)
             else:

@@ -15,12 +15,19 @@ Features: TypeAlias = str | Sequence[str]
 
 
 @dataclass(frozen=True)
+class Field:
+    name: str
+    path: list[str]
+    has_format: bool
+
+
+@dataclass(frozen=True)
 class Source:
     name: str
     number: int
-    field_paths: dict[str, list[str]]
-    timestamp_path: list[str]
-    event_id_path: list[str] | None
+    fields: dict[str, Field]
+    event_timestamp: Field
+    event_id: Field | None
 
 
 @dataclass(frozen=True, eq=False)
@@ -95,6 +102,10 @@ class Catalog:
 
 
 def _source(source: Message) -> Source:
-    paths = {field.name: list(field.path) for field in source.fields}
-    event_id = list(source.event_id.path) if source.HasField("event_id") else None
-    return Source(source.name, source.id, paths, list(source.event_timestamp.path), event_id)
+    fields = {field.name: _field(field.name, field) for field in source.fields}
+    event_id = _field("event_id", source.event_id) if source.HasField("event_id") else None
+    return Source(source.name, source.id, fields, _field("event_timestamp", source.event_timestamp), event_id)
+
+
+def _field(name: str, field: Message) -> Field:
+    return Field(name, list(field.path), field.has_format)

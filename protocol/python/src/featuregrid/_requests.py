@@ -73,6 +73,7 @@ class PushRequest:
     features: Features = ()
     request: Mapping[str, Any] | None = None
     key: str | bytes | None = None
+    headers: Mapping[str, str | bytes] | None = None
 
     def empty_batch(self, catalog: Catalog, exact: bool) -> Batch:
         selection = catalog.select(self.features)
@@ -83,7 +84,8 @@ class PushRequest:
         return PUSH.request(
             source=catalog.source(self.source).name,
             payload=self.payload(),
-            key=self.key.encode() if isinstance(self.key, str) else self.key,
+            key=_bytes(self.key),
+            headers=[{"name": name, "value": _bytes(value)} for name, value in (self.headers or {}).items()],
             views=[view.name for view in batch.selection.views],
             request=_request_columns(batch.selection, batch.inputs),
         )
@@ -94,8 +96,8 @@ class PushRequest:
         return (self.event if isinstance(self.event, str) else event_json(self.event)).encode()
 
     def has_event_id(self, catalog: Catalog) -> bool:
-        path = catalog.source(self.source).event_id_path
-        event_id = self.value_at(path) if path else None
+        field = catalog.source(self.source).event_id
+        event_id = self.value_at(field.path) if field and field.path else None
         return type(event_id) in (str, int) and event_id != ""
 
     def value_at(self, path: Sequence[str]) -> Any:
@@ -106,6 +108,10 @@ class PushRequest:
         except (ValueError, LookupError, TypeError):
             return None
         return value
+
+
+def _bytes(value: str | bytes | None) -> bytes | None:
+    return value.encode() if isinstance(value, str) else value
 
 
 def _request_values(request: Mapping[str, Any] | None, selection: Selection, rows: int) -> dict[str, list[Any]]:

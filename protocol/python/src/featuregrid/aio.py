@@ -38,10 +38,11 @@ class AsyncClient(ClientBase):
         features: Features = (),
         request: Mapping[str, Any] | None = None,
         key: str | bytes | None = None,
+        headers: Mapping[str, str | bytes] | None = None,
         timeout: Duration | None = None,
     ) -> PushResult:
         """See `Client.push`. A cancelled push may have appended its event."""
-        operation = partial(self._backend.push, PushRequest(source, event, features, request, key))
+        operation = partial(self._backend.push, PushRequest(source, event, features, request, key, headers))
         return await run_async(operation, self._seconds(timeout))
 
     async def definitions(self) -> str:

@@ -54,14 +54,15 @@ class Client(ClientBase):
         features: Features = (),
         request: Mapping[str, Any] | None = None,
         key: str | bytes | None = None,
+        headers: Mapping[str, str | bytes] | None = None,
         timeout: Duration | None = None,
     ) -> PushResult:
-        """Appends an event, a dict or JSON, and returns `features` of its entity before and after it.
+        """Appends an event, a dict or a payload, and returns `features` of its entity before and after it.
 
-        A push is retried only if the event has the `event_id` of its source. After an error, `Error.outcome` tells
+        A push is retried only if its JSON has the `event_id` of its source. After an error, `Error.outcome` tells
         whether the event may have been appended. `key` selects the partition; the default is the join key.
         """
-        operation = partial(self._backend.push, PushRequest(source, event, features, request, key))
+        operation = partial(self._backend.push, PushRequest(source, event, features, request, key, headers))
         return run_blocking(operation, self._seconds(timeout))
 
     def definitions(self) -> str:

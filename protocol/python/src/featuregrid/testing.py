@@ -77,7 +77,7 @@ class _FakeBackend:
 
     def push(self, request: PushRequest, context: CallContext) -> Steps[PushResult]:
         catalog = yield from self.fetch_catalog(context)
-        paths = catalog.source(request.source).field_paths
+        paths = {name: field.path for name, field in catalog.source(request.source).fields.items()}
         batch = request.empty_batch(catalog, self.exact)
         if batch.columns:
             keys = {key: request.value_at(paths.get(key, [key])) for key in batch.selection.keys}

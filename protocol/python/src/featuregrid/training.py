@@ -6,7 +6,7 @@ from collections import Counter
 from typing import Any, Literal, TypeVar
 
 from ._catalog import Features
-from ._diagnostics import log, optional_import, warn
+from ._diagnostics import log, optional_import
 from ._encoding import plain
 from ._program import run_program
 from ._scratch import scratch_folder
@@ -47,8 +47,8 @@ def training_set(
             if the spine has `control_index`, and else for the active one.
         events: The event history (`s3://BUCKET/PREFIX`, `file:///FOLDER`), one or several files, or a frame; with
             several sources, a dict of files or frames by source. A frame has a column for each field, the event time
-            and the event id, named as the field or as its path. It is sorted by `applied_at` if it has that column,
-            else by event time. A frame with `payload` and `offset` holds records, as in protocol/TRAINING.md.
+            and the event id, named as the field or as its path. Columns may be nested, and rows be in any
+            order. A frame with `payload` and `offset` holds records, as in protocol/TRAINING.md.
         spine: A frame of pandas, Polars, DuckDB or Arrow, or a list of dicts, with join keys and `as_of`. Optional
             columns are request values, `known_at`, `token`, and `tokens` of `Rows.spine()`, which replaces the times.
             Each row needs the keys of one view; views whose key is null have no value and no status. Whole numbers
@@ -89,6 +89,7 @@ def training_set(
         output = folder / "output.parquet"
         options = [f"--spine={rows.write(folder)}", f"--output={output}", f"--known={known}", "--report=json"]
         options += [f"--incomplete={incomplete}", "--progress=json", "--end-with-stdin"]
+        options += [f"--views={view.name}" for view in rows.selection.views]
         options += event_arguments(events, catalog, rows, known == "as-known", folder)
         if seconds > 0:
             options.append(f"--wait={math.ceil(seconds * 1000)}ms")
@@ -96,8 +97,6 @@ def training_set(
             options.append(f"--memory={memory}")
         report = run_program("training-set", str(definitions_file), *options, on_line=on_line) if len(table) else None
         columns = read_columns(output if report else None, rows, exact, prefix)
-    if report:
-        _warn_about_events(report)
     result: SpineT = attach(table, columns)
     return result
 
@@ -141,13 +140,3 @@ def _write_history(client: Client, seconds: float) -> float:
     except Error as error:
         log.info("the event history was not written on request: %s", error)
     return time.monotonic() - begin
-
-
-def _warn_about_events(report: dict[str, Any]) -> None:
-    if report["records"] == 0:
-        warn("no events were found, so all entities are unknown; check `events`")
-    elif report["late"] or report["dead_lettered"]:
-        warn(
-            f"of {report['records']} events, {report['late']} are late and {report['dead_lettered']} are invalid, "
-            "and these do not count; check their order, times and keys"
-        )

@@ -37,12 +37,22 @@ def time_array(table: InputTable, name: str, nullable: bool = False) -> Any:
     return array
 
 
+def event_time_array(table: InputTable, name: str) -> Any:
+    """The unit of numbers depends on the `reading` of the source, so they are left to the program."""
+    array = _uniform(table, name)
+    is_number = array is not None and (pa.types.is_integer(array.type) or pa.types.is_floating(array.type))
+    return array if is_number else time_array(table, name)
+
+
 def field_array(table: InputTable, name: str) -> Any:
+    array = unchanged_array(table, name)
+    return time_array(table, name, nullable=True) if pa.types.is_timestamp(array.type) else array
+
+
+def unchanged_array(table: InputTable, name: str) -> Any:
     array = _uniform(table, name)
     if array is None:
         raise InvalidRequest(f"{table.label}: column `{name}` has values of several types; convert them to one")
-    if pa.types.is_timestamp(array.type):
-        return time_array(table, name, nullable=True)
     if pa.types.is_null(array.type) or pa.types.is_string_view(array.type):
         return array.cast(pa.large_string())
     return array.cast(pa.decimal128(20)) if pa.types.is_uint64(array.type) else array

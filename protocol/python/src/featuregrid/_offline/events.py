@@ -6,15 +6,19 @@ from pathlib import Path
 from typing import Any
 
 import pyarrow as pa
+import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
-from .._catalog import Catalog, Source
+from .._catalog import Catalog, Field, Source
 from .._tables import InputTable
 from ..errors import InvalidRequest
-from .arrays import field_array, key_array, time_array
+from .arrays import event_time_array, field_array, key_array, time_array, unchanged_array
 from .spine import Spine
 
-_RECORD_COLUMNS = ("payload", "source", "partition", "offset", "log_timestamp", "applied_at", "admit")
+_RECORD_COLUMNS = (
+    *("payload", "payload_bytes", "payload_base64", "key", "_key", "headers", "_headers", "row"),
+    *("source", "partition", "offset", "event_timestamp", "log_timestamp", "applied_at", "admit"),
+)
 
 
 def event_arguments(events: Any, catalog: Catalog, spine: Spine, as_known: bool, folder: Path) -> list[str]:
@@ -30,7 +34,7 @@ def event_arguments(events: Any, catalog: Catalog, spine: Spine, as_known: bool,
             else:
                 if as_known:
                     _check_arrival_is_known(table, spine)
-                converted = _fields(table, catalog.source(name), catalog)
+                converted = _fields(table, catalog.source(name), catalog, as_known)
             paths = [str(folder / f"events-{name}.parquet")]
             pq.write_table(converted, paths[0])
         arguments += [f"--events={name}={path}" for path in paths]
@@ -72,21 +76,37 @@ def _records(table: InputTable) -> Any:
     return pa.table(columns).sort_by("offset")
 
 
-def _fields(table: InputTable, source: Source, catalog: Catalog) -> Any:
-    def find(name: str, path: list[str]) -> str:
-        return name if name in table.names or not path else ".".join(path)
-
+def _fields(table: InputTable, source: Source, catalog: Catalog, as_known: bool) -> Any:
+    """The columns that the source reads. Plain keys and times are converted as in reads; the program reads the rest."""
     keys = {key for view in catalog.views.values() if view.source is source for key in view.keys}
+    fields = [*source.fields.values(), *filter(None, [source.event_id]), source.event_timestamp]
+    is_by_name = all(field.name in table.names for field in fields)
     columns = {}
-    for name, path in source.field_paths.items():
-        convert = key_array if name in keys else field_array
-        columns[name] = convert(table, find(name, path))
-    if source.event_id_path is not None:
-        columns["event_id"] = key_array(table, find("event_id", source.event_id_path))
-    columns["event_timestamp"] = time_array(table, find("event_timestamp", source.timestamp_path))
-    # The program reads rows as a log, in which events that are out of order are late.
-    order = ["event_timestamp"]
-    if "applied_at" in table.names:
-        columns["applied_at"] = time_array(table, "applied_at")
-        order.insert(0, "applied_at")
-    return pa.table(columns).sort_by([(name, "ascending") for name in order])
+    for field in fields:
+        name = field.name if is_by_name else _column_name(table, field)
+        if field.has_format or not (is_by_name or _holds_only(name, field)):
+            columns[name] = unchanged_array(table, name)
+        elif field is source.event_timestamp:
+            columns[name] = event_time_array(table, name)
+        elif field is source.event_id or field.name in keys:
+            columns[name] = key_array(table, name)
+        elif name not in columns:
+            columns[name] = field_array(table, name)
+    if not as_known:
+        return pa.table(columns)
+    # As known, the program reads rows as a log, in which events that are out of order are late.
+    time = "event_timestamp" if is_by_name else _column_name(table, source.event_timestamp)
+    order = ["applied_at"] if pa.types.is_nested(columns[time].type) else ["applied_at", time]
+    columns["applied_at"] = time_array(table, "applied_at")
+    return pa.table(columns).sort_by([(pc.field(name), "ascending") for name in order])
+
+
+def _holds_only(column: str, field: Field) -> bool:
+    """Whether the cells are the values of the field, and do not contain them."""
+    return not ".".join(field.path).startswith(f"{column}.")
+
+
+def _column_name(table: InputTable, field: Field) -> str:
+    """As in the program: the longest beginning of the path that is a column, or else the name of the field."""
+    names = [*(".".join(field.path[:steps]) for steps in range(len(field.path), 0, -1)), field.name]
+    return next((name for name in names if name in table.names), names[0])

@@ -27,8 +27,8 @@ class Spine:
         if "tokens" in table.names:
             tokens = convert_column("tokens", table.values("tokens"), self._checked_tokens)
             self._table = self._table.append_column("tokens", pa.array(tokens, pa.large_string()))
-        # The program computes every view whose keys it finds, and its column names depend on all of them.
-        computed = catalog.select_keyed_by(self._table.column_names)
+        # The program computes whole views, and its column names depend on all their results.
+        computed = Selection((view, result) for view in self.selection.views for result in view.results)
         self.output_names = {result: name for name, result in computed.columns.items()}
 
     def write(self, folder: Path) -> Path:

@@ -43,3 +43,17 @@ impl SourceCoverage {
         self.ends.insert(partition, end.max(self.end(partition)));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec;
+
+    #[test]
+    fn stored_layout_is_fixed() {
+        let source = SourceCoverage { complete_until: Some(Timestamp(5)), ends: [(2, 7)].into() };
+        let bytes = codec::encode(&HistoryCoverage { sources: [("a".to_owned(), source)].into() }).unwrap();
+        assert_eq!(bytes[4..8], [19, 0, 1, 0]);
+        assert_eq!(bytes[16..], [1, 1, b'a', 1, 10, 1, 2, 7]);
+    }
+}

@@ -20,6 +20,7 @@ use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::time::{Span, Timestamp};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
+use tokio::sync::Notify;
 
 use super::chain::HistoryChain;
 use super::file_builder::HistoryFileBuilder;
@@ -37,8 +38,8 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 /// If the log has more records but delivers none for this long, the partition is skipped until the next interval.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// How often the history is written while a caller waits for it.
-const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
+/// The pause before each write that a caller waits for. Within it, the ends of the log are sampled again.
+const FLUSH_DELAY: Duration = Duration::from_millis(500);
 /// The minimum time between two warnings.
 const WARN_INTERVAL: Duration = Duration::from_secs(30);
 /// How often expired files are deleted. A listing costs one request per 1,000 files.
@@ -76,6 +77,7 @@ struct WriteCounters {
     ends: Mutex<BTreeMap<PartitionId, Offset>>,
     /// The time until which all sources are complete.
     complete_until: Mutex<Option<Timestamp>>,
+    round_ended: Notify,
 }
 
 /// Totals written since the node started, and the current lag.
@@ -153,8 +155,10 @@ impl HistoryWriter {
     pub async fn complete(&self) {
         let now = Some(clock::wall());
         while *self.counters.complete_until.lock() < now {
+            tokio::time::sleep(FLUSH_DELAY).await;
+            let round_ended = self.counters.round_ended.notified();
             self.flush_now();
-            tokio::time::sleep(FLUSH_INTERVAL).await;
+            round_ended.await;
         }
     }
 
@@ -228,6 +232,7 @@ impl WriterThread {
                 });
             }
             self.publish_coverage();
+            self.counters.round_ended.notify_waiters();
             self.delete_expired();
         }
     }

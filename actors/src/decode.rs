@@ -6,7 +6,7 @@
 //!
 //! An [`RecordDecoder`] processes one partition in offset order. Live reads and replays produce the same rows, because
 //! they depend only on the plan and the starting [`PartitionPosition`](featuregrid_protocol::position). A
-//! [`FieldExtractor`] finds the fields, `typed` converts them, `project` builds rows, a [`DecodedChunk`] collects them,
+//! or `formats` parses payloads, `typed` converts fields, `project` builds rows, a [`DecodedChunk`] collects them, and
 //! `explain` describes what could not be used, and [`LogEndHistory`] bounds staleness.
 
 mod chunk;
@@ -16,6 +16,7 @@ mod explain;
 mod extract;
 mod fault;
 mod field;
+mod formats;
 mod headers;
 mod json;
 mod log_ends;

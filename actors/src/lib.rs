@@ -5,8 +5,10 @@
 //! frames, and [`shard`] drops duplicates ([`dedup`]) and updates the [`entity`], its [`window`] ladders and their
 //! [`aggregate`] cells. [`ownership`] contains leases, range ownership, placement and the control log. [`training`]
 //! computes past values from the events that [`history`] archives. [`ports`] defines the object store interface.
+//! [`schemas`] decides what the schema id of a record means.
 
 pub mod ports;
+pub mod schemas;
 pub mod expression;
 pub mod decode;
 pub mod feed;

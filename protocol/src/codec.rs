@@ -15,6 +15,7 @@ use crate::lease::Lease;
 use crate::limits::OBJECT_BYTES_MAX;
 use crate::log_ends::LogEnds;
 use crate::manifest::Manifest;
+use crate::schema::KnownSchema;
 use crate::topics::KnownTopic;
 
 const MAGIC: [u8; 4] = *b"FGR1";
@@ -54,6 +55,7 @@ stored! {
     17 1 HistoryBookmark, "bookmark of the event history";
     18 1 LogEnds, "ends of the log";
     19 1 HistoryCoverage, "coverage of the event history";
+    21 1 KnownSchema, "schema";
 }
 
 // The version of a control log record is its format level. Every node reads the control log before it acts, so a

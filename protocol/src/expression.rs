@@ -190,6 +190,8 @@ pub enum ExpressionFunction {
     EndsWith,
     /// Whether the regular expression, a literal, matches somewhere.
     Matches,
+    /// The first group of the first match of the regular expression, a literal.
+    Capture,
     /// The difference of two timestamps, in seconds as decimal(6).
     Between, // The name is part of stored column ids.
     /// A date or time component of a timestamp in a time zone.

@@ -50,6 +50,7 @@ pub mod position;
 pub mod range;
 pub mod request;
 pub mod row;
+pub mod schema;
 pub mod snapshot;
 pub mod time;
 pub mod topics;

@@ -258,3 +258,14 @@ pub const FILE_LINE_BYTES_MAX: usize = 7 * RECORD_BYTES_MAX;
 /// Maximum passes over the events when a training set does not fit in memory and is split by key. Beyond that, a larger
 /// machine is cheaper than the time.
 pub const TRAINING_PARTS_MAX: u64 = 64;
+
+/// Nesting of an Avro or Protobuf record.
+pub const RECORD_DEPTH_MAX: usize = 64;
+/// Parsed schemas in the cache of a node or a decoder.
+pub const SCHEMAS_CACHED_MAX: usize = 1024;
+/// Direct and indirect references of a schema.
+pub const SCHEMA_REFERENCES_MAX: usize = 128;
+/// The age of a record below which "not found" may come from a lagging replica of the registry.
+pub const SCHEMA_PATIENCE: Span = Span::seconds(5);
+/// The pause after a failed attempt to look up a schema.
+pub const SCHEMA_RETRY_AFTER: Span = Span::millis(500);

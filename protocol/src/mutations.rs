@@ -73,6 +73,12 @@ mutations! {
     C8EqualClocks => "c8_equal_clocks",
     /// A restarted node renews the lease of its old process.
     C9OldIncarnation => "c9_old_incarnation",
+    /// A record becomes a dead letter because the schema registry does not answer.
+    OutageIsUndecodable => "outage_is_undecodable",
+    /// The registry's current schema is used instead of the stored one.
+    RegistryBeforeStore => "registry_before_store",
+    /// "Not found" is accepted from a registry that lacks the source's earlier schemas too.
+    AnyRegistryIsTrusted => "any_registry_is_trusted",
     /// HTTP 412 is treated as retryable.
     LostTakenAsRetry => "lost_taken_as_retry",
     /// Duplicates are recognised by the largest offset seen.

@@ -10,6 +10,7 @@ mod coverage;
 mod derived;
 mod entity_size;
 mod field;
+mod format;
 mod key_spelling;
 mod operator;
 mod session;
@@ -22,6 +23,7 @@ pub use coverage::CoverageStart;
 pub use derived::{DerivedFeature, FormulaInput, RequestValue};
 pub use entity_size::{LargestEntity, LargestPage};
 pub use field::{ErrorPolicy, FieldEncoding, FieldPlan, FieldRules, PathStep, ReadingVersion, RecordPart};
+pub use format::{BinaryFormat, RecordFormat};
 pub use operator::{
     AccumulatorSet, AnomalyBaseline, Operator, OperatorArgument, PercentileLevel, ResultType, SECONDS, SigmaThreshold,
     VarianceKind,
@@ -137,6 +139,7 @@ pub struct SourcePlan {
     pub name: String,
     /// Kafka topic.
     pub topic: String,
+    pub format: RecordFormat,
     /// The declared fields with a path. Computed fields are inlined into the expressions that use them.
     pub fields: Vec<FieldPlan>,
     pub reading: ReadingVersion,

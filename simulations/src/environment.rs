@@ -3,4 +3,5 @@
 
 pub mod event_queue;
 pub mod net;
+pub mod registry;
 pub mod store;

@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::environment::net::{NetFaultRates, NetRule};
+use crate::environment::registry::RegistryFault;
 use crate::environment::store::{StoreFaultRates, StoreRule};
 
 /// Fully determines a run.
@@ -84,6 +85,9 @@ pub struct WorkloadPlan {
     /// Maximum number of rows in a record; 0: the source has no `explode`.
     #[serde(default)]
     pub rows: u32,
+    /// Interval at which the producer changes its Avro schema, milliseconds; 0: records are JSON.
+    #[serde(default)]
+    pub schema_ms: u32,
 }
 
 /// A fault or operation and its start time.
@@ -147,6 +151,8 @@ pub enum SimFaultKind {
     ReaderTo { partition: u32, node: u32 },
     /// No events are produced.
     Quiet { for_ms: u32 },
+    /// The schema registry misbehaves.
+    Registry { state: RegistryFault, for_ms: u32 },
 }
 
 impl SimFaultKind {
@@ -175,6 +181,7 @@ impl SimFaultKind {
             Self::FetchStall { .. } => "fetch_stall",
             Self::ReaderTo { .. } => "reader_to",
             Self::Quiet { .. } => "quiet",
+            Self::Registry { .. } => "registry",
         }
     }
 }

@@ -2,13 +2,14 @@
 //!
 //! [`random`] draws faults from the seed. `activation`, `feed`, `ownership` and `values` are scripted with `script`:
 //! one scenario per trace of PROTOCOLS.md and per further mutation, in which the seed varies only irrelevant details.
-//! `operation` covers routine operation.
+//! `operation` covers routine operation, `schemas` the schema registry.
 
 mod activation;
 mod feed;
 mod operation;
 mod ownership;
 pub mod random;
+mod schemas;
 mod script;
 mod values;
 
@@ -32,7 +33,7 @@ pub struct Scenario {
 /// Every scenario, random ones first.
 #[must_use]
 pub fn all() -> Vec<Scenario> {
-    [random::ALL, operation::ALL, feed::ALL, activation::ALL, ownership::ALL, values::ALL].concat()
+    [random::ALL, operation::ALL, feed::ALL, activation::ALL, ownership::ALL, values::ALL, schemas::ALL].concat()
 }
 
 #[must_use]
@@ -100,6 +101,7 @@ impl RunPlanBuilder {
             leaps: RandomStream::new(seed).fork(scenario).fork("leaps").between(0, 2) as u32,
             spell_ms: 0,
             rows: 0,
+            schema_ms: 0,
         };
         let safety_ms = random.between(35_000, 60_000) as u32;
         let plan = RunPlan {

@@ -1,11 +1,13 @@
 //! Seeded record generators for demos, tests and benchmarks, each of which counts the expected outcomes of its records.
 //!
 //! [`w1`], [`clicks`] and [`sensors`] are the workloads; `even`, `text` and [`zipf`] are their helpers.
+//! [`transcode`] converts their JSON to binary formats.
 
 pub mod clicks;
 mod even;
 pub mod sensors;
 mod text;
+pub mod transcode;
 pub mod w1;
 pub mod zipf;
 

@@ -44,6 +44,7 @@ use reference::ReferenceAdapter;
 
 use crate::environment::event_queue::{EventQueue, SimMicros};
 use crate::environment::net::SimNet;
+use crate::environment::registry::{SimRegistry, as_avro};
 use crate::environment::store::{SimStore, WriteClass};
 use crate::invariants::ObservedFact;
 use crate::plan::RunPlan;
@@ -132,6 +133,7 @@ struct SimWorld<'p, 't> {
     log: SimLog,
     store: SimStore,
     net: SimNet,
+    registry: SimRegistry,
     machines: Vec<Machine>,
     overrides: PlacementOverrides,
     plan_cache: SimPlanCache,
@@ -187,6 +189,7 @@ impl<'p, 't> SimWorld<'p, 't> {
             log: SimLog::new(topic, cluster.partitions),
             store: SimStore::new(root.fork("store")),
             net: SimNet::new(root.fork("net")),
+            registry: SimRegistry::default(),
             machines: machines.collect(),
             overrides: PlacementOverrides::default(),
             plan_cache: SimPlanCache::default(),
@@ -324,6 +327,7 @@ impl<'p, 't> SimWorld<'p, 't> {
             feed: machine.clock.feed_time(now),
             wall: machine.clock.wall(now),
             log: &self.log,
+            registry: &self.registry,
             plan_cache: &mut self.plan_cache,
             cluster: &self.plan.cluster,
             overrides: &self.overrides,
@@ -506,7 +510,11 @@ impl<'p, 't> SimWorld<'p, 't> {
                     self.inspect_manifest(&stands);
                 }
             }
-            ObjectKey::Part(..)
+            ObjectKey::Schema(id) => {
+                self.registry.stored.insert(*id);
+            }
+            ObjectKey::SchemaUse(..)
+            | ObjectKey::Part(..)
             | ObjectKey::StartOffset(_)
             | ObjectKey::Topic(_)
             | ObjectKey::LogEnds
@@ -536,6 +544,10 @@ impl<'p, 't> SimWorld<'p, 't> {
                 let reason = error.to_string();
                 let node = featuregrid_protocol::ids::Incarnation::default();
                 self.observer.observe(now, &ObservedFact::Halted { node, reason: &reason });
+            }
+            // The reference implementation gets the JSON, and the nodes get its translation.
+            if let Some(period) = ((now / 1_000) as u32).checked_div(self.plan.workload.schema_ms) {
+                self.log.rewrite_last(partition, |json| as_avro(json, period + 1));
             }
         }
         if !self.healed {

@@ -8,13 +8,16 @@ mod search;
 mod value;
 
 use featuregrid_protocol::limits::{RECORD_BYTES_MAX, RECORD_ROW_BYTES_MAX, RECORD_ROWS_MAX};
-use featuregrid_protocol::plan::{FieldPlan, FieldRules, FieldSlot, LatenessClock, ReadingVersion, TimeUnit};
+use featuregrid_protocol::plan::{
+    FieldPlan, FieldRules, FieldSlot, LatenessClock, ReadingVersion, RecordFormat, TimeUnit,
+};
 use featuregrid_protocol::time::{Timestamp, epoch};
 pub use report::InputReport;
 use serde::de::IgnoredAny;
 
 use super::fault::FieldFault;
 use super::field::{DecodedField, excerpt};
+use super::formats::explain_binary;
 use super::json::JsonDecoder;
 use super::record_decoder::{DeadReason, RawRecord, RecordDecoder, RecordOutcome};
 
@@ -48,7 +51,19 @@ impl RecordDecoder {
             RecordOutcome::Dead(DeadReason::TooLarge) if payload.len() > RECORD_BYTES_MAX => {
                 format!("the payload has {} bytes; the limit is {RECORD_BYTES_MAX}", payload.len())
             }
-            RecordOutcome::Dead(DeadReason::Undecodable) => undecodable_json(payload),
+            RecordOutcome::Dead(reason @ (DeadReason::Undecodable | DeadReason::UnknownSchema)) => {
+                match self.payload_format() {
+                    RecordFormat::Json => undecodable_json(payload),
+                    RecordFormat::Text => "the payload is not UTF-8".to_owned(),
+                    RecordFormat::Csv { columns, delimiter } => format!(
+                        "the payload `{}` is not one CSV row of {} columns; check `columns`, and `delimiter` ({:?})",
+                        one_line(&excerpt(payload)),
+                        columns.len(),
+                        char::from(*delimiter)
+                    ),
+                    RecordFormat::Binary(format) => explain_binary(format, record, reason),
+                }
+            }
             RecordOutcome::Dead(DeadReason::TooLarge) => format!(
                 "explode: the record has more than {RECORD_ROWS_MAX} rows, or they take more than {} MiB in all views; send smaller batches",
                 RECORD_ROW_BYTES_MAX >> 20

@@ -22,7 +22,11 @@ pub(super) struct ExplodedRows<'a> {
     slots: usize,
 }
 
-impl ExplodedRows<'_> {
+impl<'a> ExplodedRows<'a> {
+    pub(super) fn new(values: Vec<DecodedField<'a>>, cells: Vec<usize>, slots: usize) -> Self {
+        Self { values, cells, slots }
+    }
+
     pub(super) fn len(&self) -> usize {
         self.cells.len() / self.slots
     }

@@ -9,14 +9,18 @@ use featuregrid_protocol::time::Timestamp;
 use super::encoding;
 use super::explode::{ExplodedRows, JsonExploder};
 use super::field::DecodedField;
+use super::formats::FormatDecoder;
 use super::headers::RecordHeaders;
 use super::json::JsonDecoder;
-use super::record_decoder::RawRecord;
+use super::record_decoder::{DeadReason, RawRecord};
 
 #[derive(Debug)]
 pub struct FieldExtractor {
     payload: JsonDecoder,
     exploder: Option<JsonExploder>,
+    /// Takes the place of those two if the payloads are not JSON.
+    pub(super) format: Option<FormatDecoder>,
+    slots: usize,
     /// The slots that are not in the payload.
     outside: Vec<(FieldSlot, OutsideValue)>,
     /// The slots whose values may have to be rewritten before expressions can borrow them.
@@ -46,15 +50,23 @@ impl FieldExtractor {
         Self {
             payload: JsonDecoder::new(paths, source.reading),
             exploder: JsonExploder::new(source),
+            format: FormatDecoder::new(source),
+            slots: slots().count(),
             outside: outside.collect(),
             rewritten: rewritten.map(|(slot, field)| (slot, field.clone())).collect(),
         }
     }
 
-    /// Makes one field for each slot and fills those of the payload. Returns whether the payload is decodable.
+    /// Makes one field for each slot and fills those of the payload.
     #[inline]
-    pub fn payload<'a>(&self, payload: &'a [u8], fields: &mut Vec<DecodedField<'a>>) -> bool {
-        self.payload.decode(payload, fields)
+    pub fn payload<'a>(&self, record: &RawRecord<'a>, fields: &mut Vec<DecodedField<'a>>) -> Result<(), DeadReason> {
+        let payload = record.payload.unwrap_or_default();
+        let Some(format) = &self.format else {
+            return self.payload.decode(payload, fields).then_some(()).ok_or(DeadReason::Undecodable);
+        };
+        fields.clear();
+        fields.resize(self.slots, DecodedField::Missing);
+        format.decode(payload, record.headers, fields).map(drop)
     }
 
     pub(super) fn explodes(&self) -> bool {
@@ -62,8 +74,14 @@ impl FieldExtractor {
     }
 
     /// Like [`Self::payload`], for a source with `explode`.
-    pub(super) fn rows<'a>(&self, payload: &'a [u8]) -> Option<ExplodedRows<'a>> {
-        self.exploder.as_ref()?.rows(payload)
+    pub(super) fn rows<'a>(&self, record: &RawRecord<'a>) -> Result<ExplodedRows<'a>, DeadReason> {
+        let payload = record.payload.unwrap_or_default();
+        let Some(format) = &self.format else {
+            return self.exploder.as_ref().and_then(|json| json.rows(payload)).ok_or(DeadReason::Undecodable);
+        };
+        let mut values = vec![DecodedField::Missing; self.slots];
+        let cells = format.decode(payload, record.headers, &mut values)?;
+        Ok(ExplodedRows::new(values, cells, self.slots))
     }
 
     /// Fills the other slots of one event, and decodes encoded values.
@@ -71,6 +89,9 @@ impl FieldExtractor {
     pub fn complete<'a>(&self, record: &RawRecord<'a>, fields: &mut [DecodedField<'a>]) {
         for (slot, value) in &self.outside {
             fields[*slot] = value.read(record);
+        }
+        if let Some(FormatDecoder::Binary(decoder)) = &self.format {
+            decoder.read_key(record, fields);
         }
         if self.rewrites() {
             self.rewrite(fields);

@@ -4,6 +4,7 @@
 //! never depends on the wall clock, other partitions or definitions, so every replay gives the same result.
 
 mod exploded;
+mod schemas;
 
 use std::sync::Arc;
 
@@ -99,7 +100,9 @@ pub enum DeadReason {
     Undated,
     /// Larger than [`RECORD_BYTES_MAX`], or with too many or too large rows.
     TooLarge,
-    /// Not a JSON object.
+    /// Its schema id has no schema.
+    UnknownSchema,
+    /// Not valid in the source's format.
     Undecodable,
     /// No event timestamp, or none that can be read.
     NoTimestamp,
@@ -111,8 +114,15 @@ pub enum DeadReason {
 
 impl DeadReason {
     /// Every reason, in order of declaration.
-    pub const ALL: [Self; 6] =
-        [Self::Undated, Self::TooLarge, Self::Undecodable, Self::NoTimestamp, Self::Future, Self::Rejected];
+    pub const ALL: [Self; 7] = [
+        Self::Undated,
+        Self::TooLarge,
+        Self::UnknownSchema,
+        Self::Undecodable,
+        Self::NoTimestamp,
+        Self::Future,
+        Self::Rejected,
+    ];
 
     /// The name in dead letters, metrics and the command line.
     #[must_use]
@@ -120,6 +130,7 @@ impl DeadReason {
         match self {
             Self::Undated => "undated",
             Self::TooLarge => "too_large",
+            Self::UnknownSchema => "unknown_schema",
             Self::Undecodable => "undecodable",
             Self::NoTimestamp => "no_timestamp",
             Self::Future => "future",
@@ -316,12 +327,14 @@ impl RecordDecoder {
         }
         let source = self.source();
         if self.extractor.explodes() {
-            let Some(rows) = self.extractor.rows(payload) else { return RecordOutcome::Dead(DeadReason::Undecodable) };
-            return self.classify_rows(record, &rows, &mut inspect);
+            return match self.extractor.rows(record) {
+                Ok(rows) => self.classify_rows(record, &rows, &mut inspect),
+                Err(reason) => RecordOutcome::Dead(reason),
+            };
         }
         let mut fields = Vec::with_capacity(source.fields + 2);
-        if !self.extractor.payload(payload, &mut fields) {
-            return RecordOutcome::Dead(DeadReason::Undecodable);
+        if let Err(reason) = self.extractor.payload(record, &mut fields) {
+            return RecordOutcome::Dead(reason);
         }
         self.extractor.complete(record, &mut fields);
         let Some(ts) = fields[source.fields].event_time(&self.source_plan().event_timestamp.rules) else {

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use featuregrid_protocol::expression::{
-    AbsenceReason, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ValueType,
+    AbsenceReason, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ValueType, pattern,
 };
 use featuregrid_protocol::value::Value;
 
@@ -62,6 +62,19 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
                     Cow::Owned(text) if text.trim_matches(SPACE).len() == text.len() => Cow::Owned(text),
                     Cow::Owned(text) => Cow::Owned(text.trim_matches(SPACE).to_owned()),
                 })
+            })
+        }
+        (
+            ExpressionFunction::Capture,
+            [value, Expression { kind: ExpressionKind::Literal(ExpressionLiteral::Text(text)), .. }],
+        ) => {
+            let Ok(pattern) = pattern(text) else { unchecked(expression) };
+            let value = compile(value, inputs);
+            Arc::new(move |row| {
+                let text = value(row)?;
+                // Patterns match bytes, so a group may end inside a character.
+                let group = pattern.captures(text.as_bytes()).and_then(|found| text.get(found.get(1)?.range()));
+                group.map(|group| Cow::Owned(group.to_owned())).ok_or(AbsenceReason::Null)
             })
         }
         (ExpressionFunction::Convert, [value]) => convert(value, inputs),

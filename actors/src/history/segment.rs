@@ -74,6 +74,11 @@ impl HistorySegment {
         }
     }
 
+    /// The decoder, for loading the schemas of the next record.
+    pub fn decoder(&mut self) -> &mut RecordDecoder {
+        &mut self.interpreter
+    }
+
     /// Skips to `next`: no records remain before it.
     pub fn advance_to(&mut self, next: Offset) {
         self.interpreter.advance_to(next);

@@ -6,6 +6,8 @@
 //! begin/0001048577                        start offset of a partition that no control entry lists
 //! topic/payments                          id of the topic when it was first read
 //! ends/log                                log end offsets over time, for the staleness of restored state
+//! schema/7                                the schema with the id 7
+//! schema-use/00002/7                      empty; source 2 has used that schema
 //! lease/0000000002/00000000000000000005   lease of incarnation 5 of node 2
 //! manifest/1f/8                           manifest of the range 0x1f of 2^8
 //! part/1f/8/9c0f8e2a41d3b576              immutable data of a range, with a random name
@@ -17,9 +19,10 @@
 use std::fmt;
 
 use featuregrid_protocol::history::HistoryFileName;
-use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce, PartitionId};
+use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce, PartitionId, SourceId};
 use featuregrid_protocol::limits::{PART_DEADLINE, STORE_DEADLINE};
 use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::schema::SchemaId;
 use featuregrid_protocol::time::Span;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -36,6 +39,10 @@ pub enum ObjectKey {
     LogEnds,
     /// How far the event history is complete.
     HistoryCoverage,
+    /// What a schema id means.
+    Schema(SchemaId),
+    /// Marks the first use of a schema by a source.
+    SchemaUse(SourceId, SchemaId),
     /// The lease of one incarnation.
     Lease(Incarnation),
     /// The owner and durable state of a range.
@@ -55,6 +62,9 @@ pub enum ObjectPrefix {
     Control,
     /// Start offsets of partitions.
     StartOffsets,
+    Schemas,
+    /// The schemas that a source has used.
+    SchemaUses(SourceId),
     /// The leases of all nodes.
     Leases,
     /// The leases of all incarnations of one node.
@@ -108,6 +118,11 @@ impl ObjectKey {
             "topic" if !name.contains('/') => Self::Topic(name.to_owned()),
             "ends" if name == "log" => Self::LogEnds,
             "ends" if name == "history" => Self::HistoryCoverage,
+            "schema" => Self::Schema(SchemaId::parse(name)?),
+            "schema-use" => {
+                let (source, id) = name.split_once('/')?;
+                Self::SchemaUse(SourceId(source.parse().ok()?), SchemaId::parse(id)?)
+            }
             "lease" => {
                 let (node, boot) = name.split_once('/')?;
                 Self::Lease(Incarnation { node: NodeId(node.parse().ok()?), boot: boot.parse().ok()? })
@@ -143,6 +158,8 @@ impl fmt::Display for ObjectKey {
             Self::Topic(name) => write!(f, "topic/{name}"),
             Self::LogEnds => write!(f, "ends/log"),
             Self::HistoryCoverage => write!(f, "ends/history"),
+            Self::Schema(id) => write!(f, "schema/{id}"),
+            Self::SchemaUse(source, id) => write!(f, "schema-use/{:05}/{id}", source.0),
             Self::Lease(incarnation) => write!(f, "lease/{:010}/{:020}", incarnation.node.0, incarnation.boot),
             Self::Manifest(range) => write!(f, "manifest/{range}"),
             Self::Part(range, name) => write!(f, "part/{range}/{name}"),
@@ -159,6 +176,8 @@ impl ObjectPrefix {
         match self {
             Self::Control => "control/".to_owned(),
             Self::StartOffsets => "begin/".to_owned(),
+            Self::Schemas => "schema/".to_owned(),
+            Self::SchemaUses(source) => format!("schema-use/{:05}/", source.0),
             Self::Leases => "lease/".to_owned(),
             Self::LeasesOf(node) => format!("lease/{:010}/", node.0),
             Self::Manifests => "manifest/".to_owned(),
@@ -191,6 +210,10 @@ mod tests {
             any::<u32>().prop_map(|n| (ObjectKey::StartOffset(PartitionId(n)), ObjectPrefix::StartOffsets)),
             any::<(u32, u64)>().prop_map(|(node, boot)| {
                 (ObjectKey::Lease(Incarnation { node: NodeId(node), boot }), ObjectPrefix::LeasesOf(NodeId(node)))
+            }),
+            any::<u64>().prop_map(|n| (ObjectKey::Schema(SchemaId::Global(n)), ObjectPrefix::Schemas)),
+            any::<(u16, [u8; 16])>().prop_map(|(n, guid)| {
+                (ObjectKey::SchemaUse(SourceId(n), SchemaId::Guid(guid)), ObjectPrefix::SchemaUses(SourceId(n)))
             }),
             ranges().prop_map(|range| (ObjectKey::Manifest(range), ObjectPrefix::Manifests)),
             (ranges(), any::<u64>())

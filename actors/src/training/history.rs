@@ -153,6 +153,11 @@ impl TrainingHistory {
         self.partitions.get(&partition).map(|partition| &partition.interpreter)
     }
 
+    /// The decoder, for loading the schemas of the next record.
+    pub fn decoder_mut(&mut self, partition: PartitionId) -> Option<&mut RecordDecoder> {
+        self.partitions.get_mut(&partition).map(|partition| &mut partition.interpreter)
+    }
+
     /// Registers a partition, so that tokens may name it even if it has no records.
     ///
     /// # Errors

@@ -7,6 +7,7 @@ mod catalogue;
 mod file;
 mod layers;
 mod reference;
+mod registry;
 mod schema;
 mod values;
 
@@ -18,6 +19,7 @@ use thiserror::Error;
 pub use self::catalogue::{FlagGroup, SettingFlag, SettingSpec, settings};
 pub use self::layers::{EffectiveSettings, FlagValue, SettingOrigin, SettingValue};
 pub use self::reference::reference;
+pub use self::registry::registry_settings;
 pub use self::schema::schema;
 pub use self::values::{SettingKind, size};
 use crate::cluster::gossip::{ClusterKeyring, GossipProfile};
@@ -27,6 +29,7 @@ use crate::history::HistorySettings;
 use crate::ingest::kafka::{GroupName, KafkaSettings};
 use crate::object_store::prices::PriceList;
 use crate::object_store::settings::{S3Encryption, S3Options, StoreLocation, StoreSettings};
+use crate::schemas::RegistrySettings;
 use crate::tls::{TlsIdentity, TlsSettings};
 
 /// The default of `node.ranges`.
@@ -91,6 +94,8 @@ pub struct NodeConfig {
     pub metrics: Option<ListenAddress>,
     /// `None` without TLS.
     pub tls: Option<TlsSettings>,
+    /// `None` without a registry.
+    pub schema_registry: Option<RegistrySettings>,
     /// `kafka.brokers`
     pub brokers: Option<String>,
     /// `kafka.settings`
@@ -139,6 +144,7 @@ impl NodeConfig {
             feast: listen("serve.feast"),
             metrics: listen("serve.metrics"),
             tls: tls(effective)?,
+            schema_registry: registry_settings(effective)?,
             brokers: text("kafka.brokers"),
             kafka_settings: KafkaSettings::of(kafka.collect()),
             dead_letters: text("kafka.dead_letters"),

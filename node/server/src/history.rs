@@ -31,6 +31,8 @@ use crate::ingest::LogError;
 /// A failure to read or write a history file. Existing files are unchanged.
 #[derive(Debug, Error)]
 pub enum EventHistoryError {
+    #[error("{0}")]
+    Schema(String),
     #[error("{0} does not belong to a source of the active definitions")]
     NoSource(PartitionId),
     #[error(transparent)]

@@ -22,6 +22,7 @@ pub mod reader;
 mod replay;
 mod retrying_consumer;
 mod pause;
+mod schema_wait;
 pub mod context;
 pub mod topics;
 pub mod partition_decoder;

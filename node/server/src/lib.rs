@@ -10,6 +10,7 @@
 //! | [`training`], [`history`] | training sets; the event history that they read |
 //! | [`cluster`] | gossip, peers, ownership, replicas, snapshots |
 //! | [`ingest`] | Kafka and the embedded log, partition readers, dead letters, start offsets |
+//! | [`schemas`] | schemas of Avro and Protobuf records: cache, object store, registry |
 //! | [`routing`] | finds the shard or the node for each key of a read |
 //! | [`state`] | plans and progress, shared between tasks |
 //! | `input` | rows of JSON, CSV and Parquet files |
@@ -34,6 +35,7 @@ pub mod listening;
 pub mod node;
 pub mod object_store;
 pub mod routing;
+pub mod schemas;
 pub mod serve;
 pub mod state;
 pub mod telemetry;

@@ -35,6 +35,7 @@ use crate::object_store::object::ObjectStore;
 use crate::object_store::read::StoreTimeoutError;
 use crate::object_store::write_once::WriteOnceError;
 use crate::routing::{ReadRouter, ReplicaState};
+use crate::schemas::{RegistryClient, SchemaAudit, SchemaCatalog};
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
 use crate::state::recovery::RecoveryTracker;
@@ -78,6 +79,8 @@ pub struct NodeSettings {
     pub snapshot_interval: Span,
     /// `None` disables the event history.
     pub history: Option<HistorySettings>,
+    /// Without it, only schemas in the definitions and the object store are available.
+    pub schema_registry: Option<RegistryClient>,
 }
 
 impl NodeSettings {
@@ -100,6 +103,7 @@ impl NodeSettings {
             dead_letters: None,
             snapshot_interval: SNAPSHOT_INTERVAL,
             history: None,
+            schema_registry: None,
         }
     }
 }
@@ -163,6 +167,8 @@ pub struct Node {
     running_readers: Arc<AtomicUsize>,
     supervisor: ActorRef<SupervisorMessage>,
     _watch: TopicWatcherHandle,
+    pub schemas: Arc<SchemaCatalog>,
+    _schema_audit: SchemaAudit,
     pub recovery: Arc<RecoveryTracker>,
     pub snapshots: SnapshotTasks,
     pub ownership: OwnershipHandle,
@@ -258,11 +264,14 @@ impl Node {
         Err(CatchUpError(self.progress.any_halted().unwrap_or_else(|| "timeout".to_owned())))
     }
 
-    /// Waits until every range has reached `v`, ignoring halted partitions.
+    /// Waits until every range has reached `v`, ignoring halted partitions and records that wait for a new schema.
     pub async fn rebuilt(&self, v: &OffsetVector) {
         let mut v = v.clone();
         loop {
             v.0.retain(|partition, _| self.progress.halted(*partition).is_none());
+            if self.progress.rebuild.limit(&mut v) {
+                self.router.limit_floors();
+            }
             if !self.is_behind(&v).await {
                 return;
             }

@@ -207,6 +207,17 @@ impl ReadRouter {
         }
     }
 
+    /// Lowers the minimum offsets to those at which the initial replay waits for a new schema.
+    pub fn limit_floors(&self) {
+        for shard in &self.shards {
+            shard.floor.rcu(|floor| {
+                let mut limited = OffsetVector::clone(floor);
+                self.progress.rebuild.limit(&mut limited);
+                limited
+            });
+        }
+    }
+
     fn raise_floor(&self, at: usize, least: &OffsetVector) {
         self.shards[at].floor.rcu(|floor| {
             let mut raised = OffsetVector::clone(floor);

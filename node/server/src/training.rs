@@ -34,6 +34,7 @@ use self::progress::TrainingProgress;
 use self::results::TrainingResults;
 use self::spine::Spine;
 use self::warnings::KeyMatches;
+use crate::schemas::{OfflineSchemas, RegistryClient};
 
 /// A spine with its feature values.
 #[derive(Debug)]
@@ -52,7 +53,7 @@ pub struct TrainingSet {
     pub warnings: Vec<String>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct TrainingOptions {
     /// Which events count.
     pub known: TrainingMode,
@@ -60,6 +61,8 @@ pub struct TrainingOptions {
     pub order: Option<EventOrder>,
     /// The approximate limit in bytes for the spine, its values and the events of one part of its keys.
     pub memory: usize,
+    /// For files of Avro or Protobuf records with schema ids.
+    pub registry: Option<RegistryClient>,
 }
 
 /// Computes the features of every row of a spine from events.
@@ -178,7 +181,11 @@ impl TrainingJob<'_> {
             // Every pass decodes all records, so the findings and counters of the last one are complete.
             totals.findings = EventFindings::default();
             let findings = &mut totals.findings;
-            events::read(self.events, &mut EventSink { plan, history: &mut history, order, progress, findings })?;
+            let schemas = OfflineSchemas::new(None, self.options.registry.clone());
+            events::read(
+                self.events,
+                &mut EventSink { plan, history: &mut history, order, progress, findings, schemas },
+            )?;
             history.evaluate(SpineQueries { plan, spine, places: &places, answers, progress })?;
             totals.counters = history.counters();
             totals.applied += history.rows();

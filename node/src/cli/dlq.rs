@@ -42,7 +42,7 @@ pub(super) struct DlqArguments {
     /// Only records of this source.
     #[arg(long)]
     source: Option<String>,
-    /// Only records with this reason: late, future, undecodable, no_timestamp, undated, rejected or too_large.
+    /// Only records with this reason: late, future, undecodable, unknown_schema, no_timestamp, rejected or too_large.
     #[arg(long)]
     reason: Option<String>,
     /// Only records of this partition.

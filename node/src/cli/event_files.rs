@@ -2,6 +2,9 @@
 
 use clap::ValueEnum;
 use featuregrid_actors::training::{EventOrder, TrainingMode};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_server::config::{FlagValue, registry_settings};
+use featuregrid_server::schemas::RegistryClient;
 use featuregrid_server::training::{TrainingOptions, TrainingSet};
 
 #[derive(Debug, clap::Args)]
@@ -14,6 +17,11 @@ pub(super) struct EventFileArguments {
     /// If the events of all keys do not fit, the files are read several times, each time for another part of the keys.
     #[arg(long, value_parser = featuregrid_server::config::size)]
     memory: Option<usize>,
+    /// Schema registry, for files of Avro or Protobuf records with schema ids.
+    ///
+    /// The settings `schema_registry.*` are also read from FEATUREGRID_CONFIG and the environment.
+    #[arg(long, value_name = "URL")]
+    schema_registry: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -25,12 +33,20 @@ enum OrderArgument {
 }
 
 impl EventFileArguments {
-    pub(super) fn options(&self, known: TrainingMode) -> TrainingOptions {
+    pub(super) fn options(&self, plan: &Plan, known: TrainingMode) -> anyhow::Result<TrainingOptions> {
         let order = self.order.map(|order| match order {
             OrderArgument::Time => EventOrder::Time,
             OrderArgument::Arrival => EventOrder::Arrival,
         });
-        TrainingOptions { known, order, memory: super::memory_budget(self.memory) }
+        let is_binary = plan.sources.iter().any(|source| source.format.is_binary());
+        let registry = if is_binary { self.registry()? } else { None };
+        Ok(TrainingOptions { known, order, memory: super::memory_budget(self.memory), registry })
+    }
+
+    fn registry(&self) -> anyhow::Result<Option<RegistryClient>> {
+        let flag = |value| FlagValue { name: "schema_registry.url", flag: "--schema-registry", value };
+        let settings = super::node::effective(None, self.schema_registry.clone().map(flag).as_slice())?;
+        registry_settings(&settings)?.map(RegistryClient::new).transpose()
     }
 }
 

@@ -19,6 +19,7 @@ use featuregrid_server::object_store::open::open;
 use featuregrid_server::object_store::selftest;
 use featuregrid_server::object_store::settings::StoreLocation;
 use featuregrid_server::object_store::snapshot_cache::SnapshotCache;
+use featuregrid_server::schemas::RegistryClient;
 use featuregrid_server::tls::TlsContext;
 
 use super::setting_flags::{HasFlagGroup, SettingFlags};
@@ -101,6 +102,7 @@ impl<'c> PreparedNode<'c> {
     /// Starts the node with the given data folder.
     pub(super) async fn start(self, data: &Path, outage_policy: OutagePolicy) -> anyhow::Result<Node> {
         let Self { config, file, text, plan, cluster, tls } = self;
+        let schema_registry = config.schema_registry.clone().map(RegistryClient::new).transpose()?;
         if let Some(cluster) = &cluster
             && outage_policy == OutagePolicy::Wait
         {
@@ -153,6 +155,7 @@ impl<'c> PreparedNode<'c> {
             dead_letters,
             snapshot_interval: config.snapshot_interval,
             history: config.history,
+            schema_registry,
         };
         Ok(Node::start(settings).await?)
     }

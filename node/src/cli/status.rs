@@ -68,6 +68,7 @@ fn as_json(state: &GetStatusResponse) -> serde_json::Value {
         "partitions": partitions.collect::<Vec<_>>(), "views": views.collect::<Vec<_>>(), "ranges": state.ranges,
         "held_ranges": state.held_ranges, "input_problems": state.input_problems, "format_level": definitions::format_level(state),
         "partial_features": definitions::partial_as_json(&state.partial_features),
+        "schema_conflicts": state.schema_conflicts,
         "obstacles": state.obstacles.iter().map(obstacle_as_json).collect::<Vec<_>>(),
         "keys": state.keys, "state_bytes": state.state_bytes, "memory_budget_bytes": state.memory_budget_bytes,
         "passivated_keys": state.passivated_keys, "passivated_bytes": state.passivated_bytes,
@@ -206,6 +207,9 @@ fn show(state: &GetStatusResponse) {
     }
     for problem in &state.input_problems {
         say!("{problem}");
+    }
+    for id in &state.schema_conflicts {
+        say!("schema {id}: CONFLICT, the registry now has another schema for this id; the stored one stays in force");
     }
     if state.passivated_keys > 0 {
         let mib = state.passivated_bytes as f64 / f64::from(1 << 20);

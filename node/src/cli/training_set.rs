@@ -90,7 +90,7 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
         KnownArgument::AsKnown => TrainingMode::AsKnown,
         KnownArgument::AsHappened => TrainingMode::AsHappened,
     };
-    let options = arguments.files.options(known);
+    let options = arguments.files.options(&plan, known)?;
     let spine = Spine::read(&arguments.spine, &plan, options.memory)?.with_views(&plan, &arguments.views)?;
     table::check(&plan, &spine, &arguments.output)?;
     let events = arguments.events.iter().map(|given| events(given)).collect::<anyhow::Result<Vec<_>>>()?;

@@ -112,6 +112,7 @@ impl ChangeCollector {
             ("late_policy", before.late_policy != now.late_policy),
             ("undated", before.undated != now.undated),
             ("event_id", before.event_id != now.event_id),
+            ("format", before.format != now.format),
         ];
         for (key, _) in keys.into_iter().filter(|(_, differs)| *differs) {
             self.add(ChangeKind::Changed, format!("{key} of source {}", now.name), ChangeEffect::FromActivation);

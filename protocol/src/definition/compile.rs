@@ -128,6 +128,7 @@ fn source_plan(draft: &SourceDraft) -> Option<SourcePlan> {
     Some(SourcePlan {
         name: draft.name.value.clone(),
         topic: draft.topic.as_ref().map(|word: &LocatedText| word.value.clone())?,
+        format: draft.format.as_ref().map(|format| format.value.clone()).unwrap_or_default(),
         fields: draft.fields.iter().flatten().filter_map(declared).collect(),
         reading: draft.reading.value,
         event_timestamp: draft.event_timestamp.as_ref()?.value.clone(),

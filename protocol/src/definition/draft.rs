@@ -2,6 +2,7 @@
 //! omitted. `source`, `field`, `view` and `window` parse their sections.
 
 mod field;
+mod format;
 mod source;
 mod view;
 mod window;
@@ -13,8 +14,8 @@ use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText, TextLo
 use crate::expression::{self, ExpressionText, SyntaxTree};
 use crate::limits;
 use crate::plan::{
-    FieldKind, FieldPlan, LatePolicy, LatenessClock, Operator, PathStep, ReadingVersion, UndatedPolicy, Window,
-    WindowShift,
+    FieldKind, FieldPlan, LatePolicy, LatenessClock, Operator, PathStep, ReadingVersion, RecordFormat, UndatedPolicy,
+    Window, WindowShift,
 };
 use crate::time::Span;
 
@@ -39,6 +40,7 @@ pub(super) struct EntityDraft {
 pub(super) struct SourceDraft {
     pub(super) name: LocatedText,
     pub(super) topic: Option<LocatedText>,
+    pub(super) format: Option<LocatedValue<RecordFormat>>,
     /// `None` where the section could not be read.
     pub(super) fields: Option<Vec<FieldDraft>>,
     pub(super) reading: LocatedValue<ReadingVersion>,
@@ -161,11 +163,14 @@ const ENTITY: SectionKeys = SectionKeys { known: &["join_keys"], unsupported: &[
 
 /// All sections with fixed keys, by their name in the schema.
 #[cfg(test)]
-pub(super) const SECTIONS: [(&str, &SectionKeys); 17] = [
+pub(super) const SECTIONS: [(&str, &SectionKeys); 20] = [
     ("file", &FILE),
     ("entity", &ENTITY),
     ("source", &source::SOURCE),
     ("kafka", &source::KAFKA),
+    ("csv", &format::CSV),
+    ("avro", &format::AVRO),
+    ("protobuf", &format::PROTOBUF),
     ("field", &field::FIELD),
     ("event_timestamp", &field::EVENT_TIMESTAMP),
     ("event_id", &field::EVENT_ID),

@@ -62,13 +62,14 @@ pub(super) enum CallLowering {
     EventTime,
     Convert,
     Matches,
+    Capture,
     OneHot,
     Bucketize,
     Hash,
 }
 
 /// In the order of the documentation.
-pub const ALL: [FunctionSpec; 34] = {
+pub const ALL: [FunctionSpec; 35] = {
     use CallLowering::{Calendar, Plain};
     use ParameterKind::{Any, Ascending, Count, Digits, Number, NumberOrText, Pattern, Same, Text};
     [
@@ -183,6 +184,13 @@ pub const ALL: [FunctionSpec; 34] = {
             ValueType::Bool,
             CallLowering::Matches,
             "whether the regular expression matches a part of the text, in linear time; classes and `(?i)` cover ASCII only",
+        ),
+        plain(
+            "capture",
+            &[Text, Pattern],
+            ValueType::Text,
+            CallLowering::Capture,
+            "the part of the text that the first group `(...)` of the pattern matches; null without a match",
         ),
         plain(
             "event_time",

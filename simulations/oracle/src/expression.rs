@@ -134,6 +134,11 @@ fn computed(
         (ExpressionFunction::Matches, [ReferenceValue::Text(text), ReferenceValue::Text(pattern)]) => {
             truth(expression::pattern(pattern).ok()?.find(text.as_bytes()).is_some())
         }
+        (ExpressionFunction::Capture, [ReferenceValue::Text(text), ReferenceValue::Text(pattern)]) => {
+            let group = expression::pattern(pattern).ok()?.captures(text.as_bytes())?.get(1)?;
+            let is_whole = text.is_char_boundary(group.start()) && text.is_char_boundary(group.end());
+            is_whole.then(|| ReferenceValue::Text(text[group.range()].into()))
+        }
         (ExpressionFunction::Hash(below), [ReferenceValue::Text(text)]) => {
             Some(ReferenceValue::Number(i128::from(xxh3_64(text.as_bytes())) % i128::from(*below)))
         }

@@ -37,6 +37,8 @@ pub enum WriteClass {
     Decision,
     /// Immutable data.
     Part,
+    /// A schema, or the note of its use.
+    Schema,
 }
 
 /// Store-wide fault rates, per mille of requests.
@@ -257,6 +259,7 @@ impl SimStore {
             | ObjectKey::HistoryCoverage
             | ObjectKey::Bookmark(_) => WriteClass::Decision,
             ObjectKey::Part(..) | ObjectKey::History(_) => WriteClass::Part,
+            ObjectKey::Schema(_) | ObjectKey::SchemaUse(..) => WriteClass::Schema,
             ObjectKey::Lease(_) => match codec::decode::<Lease>(body) {
                 Ok(lease) if lease.state == LeaseState::Fenced => WriteClass::Fence,
                 _ => WriteClass::Lease,

@@ -136,6 +136,7 @@ fn source(at: u64, extent: &CaseParameters, random: &mut RandomStream) -> Source
     SourcePlan {
         name: format!("source_{at}"),
         topic: format!("topic_{at}"),
+        format: Default::default(),
         fields: vec![
             FieldPlan::plain("user", &["payload", "user"], None),
             FieldPlan::plain("amount", &["payload", "amount"], Some(FieldKind::Number(NumericDomain::Decimal(2)))),

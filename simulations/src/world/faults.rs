@@ -95,6 +95,10 @@ impl SimWorld<'_, '_> {
             SimFaultKind::ReaderTo { partition, node } => {
                 self.overrides.readers.insert(PartitionId(*partition), NodeId(*node));
             }
+            SimFaultKind::Registry { state, for_ms } => {
+                self.registry.fault = Some(*state);
+                ends = Some(for_ms);
+            }
             SimFaultKind::Quiet { for_ms } => self.quiet_until = now + i64::from(*for_ms) * 1_000,
         }
         if let Some(for_ms) = ends {
@@ -112,6 +116,7 @@ impl SimWorld<'_, '_> {
             SimFaultKind::Net { .. } => self.net.set_fault_rates(NetFaultRates::default()),
             SimFaultKind::Cut { from, to, .. } => self.net.reconnect(LinkCut { from: NodeId(*from), to: NodeId(*to) }),
             SimFaultKind::Store { .. } => self.set_store_faults(StoreFaultRates::default()),
+            SimFaultKind::Registry { .. } => self.registry.fault = None,
             SimFaultKind::Message { .. } => self.net.remove_rule(at),
             SimFaultKind::Write { .. } => self.store.remove_rule(at),
             SimFaultKind::StoreCut { node, .. } => self.store.cut_off(NodeId(*node), false),
@@ -221,6 +226,7 @@ impl SimWorld<'_, '_> {
     pub(super) fn heal(&mut self) {
         self.healed = true;
         self.net.heal();
+        self.registry.fault = None;
         self.set_store_faults(StoreFaultRates::default());
         self.store.heal();
         self.overrides.readers.clear();

@@ -114,6 +114,13 @@ impl SimLog {
         Some(offset)
     }
 
+    /// Replaces the payload of the record that was just appended.
+    pub fn rewrite_last(&mut self, partition: PartitionId, rewrite: impl FnOnce(&[u8]) -> Vec<u8>) {
+        if let Some(record) = self.partitions.get_mut(&partition).and_then(|log| log.records.last_mut()) {
+            record.payload = record.payload.as_deref().map(rewrite).map(Arc::from);
+        }
+    }
+
     /// Moves the end of the log without a record, as a transaction marker does.
     pub fn append_marker(&mut self, partition: PartitionId) {
         if let Some(log) = self.partitions.get_mut(&partition) {

@@ -1,7 +1,7 @@
 //! A simulated node: a thin shell that passes inputs to the product's state machines and performs their effects.
 //!
 //! Parts: `effects` (ownership effects), `replicas` (replicas), `feed`, `partition_reader` and `decoder` (replication
-//! feed), `reads`, and [`peers`] (a substitute for gossip).
+//! feed), `reads`, `schemas`, and [`peers`] (a substitute for gossip).
 
 mod replicas;
 mod effects;
@@ -10,6 +10,7 @@ mod peers;
 mod partition_reader;
 mod reads;
 mod decoder;
+mod schemas;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -29,11 +30,13 @@ use partition_reader::SimPartitionReader;
 use peers::SimPeers;
 use reads::SimWaitingRead;
 use replicas::SimReplica;
+use schemas::SimSchemas;
 
 use super::log::SimLog;
 use super::message::{SimMessage, SimReadReply};
 use super::plan_cache::SimPlanCache;
 use crate::environment::event_queue::SimMicros;
+use crate::environment::registry::SimRegistry;
 use crate::plan::ClusterPlan;
 use crate::random::RandomStream;
 
@@ -60,6 +63,7 @@ pub struct SimNodeContext<'a> {
     /// The node's wall clock.
     pub wall: Timestamp,
     pub log: &'a SimLog,
+    pub registry: &'a SimRegistry,
     /// Compiled definitions.
     pub plan_cache: &'a mut SimPlanCache,
     pub cluster: &'a ClusterPlan,
@@ -116,6 +120,7 @@ pub struct SimNode {
     /// When the offsets of idle ranges are next advanced.
     record_due: MonotonicTime,
     peers: SimPeers,
+    schemas: SimSchemas,
     running: bool,
     held: Option<(ControlIndex, SimMicros)>,
     /// Definitions waiting to be proposed.
@@ -141,6 +146,7 @@ impl SimNode {
             replicas: BTreeMap::new(),
             record_due: MonotonicTime::MIN,
             peers: SimPeers::new(id, cluster),
+            schemas: SimSchemas::new(),
             running: false,
             held: None,
             pending_definitions: VecDeque::new(),
@@ -160,6 +166,9 @@ impl SimNode {
     }
 
     pub fn on_store(&mut self, context: &mut SimNodeContext<'_>, reply: &StoreReply) {
+        if self.schemas.accept(context, reply) {
+            return;
+        }
         let effects = self.engine.reply(context.mono, reply);
         self.perform(context, effects);
     }
@@ -196,6 +205,7 @@ impl SimNode {
         if self.engine.lease_loss().is_some() {
             self.start_new_incarnation(context);
         }
+        self.schemas.on_tick(context);
         self.tick_feed(context);
         if self.running {
             self.maintain_peers(context);

@@ -24,7 +24,8 @@ const EXPLODED_TEXTS: &[&str] =
 #[must_use]
 pub fn definitions(workload: &WorkloadPlan, number: usize) -> String {
     let texts = if workload.rows == 0 { TEXTS } else { EXPLODED_TEXTS };
-    texts[number % texts.len()].to_owned()
+    let text = texts[number % texts.len()];
+    if workload.schema_ms == 0 { text.to_owned() } else { text.replace("format: json", "format: avro") }
 }
 
 /// Plans by text, index and the plan before.

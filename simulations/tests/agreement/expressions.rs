@@ -150,6 +150,9 @@ fn text(random: &mut RandomStream, depth: u64) -> String {
     let d = depth - 1;
     match random.below(5) {
         0 => format!("({} + {})", text(random, d), text(random, d)),
+        1 if random.chance(250) => {
+            format!("capture({}, {:?})", text(random, d), one(random, &["([a-z]+)", " (.)", "(7)?$"]))
+        }
         1 => format!("{}({})", one(random, &["lower", "upper", "trim"]), text(random, d)),
         2 => format!("text({})", any(random, d)),
         3 => format!("({} ? {} : {})", boolean(random, d), text(random, d), text(random, d)),

@@ -48,6 +48,7 @@ const WORKLOAD: WorkloadPlan = WorkloadPlan {
     leaps: 0,
     rows: 0,
     spell_ms: 0,
+    schema_ms: 0,
 };
 
 /// The handle of a shard's current incarnation.

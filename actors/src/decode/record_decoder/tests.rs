@@ -58,6 +58,7 @@ fn plan() -> Arc<Plan> {
         sources: vec![SourcePlan {
             name: "s".to_owned(),
             topic: "s".to_owned(),
+            format: Default::default(),
             fields: ["user", "shop", "amount", "kind"].map(field).to_vec(),
             reading: ReadingVersion::One,
             event_timestamp: FieldPlan::plain("event_timestamp", &["t"], None),

@@ -63,6 +63,7 @@ pub(super) fn source(slack: Span, max_skew: Span) -> SourcePlan {
     SourcePlan {
         name: "events".into(),
         topic: "events".into(),
+        format: Default::default(),
         fields: Vec::new(),
         reading: ReadingVersion::One,
         event_timestamp: FieldPlan::plain("event_timestamp", &["ts"], None),

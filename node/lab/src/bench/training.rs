@@ -57,7 +57,7 @@ pub fn training(plan: &Arc<Plan>, events: u64, rows: u64) -> anyhow::Result<[(&'
                 plan,
                 Spine::read(&path("spine.parquet"), plan, memory)?,
                 &given,
-                TrainingOptions { known, order: None, memory },
+                TrainingOptions { known, order: None, registry: None, memory },
             )
         })?;
         let written = cpu_timed(|| table::write(&set, &path("table.parquet")))?.1;

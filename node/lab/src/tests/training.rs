@@ -64,7 +64,7 @@ fn plan() -> Arc<Plan> {
 }
 
 fn all(known: TrainingMode) -> TrainingOptions {
-    TrainingOptions { known, order: None, memory: usize::MAX }
+    TrainingOptions { known, order: None, registry: None, memory: usize::MAX }
 }
 
 fn built(spine: &Path, events: &Path, known: TrainingMode) -> anyhow::Result<TrainingSet> {
@@ -139,7 +139,7 @@ fn training_reproduces_values_served_across_crashes() {
         assert!(found.compared > 50_000);
         // In less memory, the events are read part by part.
         let held = spine().bytes() + TrainingResults::bytes(&run.plan, &whole.spine);
-        let memory = |left| TrainingOptions { known, order: None, memory: held + left };
+        let memory = |left| TrainingOptions { known, order: None, registry: None, memory: held + left };
         let parts = build(&run.plan, spine(), &events, memory(600_000)).unwrap();
         assert!(parts.parts > 1, "{}", parts.parts);
         assert_eq!(compare(&parts, &files.path(name)).unwrap().differing, 0);
@@ -149,7 +149,8 @@ fn training_reproduces_values_served_across_crashes() {
         assert!(too_little.contains("events.parquet") && too_little.contains("1000 bytes"), "{too_little}");
         let too_large = format!(
             "{:#}",
-            build(&run.plan, spine(), &events, TrainingOptions { known, order: None, memory: held }).unwrap_err()
+            build(&run.plan, spine(), &events, TrainingOptions { known, order: None, registry: None, memory: held })
+                .unwrap_err()
         );
         assert!(too_large.contains("spine.jsonl") && too_large.contains("--memory"), "{too_large}");
     }

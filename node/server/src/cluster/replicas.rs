@@ -84,7 +84,8 @@ impl Drop for ReplicaManager {
 }
 
 async fn run(context: ReplicaContext, ends: OffsetVector) {
-    let mut catching_up = vec![CatchingUpReplicas { ranges: context.router.replica_table().fed(), from: ends }];
+    let mut initial = vec![CatchingUpReplicas { ranges: context.router.replica_table().fed(), from: ends }];
+    let mut catching_up = Vec::new();
     let mut restoring: JoinSet<Result<CatchingUpReplicas, AddReplicaError>> = JoinSet::new();
     let mut seen = RangeSet::default();
     let mut since = Instant::now();
@@ -92,6 +93,10 @@ async fn run(context: ReplicaContext, ends: OffsetVector) {
     let mut draining = None;
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
+        for replicas in &mut initial {
+            context.ingest.progress.rebuild.limit(&mut replicas.from);
+        }
+        context.promote_caught_up(&mut initial).await;
         context.promote_caught_up(&mut catching_up).await;
         match restoring.try_join_next() {
             Some(Ok(Ok(joined))) => catching_up.push(joined),

@@ -7,6 +7,7 @@ mod store;
 mod history;
 mod serve;
 mod tls;
+mod schema_registry;
 mod kafka;
 
 use featuregrid_protocol::diagnostics::suggest;
@@ -58,6 +59,7 @@ pub fn settings() -> impl Iterator<Item = &'static SettingSpec> {
         history::SETTINGS,
         serve::SETTINGS,
         tls::SETTINGS,
+        schema_registry::SETTINGS,
         kafka::SETTINGS,
     ]
     .into_iter()

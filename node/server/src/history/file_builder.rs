@@ -12,6 +12,7 @@ use parquet::errors::ParquetError;
 
 use super::EventHistoryError;
 use super::encoder::EventEncoder;
+use crate::schemas::OfflineSchemas;
 
 /// A file being written, under one plan.
 pub struct HistoryFileBuilder {
@@ -61,6 +62,16 @@ impl HistoryFileBuilder {
         });
         self.is_open = step != SegmentStep::NextDay && self.failed.is_none() && self.encoder.bytes() < self.bytes_max;
         self.is_open
+    }
+
+    /// Must precede [`Self::record`] if records have schema ids.
+    pub fn load_schemas(
+        &mut self,
+        record: &RawRecord<'_>,
+        schemas: &mut OfflineSchemas,
+    ) -> Result<(), EventHistoryError> {
+        let loaded = self.passage.decoder().load_schemas(record, |needed| schemas.get(needed.id));
+        loaded.map_err(|error| EventHistoryError::Schema(format!("{error:#}")))
     }
 
     /// Skips to `next`; the log has no more records before it.

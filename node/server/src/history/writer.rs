@@ -29,6 +29,7 @@ use crate::cluster::ownership::OwnershipHandle;
 use crate::ingest::{EventLog, LogEvent, PartitionBounds};
 use crate::object_store::object::ObjectStore;
 use crate::object_store::read::try_list;
+use crate::schemas::OfflineSchemas;
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
 use crate::{clock, entropy};
@@ -341,16 +342,21 @@ impl WriterThread {
         // A file has the columns of one plan.
         let switch = plans.next_switch(partition, from.next).map_or(Offset::MAX, |(at, _)| at);
         let until = visibility.next().min(switch);
+        // These records have been applied, so their schemas are stored.
+        let mut schemas = OfflineSchemas::new(Some(Arc::clone(&self.context.store)), None);
+        let mut loaded = Ok(());
         let is_whole = self.scan(partition, from.next, until, &mut |item| match item {
             // All offsets below `until` have been sampled as visible.
             ScanItem::Record(record) => {
-                draft.record(record, visibility.applied_at(record.offset).unwrap_or(Timestamp::MAX))
+                loaded = draft.load_schemas(record, &mut schemas);
+                loaded.is_ok() && draft.record(record, visibility.applied_at(record.offset).unwrap_or(Timestamp::MAX))
             }
             ScanItem::SkipTo(before) => {
                 draft.advance_to(before);
                 true
             }
         })?;
+        loaded?;
         if is_whole { draft.finish().map(Some) } else { Ok(None) }
     }
 

@@ -14,6 +14,7 @@ use tokio::runtime::Handle;
 use super::EventLog;
 use super::barrier::ReaderBarrier;
 use super::dead_letters::writer::DeadLetterWriter;
+use crate::schemas::SchemaCatalog;
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
 use crate::telemetry::NodeMetrics;
@@ -71,6 +72,7 @@ pub struct IngestContext {
     pub me: Incarnation,
     pub log: Arc<dyn EventLog>,
     pub plans: Arc<PlanRegistry>,
+    pub schemas: Arc<SchemaCatalog>,
     /// `None` if this node reads every partition itself.
     pub peers: Option<Arc<dyn FeedPeers>>,
     /// Stops the threads while definitions are about to change.

@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use featuregrid_actors::decode::{DecodedChunk, RawRecord, RecordDecoder, RecordOutcome};
 use featuregrid_actors::ownership::control::ActivationHistory;
+use featuregrid_actors::schemas::NeededSchema;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::LatePolicy;
 use featuregrid_protocol::position::PartitionPosition;
+use featuregrid_protocol::schema::ParsedSchema;
 
 /// Switches plans at the activation offsets of the control log.
 #[derive(Debug)]
@@ -20,6 +22,8 @@ pub struct PartitionDecoder {
     /// The nearer of the next plan switch and the next such offset.
     next_end: Offset,
     ready: Vec<DecodedChunk>,
+    /// While the next record waits for a schema, all input is ignored.
+    needed_schema: Option<NeededSchema>,
 }
 
 impl PartitionDecoder {
@@ -29,7 +33,16 @@ impl PartitionDecoder {
         let next_switch = history.next_switch(partition, start.next);
         let interpreter = RecordDecoder::new(plan, partition, start).of_log();
         let next_end = next_switch.map_or(Offset::MAX, |(at, _)| at);
-        Self { history, partition, interpreter, next_switch, boundaries: Vec::new(), next_end, ready: Vec::new() }
+        Self {
+            history,
+            partition,
+            interpreter,
+            next_switch,
+            boundaries: Vec::new(),
+            next_end,
+            ready: Vec::new(),
+            needed_schema: None,
+        }
     }
 
     /// Adopts newer activations. None of them may start before the current offset.
@@ -37,6 +50,8 @@ impl PartitionDecoder {
         let next = self.next();
         if history.index_at(self.partition, next) != self.history.index_at(self.partition, next) {
             self.ready.extend(self.interpreter.switch(Arc::clone(history.plan_at(self.partition, next))));
+            // The new definitions may contain the schema.
+            self.resume();
         }
         self.next_switch = history.next_switch(self.partition, next);
         self.history = history;
@@ -54,14 +69,42 @@ impl PartitionDecoder {
         self
     }
 
-    /// Takes the next record.
+    /// Takes the next record of a source that needs no schema registry.
     pub fn record(&mut self, record: &RawRecord<'_>) -> Option<RecordOutcome> {
+        self.record_with_schemas(record, |_| None)
+    }
+
+    /// Takes the next record, or waits before it if it needs a schema that `schemas` does not have.
+    #[inline]
+    pub fn record_with_schemas(
+        &mut self,
+        record: &RawRecord<'_>,
+        schemas: impl Fn(NeededSchema) -> Option<Arc<ParsedSchema>>,
+    ) -> Option<RecordOutcome> {
+        if self.needed_schema.is_some() {
+            return None;
+        }
         self.pass_ends(record.offset);
+        if let Err(needed) = self.interpreter.load_schemas(record, |needed| schemas(needed).ok_or(needed)) {
+            self.interpreter.advance_to(record.offset);
+            self.needed_schema = Some(needed);
+            return None;
+        }
         let outcome = self.interpreter.record(record);
         if self.interpreter.is_full() {
             self.cut();
         }
         outcome
+    }
+
+    #[must_use]
+    pub fn needed_schema(&self) -> Option<NeededSchema> {
+        self.needed_schema
+    }
+
+    /// Ends the wait for a schema. The records from [`Self::next`] on must be delivered again.
+    pub fn resume(&mut self) {
+        self.needed_schema = None;
     }
 
     /// The late policy at the current offset.
@@ -72,8 +115,10 @@ impl PartitionDecoder {
 
     /// Skips to `next`; there are no more records before it.
     pub fn advance_to(&mut self, next: Offset) {
-        self.pass_ends(next);
-        self.interpreter.advance_to(next);
+        if self.needed_schema.is_none() {
+            self.pass_ends(next);
+            self.interpreter.advance_to(next);
+        }
     }
 
     /// For the details of the last record.

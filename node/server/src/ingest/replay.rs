@@ -14,6 +14,7 @@ use featuregrid_protocol::position::PartitionPosition;
 use super::context::IngestContext;
 use super::partition_decoder::PartitionDecoder;
 use super::retrying_consumer::RetryingConsumer;
+use super::schema_wait::SchemaWait;
 use super::{LogError, LogEvent};
 
 /// Poll timeout. Short, because the same thread also reads the live log.
@@ -25,6 +26,7 @@ struct Replay {
     until: Offset,
     ready: VecDeque<DecodedChunk>,
     is_requested: bool,
+    schema_wait: SchemaWait,
 }
 
 /// A chunk, or the log's earliest offset if the required records were deleted.
@@ -54,7 +56,14 @@ impl ActiveReplays {
         let mut consumer = RetryingConsumer::new(Arc::clone(&context.log));
         consumer.assign(vec![(partition, from.next)]);
         let decoder = PartitionDecoder::new(context.plans.history(), partition, from);
-        let replay = Replay { consumer, decoder, until, ready: VecDeque::new(), is_requested: false };
+        let replay = Replay {
+            consumer,
+            decoder,
+            until,
+            ready: VecDeque::new(),
+            is_requested: false,
+            schema_wait: SchemaWait::default(),
+        };
         self.running.insert((partition, id), replay);
     }
 
@@ -74,7 +83,7 @@ impl ActiveReplays {
         let mut failed = Vec::new();
         for ((partition, id), replay) in self.running.iter_mut().filter(|(_, replay)| replay.is_requested) {
             if replay.ready.is_empty()
-                && let Err(error) = replay.decode()
+                && let Err(error) = replay.decode(context, *partition)
             {
                 failed.push((*partition, *id, error));
             }
@@ -100,12 +109,15 @@ impl ActiveReplays {
 }
 
 impl Replay {
-    fn decode(&mut self) -> Result<(), LogError> {
-        let Self { consumer, decoder, until, ready, .. } = self;
+    fn decode(&mut self, context: &IngestContext, partition: PartitionId) -> Result<(), LogError> {
+        let Self { consumer, decoder, until, ready, schema_wait, .. } = self;
         let until = *until;
+        if schema_wait.update(context, partition, Some(decoder)) {
+            consumer.assign(if schema_wait.is_waiting() { Vec::new() } else { vec![(partition, decoder.next())] });
+        }
         consumer.poll(POLL_WAIT, &mut |event| match event {
             LogEvent::Record(_, record) if record.offset < until => {
-                decoder.record(&record);
+                decoder.record_with_schemas(&record, |needed| context.schemas.get(needed).ok());
             }
             // There are no records between the last one and `until`.
             LogEvent::Record(..) => decoder.advance_to(until),

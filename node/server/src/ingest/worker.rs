@@ -32,6 +32,7 @@ use super::pause::{PAUSE_AFTER, PauseReason, PauseState, STOP_CHECK_INTERVAL};
 use super::rejection::dead_letter;
 use super::replay::ActiveReplays;
 use super::retrying_consumer::RetryingConsumer;
+use super::schema_wait::SchemaWait;
 use crate::clock;
 use crate::telemetry::input_problems::ProblemSampler;
 use crate::telemetry::obstacles::ObstacleCause;
@@ -95,6 +96,7 @@ struct PartitionState {
     decoded: VecDeque<(DecodedChunk, DeadLetterTicket)>,
     /// The partition is not fetched until these dead letters are written; the time is that of the last metrics update.
     held_for: Option<(DeadLetterTicket, MonotonicTime)>,
+    schema_wait: SchemaWait,
     halted: bool,
 }
 
@@ -162,6 +164,7 @@ impl IngestWorker {
             self.receive_messages();
             self.watch_memory();
             self.read();
+            self.update_schema_waits();
             self.hold_for_dead_letters();
             self.release();
             self.advance_sequential_partition();
@@ -279,6 +282,13 @@ impl IngestWorker {
         }
     }
 
+    fn update_schema_waits(&mut self) {
+        for (partition, state) in &mut self.feeds {
+            let decoder = state.feed.decoder().filter(|_| !state.halted);
+            self.needs_assignment |= state.schema_wait.update(&self.context, *partition, decoder);
+        }
+    }
+
     fn watch_memory(&mut self) {
         let bytes: usize = self.shards.iter().flatten().map(ShardHandle::bytes).sum();
         let budget = self.context.memory_budget;
@@ -318,6 +328,7 @@ impl IngestWorker {
             None => POLL_WAIT,
         };
         let feeds = &mut self.feeds;
+        let schemas = &self.context.schemas;
         let progress = &self.context.progress;
         let keep = self.context.dead_letters.is_some();
         let traced = &self.context.metrics.traced;
@@ -331,11 +342,11 @@ impl IngestWorker {
                 let Some(decoder) = state.feed.decoder() else { return };
                 begun.get_or_insert_with(|| (clock::monotonic(), clock::wall()));
                 newest = record.log_timestamp;
-                replayed += u64::from(record.offset < state.rebuild_end);
                 if let Some(traced) = traced {
                     traced.read(partition, record.offset, record.log_timestamp, &record.headers.to_vec());
                 }
-                let outcome = decoder.record(&record);
+                let outcome = decoder.record_with_schemas(&record, |needed| schemas.get(needed).ok());
+                replayed += u64::from(outcome.is_some() && record.offset < state.rebuild_end);
                 let late = decoder.late_policy();
                 if newest == Timestamp::MAX
                     && !state.has_warned_of_undated
@@ -622,13 +633,14 @@ impl PartitionState {
             has_warned_of_undated: false,
             decoded: VecDeque::new(),
             held_for: None,
+            schema_wait: SchemaWait::default(),
             halted: context.progress.halted(partition).is_some(),
         }
     }
 
     /// Whether the partition is left out of the assignment for now. It continues at the decoder's offset.
     fn is_held(&self) -> bool {
-        self.held_for.is_some()
+        self.held_for.is_some() || self.schema_wait.is_waiting()
     }
 
     /// Starts counting at the decoder's offset. Workers without a dead-letter writer only replay records, and count

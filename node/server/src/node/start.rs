@@ -43,6 +43,7 @@ use crate::object_store::meter::MeteredStore;
 use crate::object_store::object::ObjectStore;
 use crate::object_store::write_once::WriteOnceError;
 use crate::routing::{ReadRouter, RemoteReads, ReplicaState, ReplicaTable};
+use crate::schemas::{SchemaAudit, SchemaCatalog};
 use crate::state::progress::IngestProgress;
 use crate::state::recovery::RecoveryTracker;
 use crate::telemetry::NodeMetrics;
@@ -68,7 +69,7 @@ impl Node {
         let ends = opened.ends.clone();
         let dead_letter_file = Arc::new(DeadLetterFile::open(&settings.data.dead_letters())?);
         let dead_letters = dead_letter_store(settings.dead_letters.as_ref(), &dead_letter_file, &plan)?;
-        let context = ingest_context(&settings, &started, &plan, &opened, &dead_letters, barrier)?;
+        let context = ingest_context(&settings, &started, &plan, &opened, &dead_letters, barrier, &objects)?;
 
         let parts = actor_parts(&settings, &started, &context, ownership_task.ownership());
         let RunningActors { router, readers, supervisor, fatal_error } = parts.clone().start().await?;
@@ -103,6 +104,8 @@ impl Node {
             running_readers: context.running_readers,
             supervisor,
             _watch: watch,
+            _schema_audit: SchemaAudit::start(Arc::clone(&context.schemas)),
+            schemas: context.schemas,
             recovery: parts.recovery,
             ownership: parts.ownership,
             cluster_members: settings.cluster_members,
@@ -243,6 +246,7 @@ fn ingest_context(
     opened: &OpenedLog,
     dead_letters: &Arc<dyn DeadLetterStore>,
     barrier: Arc<ReaderBarrier>,
+    objects: &Arc<dyn ObjectStore>,
 ) -> Result<IngestContext, NodeStartError> {
     let metrics = Arc::new(NodeMetrics::new(plan));
     let counted = Arc::new(CountedLetters::new(Arc::clone(dead_letters), Arc::clone(&metrics)));
@@ -251,6 +255,7 @@ fn ingest_context(
         me: started.me,
         log: Arc::clone(&opened.log),
         plans: Arc::clone(&started.plans),
+        schemas: SchemaCatalog::new(Arc::clone(objects), settings.schema_registry.clone()),
         peers: settings.cluster_members.clone().map(|cluster_members| cluster_members as Arc<dyn FeedPeers>),
         barrier,
         dead_letters: Some(Arc::new(writer)),

@@ -27,6 +27,7 @@ use crate::node::Node;
 use crate::node::digest::digest;
 use crate::node::status::{RecoveryStatus, StoreStatus, status};
 use crate::routing::ReadError;
+use crate::schemas::OfflineSchemas;
 use crate::telemetry::names::ANSWERS;
 use crate::telemetry::obstacles;
 
@@ -167,6 +168,7 @@ impl Admin for AdminService {
             memory_budget_bytes: state.memory_budget,
             paused: state.paused,
             input_problems: self.node.metrics.input_problems.lines(state.index),
+            schema_conflicts: self.node.schemas.census().conflicts.iter().map(ToString::to_string).collect(),
             obstacles: obstacles::active().into_iter().map(Into::into).collect(),
             accounting_holds: state.accounting_holds,
             freshness_micros_p50: micros(50),
@@ -244,7 +246,8 @@ impl Admin for AdminService {
         let (sender, receiver) = tokio::sync::mpsc::channel(STREAM_BUFFER);
         tokio::task::spawn_blocking(move || {
             let mut shown = 0;
-            let mut examiner = DeadLetterExaminer::new(node.router.plan());
+            let schemas = OfflineSchemas::new(Some(Arc::clone(&node.objects)), None);
+            let mut examiner = DeadLetterExaminer::new(node.router.plan(), schemas);
             let listed = node.dead_letters.for_each(&mut |dead_letter| {
                 if !matches(&node, &filter, &dead_letter) {
                     return true;

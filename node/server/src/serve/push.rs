@@ -77,7 +77,7 @@ pub(super) async fn push(
         headers: request.headers.into_iter().map(|header| (header.name, header.value)).collect(),
         ..NewRecord::default()
     };
-    let decoded = decode_event(&plan, &record)?;
+    let decoded = decode_event(decoder_for(node, &plan, &record, deadline).await?, &record)?;
     // A default key would become the value of the fields that read the key.
     if record.key.is_none() && !reads(RecordPart::Key) {
         record.key = producer_key(&decoded);
@@ -102,19 +102,43 @@ fn find_source(plan: &Plan, name: &str) -> Result<SourceId, Status> {
         .ok_or_else(|| Status::not_found(format!("there is no source `{name}`; available: {}", plan.source_names())))
 }
 
-/// Decodes the event as if it were the first of a partition. Lateness is not checked: it depends on the partition at
-/// the time of the append.
-fn decode_event(plan: &Arc<Plan>, new: &NewRecord) -> Result<DecodedEvent, Status> {
-    let partition = PartitionId::of(new.source, 0).unwrap_or_default();
-    let mut reader = RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0));
-    let record = RawRecord {
+fn as_raw(new: &NewRecord) -> RawRecord<'_> {
+    RawRecord {
         offset: 0,
         log_timestamp: new.timestamp,
         admit: true,
         payload: new.payload.as_deref(),
         key: new.key.as_deref(),
         headers: RecordHeaders::new(&new.headers),
-    };
+    }
+}
+
+/// A decoder with the schemas that the record needs.
+async fn decoder_for(
+    node: &Node,
+    plan: &Arc<Plan>,
+    new: &NewRecord,
+    deadline: Instant,
+) -> Result<RecordDecoder, Status> {
+    let partition = PartitionId::of(new.source, 0).unwrap_or_default();
+    let mut decoder = RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0));
+    loop {
+        let Some(needed) = decoder.missing_schema(&as_raw(new)) else { return Ok(decoder) };
+        let schema = node.schemas.wait_for(needed, deadline).await.map_err(|pending| {
+            Status::failed_precondition(format!(
+                "the event was not appended: schema {}: {}",
+                needed.id,
+                pending.reason()
+            ))
+        })?;
+        decoder.add_schema(needed.id, schema);
+    }
+}
+
+/// Decodes the event as if it were the first of a partition. Lateness is not checked: it depends on the partition at
+/// the time of the append.
+fn decode_event(mut reader: RecordDecoder, new: &NewRecord) -> Result<DecodedEvent, Status> {
+    let record = as_raw(new);
     let outcome = reader.record(&record);
     let warning = outcome.and_then(|outcome| reader.explain(&record, outcome)).unwrap_or_default();
     if let Some(RecordOutcome::Dead(reason)) = outcome {

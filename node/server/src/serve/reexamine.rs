@@ -9,15 +9,17 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
 
 use crate::ingest::dead_letters::DeadLetter;
+use crate::schemas::OfflineSchemas;
 
 pub(super) struct DeadLetterExaminer {
     plan: Arc<Plan>,
     decoders: BTreeMap<PartitionId, RecordDecoder>,
+    schemas: OfflineSchemas,
 }
 
 impl DeadLetterExaminer {
-    pub(super) fn new(plan: Arc<Plan>) -> Self {
-        Self { plan, decoders: BTreeMap::new() }
+    pub(super) fn new(plan: Arc<Plan>, schemas: OfflineSchemas) -> Self {
+        Self { plan, decoders: BTreeMap::new(), schemas }
     }
 
     /// `None` if there is nothing to add to the general text of its reason.
@@ -35,6 +37,11 @@ impl DeadLetterExaminer {
             key: dead_letter.key.as_deref(),
             headers: RecordHeaders::new(&dead_letter.headers),
         };
+        // After a failure of the store, the listing continues without waiting for it again.
+        if decoder.load_schemas(&record, |needed| self.schemas.get(needed.id)).is_err() {
+            self.schemas = OfflineSchemas::new(None, None);
+            return None;
+        }
         let outcome = decoder.record(&record)?;
         decoder.cut();
         match &*dead_letter.reason {

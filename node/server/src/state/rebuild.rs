@@ -7,6 +7,7 @@ use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Span;
+use parking_lot::Mutex;
 
 #[derive(Debug, Default)]
 pub struct RebuildProgress {
@@ -14,6 +15,8 @@ pub struct RebuildProgress {
     begun: OnceLock<(MonotonicTime, OffsetVector)>,
     records: AtomicU64,
     took: OnceLock<Span>,
+    /// See [`Self::stop_at`].
+    stops: Mutex<OffsetVector>,
 }
 
 /// A point-in-time copy of [`RebuildProgress`].
@@ -56,6 +59,24 @@ impl RebuildProgress {
         if records > 0 && self.took.get().is_none() {
             self.records.fetch_add(records, Ordering::Relaxed);
         }
+    }
+
+    /// Ends the replay of a partition at a record whose schema was not in the store after this node had started. No
+    /// earlier process can have served more, so reads do not go back.
+    pub fn stop_at(&self, partition: PartitionId, offset: Offset) {
+        self.stops.lock().0.entry(partition).or_insert(offset);
+    }
+
+    /// Lowers the target of the replay to those offsets, and returns whether it changed.
+    pub fn limit(&self, target: &mut OffsetVector) -> bool {
+        let mut has_changed = false;
+        for (partition, stop) in &self.stops.lock().0 {
+            if let Some(offset) = target.0.get_mut(partition).filter(|offset| **offset > *stop) {
+                *offset = *stop;
+                has_changed = true;
+            }
+        }
+        has_changed
     }
 
     /// Marks the replay as complete.

@@ -83,7 +83,7 @@ pub const EVENTS_INGESTED: MetricDescriptor = counter(
 pub const EVENTS_REJECTED: MetricDescriptor = counter(
     "featuregrid_events_rejected_total",
     &["source", "reason"],
-    "Dead-letter records by reason: too_large, undecodable, no_timestamp, undated, future or rejected",
+    "Dead-letter records by reason: too_large, undecodable, unknown_schema, no_timestamp, undated, future or rejected",
 );
 /// Values that could not be used.
 pub const FIELDS_BAD: MetricDescriptor = counter(
@@ -164,6 +164,12 @@ pub const CONSUMER_LAG: MetricDescriptor = gauge(
 /// Halted partitions.
 pub const PARTITIONS_HALTED: MetricDescriptor =
     gauge("featuregrid_partitions_halted", &[], "Halted partitions; the log and `featuregrid status` have the reason");
+pub const SCHEMAS: MetricDescriptor = gauge(
+    "featuregrid_schemas",
+    &["state"],
+    "Stored schema ids that the node has seen: known, unknown (their records are dead letters), or in conflict with \
+     the registry",
+);
 pub const OBSTACLE: MetricDescriptor = gauge(
     "featuregrid_obstacle",
     &["cause"],
@@ -388,6 +394,7 @@ pub const ALL: &[&MetricDescriptor] = &[
     &FEATURE_FRESHNESS,
     &CONSUMER_LAG,
     &PARTITIONS_HALTED,
+    &SCHEMAS,
     &OBSTACLE,
     &BACKPRESSURE,
     &CONSUMPTION_PAUSED,

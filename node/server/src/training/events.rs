@@ -15,10 +15,11 @@ mod stored;
 mod table;
 
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::bail;
 use featuregrid_protocol::ids::SourceId;
-use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::plan::{Plan, RecordFormat, SourcePlan};
 
 use self::log_record::LogColumn;
 pub(super) use self::sink::{EventFindings, EventSink};
@@ -58,7 +59,8 @@ impl<'a> EventFile<'a> {
         let fields = columns::named_slots(self.source).flat_map(|(name, field)| columns::candidates(name, field));
         let log = LogColumn::ALL.map(|column| column.name().to_owned());
         let columns: Vec<String> = fields.map(|(name, _)| name).chain(log).collect();
-        let expected = ExpectedRows { columns: &columns, types: ParquetTypes::Plain, plain_lines: false };
+        let plain_lines = matches!(self.source.format, RecordFormat::Csv { .. } | RecordFormat::Text);
+        let expected = ExpectedRows { columns: &columns, types: ParquetTypes::Plain, plain_lines };
         match input::open(self.path, &expected)? {
             FileRows::Json(rows) => json::read(self, rows, sink),
             FileRows::Csv(rows) => table::read_csv(self, *rows, sink),
@@ -71,7 +73,10 @@ impl<'a> EventFile<'a> {
 pub(super) fn read(inputs: &[EventInput], sink: &mut EventSink<'_>) -> anyhow::Result<()> {
     for events in inputs {
         match events {
-            EventInput::History(reader) => stored::read(reader, sink)?,
+            EventInput::History(reader) => {
+                sink.schemas.set_store(Arc::clone(reader.store().0));
+                stored::read(reader, sink)?;
+            }
             EventInput::File(argument) => {
                 let (id, path) = source_of(sink.plan, argument)?;
                 for InputFile { path, constants } in &input::list_files(path)? {

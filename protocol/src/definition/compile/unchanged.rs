@@ -26,6 +26,11 @@ pub(super) fn check(
 
 /// Skips invalid settings, which have already been reported.
 fn check_source(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorCollector) {
+    // Schemas and columns may change, from the activation offsets on.
+    if let Some(format) = &draft.format {
+        let was = before.format.name();
+        require_unchanged(format.at, "format", &was, format.value.name() == was, errors);
+    }
     if let Some(topic) = &draft.topic {
         require_unchanged(topic.at, "topic", &quoted(&before.topic), topic.value == before.topic, errors);
     }

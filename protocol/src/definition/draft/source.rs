@@ -1,7 +1,7 @@
 //! Parses a source: topic, format, fields and time settings.
 
 use super::field::{self, one_of};
-use super::{FieldDraft, SourceDraft};
+use super::{FieldDraft, SourceDraft, format};
 use crate::definition::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, duration, reject};
 use crate::definition::yaml::{YamlNode, YamlValue};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
@@ -28,10 +28,13 @@ pub(super) const SOURCE: SectionKeys = SectionKeys {
         "late_policy",
         "undated",
     ],
-    unsupported: &[("order_by", NOT_SUPPORTED), ("slack_exact", NOT_SUPPORTED), ("schema_registry", NOT_SUPPORTED)],
+    unsupported: &[
+        ("order_by", NOT_SUPPORTED),
+        ("slack_exact", NOT_SUPPORTED),
+        ("schema_registry", "is a setting of the node; remove it, and set --schema-registry"),
+    ],
 };
 pub(super) const KAFKA: SectionKeys = SectionKeys { known: &["topic"], unsupported: &[] };
-const UNSUPPORTED_FORMATS: [&str; 4] = ["avro", "protobuf", "msgpack", "csv"];
 const TYPES: [&str; 5] = ["text", "bool", "int", "decimal(2)", "timestamp"];
 const UNSUPPORTED_TYPES: [&str; 4] = ["float", "bytes", "list", "map"];
 /// Default for how far an event may be behind the newest event of its partition.
@@ -51,11 +54,8 @@ pub(super) fn read(
         let inner = YamlSection::with_keys(kafka, kafka.at, section.label("kafka"), &KAFKA, errors)?;
         inner.require("topic", "topic: transactions", errors)?.word(&inner.label("topic"), errors)
     });
-    if let Some(word) =
-        section.require("format", "format: json", errors).and_then(|node| node.word(&section.label("format"), errors))
-    {
-        check_format(&word, errors);
-    }
+    let format = section.require("format", "format: json", errors);
+    let format = format.and_then(|node| format::read(node, &section.label("format"), errors));
     let reading = one_of(&section, "reading", &ReadingVersion::ALL, ReadingVersion::name, errors);
     if let Some(reading) = &reading {
         errors.require_level(FormatLevel::TWO, reading.at, "`reading`");
@@ -94,9 +94,10 @@ pub(super) fn read(
         errors.require_level(FormatLevel::TWO, undated.at, "`undated`");
     }
     let undated = undated.map_or(UndatedPolicy::default_of(reading.value), |policy| policy.value);
-    Some(SourceDraft {
+    let source = SourceDraft {
         name,
         topic,
+        format,
         fields,
         reading,
         event_timestamp,
@@ -108,16 +109,9 @@ pub(super) fn read(
         lateness_clock,
         late_policy,
         undated,
-    })
-}
-
-fn check_format(word: &LocatedText, errors: &mut ErrorCollector) {
-    let format = word.value.as_str();
-    if UNSUPPORTED_FORMATS.contains(&format) {
-        errors.add(word.at, format!("`format`: {format} is not supported yet; use json"));
-    } else if format != "json" {
-        errors.add_unknown(word.at, format!("`format`: {} is not valid", quoted(format)), format, ["json"]);
-    }
+    };
+    format::check_paths(&source, errors);
+    Some(source)
 }
 
 fn fields_of(

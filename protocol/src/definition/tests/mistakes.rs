@@ -316,7 +316,7 @@ fn invalid_sections_are_reported() {
             "6:14 source `s`, `kafka`: unknown key `topics`; did you mean `topic`?",
         ),
         ("    kafka: { topic: t }\n", "", "5:3 source `s`: `kafka` is missing"),
-        ("format: json", "format: avro", "7:13 `format`: avro is not supported yet; use json"),
+        ("format: json", "format: avr", "7:13 `format`: `avr` is not valid; did you mean `avro`?"),
         ("type: int", "type: integer", "8:110 field `count`, `type`: `integer` is not valid; available: `text`"),
         ("type: int", "type: float", "8:110 field `count`, `type`: float is not supported yet; use"),
         (

@@ -9,6 +9,7 @@ use crate::expression::parse::{SyntaxKind, SyntaxTree};
 use crate::expression::{
     CompareOp, DatePart, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ValueType, literal, pattern,
 };
+use crate::format_level::FormatLevel;
 use crate::number::SCALE_MAX;
 use crate::time::zone;
 
@@ -127,8 +128,13 @@ impl TypeChecker<'_> {
                 let below = ExpressionFunction::Hash(self.integer_literal(last?, 1, i128::from(i64::MAX))? as u64);
                 return Some(Expression::call(below, vec![value], ValueType::Int));
             }
+            CallLowering::Capture => {
+                self.errors.require_level(FormatLevel::TWO, at, "`capture`");
+                arguments.push(self.pattern(last?, true)?);
+                ExpressionFunction::Capture
+            }
             CallLowering::Matches => {
-                arguments.push(self.pattern(last?)?);
+                arguments.push(self.pattern(last?, false)?);
                 ExpressionFunction::Matches
             }
         };
@@ -177,11 +183,14 @@ impl TypeChecker<'_> {
         self.reject(tree.at, format!("{} is not a time zone; {}", quoted(name), suggest::zone(name)))
     }
 
-    fn pattern(&mut self, tree: &SyntaxTree) -> Option<Expression> {
+    fn pattern(&mut self, tree: &SyntaxTree, needs_group: bool) -> Option<Expression> {
         let SyntaxKind::Text(text) = &tree.shape else {
             return self.reject(tree.at, "write the regular expression as a text, for example \"^[a-z]+$\"");
         };
         match pattern(text) {
+            Ok(compiled) if needs_group && compiled.captures_len() < 2 => {
+                self.reject(tree.at, "put the wanted part in parentheses, for example \"user=([a-z]+)\"")
+            }
             Ok(_) => Some(Expression::literal(ExpressionLiteral::Text(text.clone()), ValueType::Text)),
             Err(wrong) => self.reject(tree.at, format!("{} is not a valid regular expression: {wrong}", quoted(text))),
         }

@@ -21,6 +21,7 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
     let source = SourcePlan {
         name: "payments".into(),
         topic: "payments".into(),
+        format: Default::default(),
         fields: vec![
             field("user_id", None),
             field("amount", Some(FieldKind::Number(NumericDomain::Decimal(2)))),

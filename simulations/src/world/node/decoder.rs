@@ -5,6 +5,7 @@ use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_protocol::ids::{LeaderEpoch, Offset, PartitionId};
 use featuregrid_protocol::position::PartitionPosition;
 
+use super::schemas::SimSchemas;
 use crate::world::log::{SimFetchResult, SimLog};
 
 /// Retention has deleted the next record.
@@ -41,6 +42,7 @@ impl SimPartitionDecoder {
         &mut self,
         log: &SimLog,
         history: &ActivationHistory,
+        schemas: &SimSchemas,
         records: usize,
         until: Offset,
         chunks: &mut Vec<DecodedChunk>,
@@ -48,7 +50,7 @@ impl SimPartitionDecoder {
         let partition = self.interpreter.partition();
         let mut left = records;
         let mut leader = LeaderEpoch(0);
-        while self.interpreter.position().next < until {
+        'fetch: while self.interpreter.position().next < until {
             let from = self.interpreter.position().next;
             let plan = history.plan_at(partition, from);
             if plan.index != self.index {
@@ -67,13 +69,17 @@ impl SimPartitionDecoder {
             };
             for record in found.iter().take_while(|record| record.offset < limit) {
                 left -= 1;
-                self.interpreter.record(&RawRecord {
+                let record = RawRecord {
                     offset: record.offset,
                     log_timestamp: record.timestamp,
                     admit: record.admit,
                     payload: record.payload.as_deref(),
                     ..RawRecord::default()
-                });
+                };
+                if self.interpreter.load_schemas(&record, |needed| schemas.get(needed).ok_or(())).is_err() {
+                    break 'fetch;
+                }
+                self.interpreter.record(&record);
                 if self.interpreter.is_full() {
                     chunks.extend(self.interpreter.cut());
                 }

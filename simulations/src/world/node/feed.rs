@@ -120,7 +120,8 @@ impl SimNode {
         let records = context.cluster.fetch_records as usize;
         let mut out = ReaderOutbox::new();
         for (partition, reader) in &mut self.readers {
-            let reader_context = SimReaderContext { now: context.feed, log: context.log, history };
+            let reader_context =
+                SimReaderContext { now: context.feed, log: context.log, history, schemas: &self.schemas };
             let reachable = !context.stalled.contains(partition);
             reader.on_tick(reader_context, if reachable { records } else { 0 }, &mut out);
             context.actions.extend(reader.take_counters().map(|(name, times)| SimAction::Mark(name, times)));
@@ -141,7 +142,7 @@ impl SimNode {
         let (Some(history), true) = (&self.history, self.running) else { return };
         let partition = message.partition();
         let Some(earliest) = context.log.partitions().get(&partition).map(SimPartition::earliest) else { return };
-        let reader_context = SimReaderContext { now: context.feed, log: context.log, history };
+        let reader_context = SimReaderContext { now: context.feed, log: context.log, history, schemas: &self.schemas };
         if let (ToReader::Subscribe(subscribe), false) = (&message, self.readers.contains_key(&partition)) {
             if subscribe.position.next < earliest {
                 let to = subscribe.subscriber;
@@ -255,7 +256,7 @@ impl SimNode {
         let mut chunks = Vec::new();
         while decoder.position().next < at.next {
             let before = decoder.position().next;
-            if decoder.step(context.log, history, usize::MAX, at.next, &mut chunks).is_err()
+            if decoder.step(context.log, history, &self.schemas, usize::MAX, at.next, &mut chunks).is_err()
                 || decoder.position().next == before
             {
                 return;
@@ -278,7 +279,7 @@ impl SimNode {
     /// An entry is in force: readers switch at its offsets.
     pub(super) fn activate_feed(&mut self, context: &mut SimNodeContext<'_>, index: ControlIndex, at: &OffsetVector) {
         let Some(history) = &self.history else { return };
-        let reader_context = SimReaderContext { now: context.feed, log: context.log, history };
+        let reader_context = SimReaderContext { now: context.feed, log: context.log, history, schemas: &self.schemas };
         let mut out = ReaderOutbox::new();
         for (partition, reader) in &mut self.readers {
             reader.notify(reader_context, &mut out, |sender, effects| {
@@ -296,7 +297,8 @@ impl SimNode {
     pub(super) fn end_hold(&mut self, context: &mut SimNodeContext<'_>) {
         let mut out = ReaderOutbox::new();
         if let Some(history) = &self.history {
-            let reader_context = SimReaderContext { now: context.feed, log: context.log, history };
+            let reader_context =
+                SimReaderContext { now: context.feed, log: context.log, history, schemas: &self.schemas };
             for reader in self.readers.values_mut() {
                 reader.notify(reader_context, &mut out, |sender, effects| sender.release(context.feed, effects));
             }

@@ -11,6 +11,7 @@ use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::time::Timestamp;
 
 use super::decoder::{RecordsDeleted, SimPartitionDecoder};
+use super::schemas::SimSchemas;
 use crate::world::log::SimLog;
 
 #[derive(Debug)]
@@ -36,6 +37,7 @@ pub(super) struct SimReaderContext<'a> {
     pub(super) log: &'a SimLog,
     /// The activations the node knows.
     pub(super) history: &'a ActivationHistory,
+    pub(super) schemas: &'a SimSchemas,
 }
 
 impl SimPartitionReader {
@@ -76,7 +78,9 @@ impl SimPartitionReader {
     pub(super) fn on_tick(&mut self, context: SimReaderContext<'_>, records: usize, out: &mut ReaderOutbox) {
         let mut effects = Vec::new();
         let mut chunks = Vec::new();
-        if let Ok(leader) = self.live.step(context.log, context.history, records, Offset::MAX, &mut chunks) {
+        if let Ok(leader) =
+            self.live.step(context.log, context.history, context.schemas, records, Offset::MAX, &mut chunks)
+        {
             if leader > self.sender.origin().leader {
                 // The simulated log loses no records on a leader change, so the common prefix is the whole log.
                 let end = context.log.partitions().get(&self.partition).map_or(0, |log| log.end());
@@ -136,7 +140,7 @@ impl SimPartitionReader {
         let mut effects = Vec::new();
         let Some((decoder, until)) = self.replays.get_mut(&id) else { return };
         let mut chunks = Vec::new();
-        match decoder.step(context.log, context.history, records, *until, &mut chunks) {
+        match decoder.step(context.log, context.history, context.schemas, records, *until, &mut chunks) {
             Ok(_) if chunks.is_empty() => self.pulls.push_back(id),
             Ok(_) => {
                 for chunk in &chunks {

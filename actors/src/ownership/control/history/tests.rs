@@ -9,6 +9,7 @@ fn plan(index: u64) -> Arc<Plan> {
     let source = SourcePlan {
         name: "events".to_owned(),
         topic: "events".to_owned(),
+        format: Default::default(),
         fields: Vec::new(),
         reading: ReadingVersion::One,
         event_timestamp: FieldPlan::plain("event_timestamp", &["ts"], None),

@@ -220,7 +220,8 @@ pub fn explain(reason: &str) -> (&'static str, &'static str) {
         "future" => ("LATE", "the event time is more than `max_skew` ahead of the timestamp of the record"),
         "undated" => ("LATE", "the record has no timestamp in the log, and its source has `undated: reject`"),
         "too_large" => ("DESERIALIZE", "the record is larger than 10 MiB, or has too many rows"),
-        "undecodable" => ("DESERIALIZE", "the payload is not a JSON object"),
+        "unknown_schema" => ("DESERIALIZE", "the schema registry does not have the schema id of the record"),
+        "undecodable" => ("DESERIALIZE", "the payload is not valid in the format of its source"),
         "no_timestamp" => ("DESERIALIZE", "the event timestamp is missing or invalid"),
         "rejected" => {
             ("ROUTE", "all matching views reject the record: a join key is null, or a field has the wrong type")

@@ -71,6 +71,9 @@ impl SampledMetrics {
             self.lag.get_or_create(&labels(&names::CONSUMER_LAG, &[topic, &number])).set(lag);
         }
         self.halted.set(state.partitions.iter().filter(|partition| partition.halted.is_some()).count() as u64);
+        for (gauge, count) in self.schemas.iter().zip(node.schemas.census().counts()) {
+            gauge.set(count as u64);
+        }
         self.paused.set(u64::from(state.paused));
         for (gauge, bytes) in self.state.iter().zip([state.bytes, state.evicted_bytes]) {
             gauge.set(bytes);

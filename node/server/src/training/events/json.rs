@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, bail};
 use featuregrid_actors::decode::{DecodedField, follow_json};
 use featuregrid_actors::training::EventOrder;
-use featuregrid_protocol::plan::{PathStep, RecordPart};
+use featuregrid_protocol::plan::{PathStep, RecordFormat, RecordPart};
 use serde_json::value::RawValue;
 
 use super::columns::{FieldUse, named_slots};
@@ -26,6 +26,13 @@ pub(super) fn read(file: &EventFile<'_>, mut rows: JsonRows, sink: &mut EventSin
     let is_table = rows.layout == JsonLayout::Array && !is_log;
     let order = sink.begin_file(is_table)?;
     let added = if is_log { AddedMembers::default() } else { AddedMembers::new(file, &first_members, is_table, sink) };
+    let is_json = match file.source.format {
+        RecordFormat::Text => false,
+        // kcat prints Avro as JSON if it has the registry.
+        _ if is_log => member(&first_members, "payload").is_some_and(|payload| payload.starts_with('{')),
+        RecordFormat::Csv { .. } => !first_members.is_empty(),
+        RecordFormat::Json | RecordFormat::Binary(_) => true,
+    };
     for row in [Ok(first)].into_iter().chain(rows) {
         let (line, text) = row?;
         let at = RowLocation::Line(file.path, line);
@@ -35,7 +42,9 @@ pub(super) fn read(file: &EventFile<'_>, mut rows: JsonRows, sink: &mut EventSin
         } else {
             Ok(FileRecord { payload: (text != "null").then(|| text.as_bytes().into()), ..FileRecord::default() })
         };
-        record.and_then(|record| sink.record(file.id, &record, at)).with_context(|| at.to_string())?;
+        record
+            .and_then(|record| sink.record(file.id, &FileRecord { is_json, ..record }, at))
+            .with_context(|| at.to_string())?;
     }
     Ok(())
 }

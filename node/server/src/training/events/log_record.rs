@@ -79,6 +79,8 @@ pub(super) struct FileRecord<'a> {
     pub(super) applied_at: Option<Timestamp>,
     pub(super) admit: bool,
     pub(super) payload: Option<Cow<'a, [u8]>>,
+    /// The payload is JSON, whatever the format of its source is.
+    pub(super) is_json: bool,
     pub(super) key: Option<Cow<'a, [u8]>>,
     pub(super) headers: HeaderList,
 }

@@ -13,6 +13,7 @@ use featuregrid_protocol::time::Timestamp;
 use super::EventFile;
 use super::log_record::FileRecord;
 use crate::input::RowLocation;
+use crate::schemas::OfflineSchemas;
 use crate::training::progress::TrainingProgress;
 
 #[derive(Default)]
@@ -29,6 +30,7 @@ pub(crate) struct EventSink<'a> {
     pub(crate) order: Option<EventOrder>,
     pub(crate) progress: &'a TrainingProgress,
     pub(crate) findings: &'a mut EventFindings,
+    pub(crate) schemas: OfflineSchemas,
 }
 
 impl EventSink<'_> {
@@ -53,6 +55,13 @@ impl EventSink<'_> {
     ) -> anyhow::Result<()> {
         let source = record.source.as_deref().map_or(Ok(default), |name| self.source(name))?;
         let (partition, raw) = self.complete(source, record)?;
+        if self.plan.source(source).is_some_and(|source| !source.format.is_json()) {
+            self.history.register_partition(partition)?;
+            if let Some(decoder) = self.history.decoder_mut(partition) {
+                decoder.set_json_payloads(record.is_json);
+                decoder.load_schemas(&raw, |needed| self.schemas.get(needed.id))?;
+            }
+        }
         let outcome = self.history.record(partition, &raw, record.applied_at)?;
         if let Some(decoder) = self.history.decoder(partition) {
             self.findings.records.record(decoder, &raw, outcome, || at.to_string());

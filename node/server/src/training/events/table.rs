@@ -171,6 +171,7 @@ impl<'a> TableReader<'a> {
             }
             if let Some(list) = &self.list {
                 record.payload = Some(list.payload(&self.fields, &arrays, self.types.len(), row).into_bytes().into());
+                record.is_json = true;
             }
             if self.fields.is_empty() || self.list.is_some() {
                 sink.record(self.file.id, &record, at).with_context(|| at.to_string())?;

@@ -1,0 +1,164 @@
+//! Validates and navigates Avro's binary encoding, without building values.
+
+use featuregrid_protocol::limits::{RECORD_BYTES_MAX, RECORD_DEPTH_MAX};
+use featuregrid_protocol::schema::avro::{AvroSchema, AvroType};
+use featuregrid_protocol::schema::uuid_text;
+
+use super::binary::{decimal, index, signed, single_precision};
+use super::selection::{EncodedValue, PathTree};
+use crate::decode::DecodedField;
+
+/// Never a union: the branch has been read.
+pub(super) struct AvroValue<'s, 'a> {
+    of: &'s AvroType,
+    /// At the first byte of the value.
+    cursor: Cursor<'s, 'a>,
+}
+
+impl<'s, 'a> AvroValue<'s, 'a> {
+    /// `None` unless the payload is exactly one value of the schema.
+    pub(super) fn validate(schema: &'s AvroSchema, payload: &'a [u8]) -> Option<Self> {
+        let mut cursor = Cursor { types: &schema.types, input: payload, steps_left: RECORD_BYTES_MAX };
+        let start = cursor;
+        cursor.skip(schema.root, 0)?;
+        cursor.input.is_empty().then(|| start.value(schema.root))?
+    }
+
+    fn read(&self) -> Option<DecodedField<'a>> {
+        let mut cursor = self.cursor;
+        let input = &mut cursor.input;
+        Some(match self.of {
+            AvroType::Null => DecodedField::Null,
+            AvroType::Boolean => DecodedField::Bool(*input.first()? == 1),
+            AvroType::Integer(None) => DecodedField::Int(signed(input)?),
+            AvroType::Integer(Some(unit)) => DecodedField::Time { count: signed(input)?, unit: *unit },
+            AvroType::Float => single_precision(f32::from_le_bytes(*input.first_chunk()?)),
+            AvroType::Double => DecodedField::Float(f64::from_le_bytes(*input.first_chunk()?)),
+            AvroType::Text => DecodedField::of_bytes(cursor.bytes(None)?),
+            AvroType::Bytes { size, scale: None } => DecodedField::Bytes(cursor.bytes(*size)?),
+            AvroType::Bytes { size, scale: Some(scale) } => decimal(cursor.bytes(*size)?, i64::from(*scale)),
+            AvroType::VariableDecimal => {
+                let scale = signed(input)?;
+                decimal(cursor.bytes(None)?, scale)
+            }
+            AvroType::Uuid => DecodedField::Text(uuid_text(*input.first_chunk()?).into()),
+            AvroType::Enum(symbols) => DecodedField::Text(symbols.get(index(input)?)?.clone().into()),
+            AvroType::Array(_) | AvroType::Map(_) | AvroType::Record(_) | AvroType::Union(_) => DecodedField::COMPOSITE,
+        })
+    }
+}
+
+impl<'a> EncodedValue<'a> for AvroValue<'_, 'a> {
+    fn field(&self) -> DecodedField<'a> {
+        self.read().unwrap_or_default()
+    }
+
+    fn is_list(&self) -> bool {
+        matches!(self.of, AvroType::Array(_))
+    }
+
+    fn items(&self, visit: &mut dyn FnMut(&Self)) {
+        let AvroType::Array(of) = *self.of else { return };
+        let mut cursor = self.cursor;
+        cursor.blocks(|cursor| {
+            visit(&cursor.value(of)?);
+            cursor.skip(of, 0)
+        });
+    }
+
+    fn members(&self, node: &PathTree, visit: &mut dyn FnMut(&PathTree, &Self)) {
+        let mut cursor = self.cursor;
+        match self.of {
+            AvroType::Record(fields) => {
+                // Fields are skipped only on the way to a wanted one.
+                let mut passed = 0;
+                for (at, field) in fields.iter().enumerate() {
+                    let Some(child) = node.child_of_field(field.name) else { continue };
+                    let skipped = fields[passed..at].iter().try_for_each(|field| cursor.skip(field.of, 0));
+                    let Some(value) = skipped.and_then(|()| cursor.value(field.of)) else { return };
+                    passed = at;
+                    visit(child, &value);
+                }
+            }
+            AvroType::Map(of) => {
+                cursor.blocks(|cursor| {
+                    if let Some(child) = node.child_named(cursor.bytes(None)?) {
+                        visit(child, &cursor.value(*of)?);
+                    }
+                    cursor.skip(*of, 0)
+                });
+            }
+            _ => {}
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Cursor<'s, 'a> {
+    types: &'s [AvroType],
+    input: &'a [u8],
+    /// Nulls and empty records take no bytes, so the size of a payload does not bound the number of its values.
+    steps_left: usize,
+}
+
+impl<'s, 'a> Cursor<'s, 'a> {
+    #[inline]
+    fn value(mut self, of: usize) -> Option<AvroValue<'s, 'a>> {
+        let of = self.branch(of)?;
+        Some(AvroValue { of, cursor: self })
+    }
+
+    #[inline]
+    fn branch(&mut self, of: usize) -> Option<&'s AvroType> {
+        match &self.types[of] {
+            AvroType::Union(branches) => Some(&self.types[*branches.get(index(&mut self.input)?)?]),
+            other => Some(other),
+        }
+    }
+
+    /// Without a fixed size, the length precedes the bytes.
+    #[inline]
+    fn bytes(&mut self, size: Option<usize>) -> Option<&'a [u8]> {
+        let length = size.or_else(|| index(&mut self.input))?;
+        self.input.split_off(..length)
+    }
+
+    fn skip(&mut self, of: usize, depth: usize) -> Option<()> {
+        self.steps_left = self.steps_left.checked_sub(1)?;
+        match self.branch(of)? {
+            AvroType::Null => Some(()),
+            AvroType::Boolean => (*self.input.split_off_first()? <= 1).then_some(()),
+            AvroType::Integer(_) => signed(&mut self.input).map(drop),
+            AvroType::Float => self.bytes(Some(4)).map(drop),
+            AvroType::Double => self.bytes(Some(8)).map(drop),
+            AvroType::Uuid => self.bytes(Some(16)).map(drop),
+            AvroType::Text => self.bytes(None).map(drop),
+            AvroType::Bytes { size, .. } => self.bytes(*size).map(drop),
+            AvroType::VariableDecimal => signed(&mut self.input).and_then(|_| self.bytes(None)).map(drop),
+            AvroType::Enum(symbols) => symbols.get(index(&mut self.input)?).map(drop),
+            // Avro does not allow a union directly inside a union.
+            AvroType::Union(_) => None,
+            _ if depth == RECORD_DEPTH_MAX => None,
+            AvroType::Array(of) => self.blocks(|cursor| cursor.skip(*of, depth + 1)),
+            AvroType::Map(of) => self.blocks(|cursor| cursor.bytes(None).and_then(|_| cursor.skip(*of, depth + 1))),
+            AvroType::Record(fields) => fields.iter().try_for_each(|field| self.skip(field.of, depth + 1)),
+        }
+    }
+
+    /// Calls `item` at each item of an array or map. A negative count is followed by the size of its block.
+    fn blocks(&mut self, mut item: impl FnMut(&mut Self) -> Option<()>) -> Option<()> {
+        loop {
+            let count = signed(&mut self.input)?;
+            if count == 0 {
+                return Some(());
+            }
+            if count < 0 {
+                index(&mut self.input)?;
+            }
+            if count.unsigned_abs() > self.steps_left as u64 {
+                return None;
+            }
+            (0..count.unsigned_abs()).try_for_each(|_| item(self))?;
+        }
+    }
+}

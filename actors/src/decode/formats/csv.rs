@@ -1,0 +1,70 @@
+//! Splits a payload that is one CSV row (RFC 4180). CSV libraries copy every cell and guess at broken quotes; here
+//! cells are borrowed, and a broken row is undecodable.
+
+use std::borrow::Cow;
+
+use super::selection::{EncodedValue, PathTree};
+use crate::decode::DecodedField;
+
+pub(super) enum CsvValue<'a> {
+    Row(Vec<Self>),
+    Cell(DecodedField<'a>),
+}
+
+impl<'a> CsvValue<'a> {
+    /// `None` unless the row has exactly `columns` cells: a stray delimiter would shift values to other fields.
+    pub(super) fn validate(payload: &'a [u8], delimiter: char, columns: usize) -> Option<Self> {
+        let mut rest = str::from_utf8(payload).ok()?.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
+        let mut cells = Vec::with_capacity(columns);
+        for column in 0..columns {
+            if column > 0 {
+                rest = rest.strip_prefix(delimiter)?;
+            }
+            let cell;
+            (cell, rest) = match rest.strip_prefix('"') {
+                Some(inside) => quoted(inside)?,
+                None => match rest.split_at(rest.find([delimiter, '\n']).unwrap_or(rest.len())) {
+                    ("", after) => (DecodedField::Null, after),
+                    (text, after) => (DecodedField::Text(text.into()), after),
+                },
+            };
+            cells.push(Self::Cell(cell));
+        }
+        rest.is_empty().then_some(Self::Row(cells))
+    }
+}
+
+/// The cell up to its closing quote, and what follows that.
+fn quoted(input: &str) -> Option<(DecodedField<'_>, &str)> {
+    let first = input.find('"')?;
+    let mut end = first;
+    while let Some(after) = input[end..].strip_prefix("\"\"") {
+        end += 2 + after.find('"')?;
+    }
+    let text = if end == first { Cow::Borrowed(&input[..end]) } else { input[..end].replace("\"\"", "\"").into() };
+    Some((DecodedField::Text(text), &input[end + 1..]))
+}
+
+impl<'a> EncodedValue<'a> for CsvValue<'a> {
+    fn field(&self) -> DecodedField<'a> {
+        match self {
+            Self::Row(_) => DecodedField::COMPOSITE,
+            Self::Cell(field) => field.clone(),
+        }
+    }
+
+    fn is_list(&self) -> bool {
+        false
+    }
+
+    fn items(&self, _: &mut dyn FnMut(&Self)) {}
+
+    fn members(&self, node: &PathTree, visit: &mut dyn FnMut(&PathTree, &Self)) {
+        let Self::Row(cells) = self else { return };
+        for (column, cell) in cells.iter().enumerate() {
+            if let Some(child) = node.child_of_field(column) {
+                visit(child, cell);
+            }
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! Navigates Protobuf messages by the rules of the language: the last occurrence of a scalar wins, those of a message
+//! are merged, and a member of a `oneof` clears the others. `wire` reads the bytes.
+
+mod wire;
+
+use featuregrid_protocol::plan::TimeUnit;
+use featuregrid_protocol::schema::protobuf::{
+    MessageMeaning, ProtobufField, ProtobufMessage, ProtobufSchema, ProtobufType,
+};
+use smallvec::SmallVec;
+
+use self::wire::{WireValue, field_of};
+use super::binary::{decimal, single_precision, unzigzag};
+use super::selection::{EncodedValue, PathTree};
+use crate::decode::DecodedField;
+
+/// Room for the wanted fields of most messages without an allocation.
+type Occurrences<'a> = SmallVec<[WireValue<'a>; 16]>;
+
+pub(super) struct ProtobufValue<'s, 'a> {
+    schema: &'s ProtobufSchema,
+    of: ProtobufType,
+    is_repeated: bool,
+    is_null: bool,
+    /// All occurrences but the last. Empty unless the field is repeated, or messages were concatenated.
+    earlier: Vec<WireValue<'a>>,
+    last: Option<WireValue<'a>>,
+}
+
+impl<'s, 'a> ProtobufValue<'s, 'a> {
+    /// `None` unless the payload is a valid message of this type.
+    pub(super) fn validate(schema: &'s ProtobufSchema, message: usize, payload: &'a [u8]) -> Option<Self> {
+        wire::validate(schema, message, payload, 0)?;
+        let mut whole = WireValue::default();
+        whole.bytes = payload;
+        Some(Self::single(schema, ProtobufType::Message(message), Some(whole)))
+    }
+
+    fn single(schema: &'s ProtobufSchema, of: ProtobufType, last: Option<WireValue<'a>>) -> Self {
+        Self { schema, of, is_repeated: false, is_null: false, earlier: Vec::new(), last }
+    }
+
+    fn message(&self) -> Option<&'s ProtobufMessage> {
+        let ProtobufType::Message(index) = self.of else { return None };
+        Some(&self.schema.messages[index])
+    }
+
+    fn occurrences(&self) -> impl Iterator<Item = &WireValue<'a>> {
+        self.earlier.iter().chain(&self.last)
+    }
+
+    /// Collects the wanted occurrences of the fields of this message.
+    #[inline]
+    fn split(&self, is_wanted: impl Fn(u32) -> bool, found: &mut Occurrences<'a>) {
+        for part in self.occurrences() {
+            let mut input = part.bytes;
+            while let Some(value) = WireValue::read(&mut input) {
+                if is_wanted(value.number) {
+                    found.push(value);
+                }
+            }
+        }
+    }
+
+    #[inline]
+    fn member(&self, message: &ProtobufMessage, field: &ProtobufField, found: &[WireValue<'a>]) -> Self {
+        let mut member = Self::single(self.schema, field.of, None);
+        for value in found {
+            if value.number == field.number {
+                if let Some(previous) = member.last.replace(*value) {
+                    member.earlier.push(previous);
+                }
+            } else if field.oneof.is_some() && field_of(message, value.number).is_some_and(|it| it.oneof == field.oneof)
+            {
+                member.earlier.clear();
+                member.last = None;
+            }
+        }
+        member.is_repeated = field.is_repeated;
+        member.is_null = field.has_presence && member.last.is_none();
+        member
+    }
+
+    /// A member of a well-known message or a map entry.
+    fn numbered(&self, number: u32) -> Option<Self> {
+        let message = self.message()?;
+        let mut found = Occurrences::new();
+        self.split(|other| other == number, &mut found);
+        Some(Self { is_null: false, ..self.member(message, field_of(message, number)?, &found) })
+    }
+
+    fn well_known(&self) -> Option<DecodedField<'a>> {
+        let part = |number| Some(self.numbered(number)?.last.unwrap_or_default());
+        Some(match self.message()?.meaning {
+            MessageMeaning::Plain | MessageMeaning::MapEntry => return None,
+            MessageMeaning::Wrapper => self.numbered(1)?.field(),
+            MessageMeaning::Decimal => decimal(part(1)?.bytes, (part(3)?.bits as i32).into()),
+            MessageMeaning::Timestamp => {
+                let whole = (part(1)?.bits as i64).saturating_mul(1_000_000);
+                let count = whole.saturating_add((part(2)?.bits as i32).div_euclid(1_000).into());
+                DecodedField::Time { count, unit: TimeUnit::Micros }
+            }
+        })
+    }
+}
+
+impl<'a> EncodedValue<'a> for ProtobufValue<'_, 'a> {
+    fn field(&self) -> DecodedField<'a> {
+        let WireValue { bits, bytes, .. } = self.last.unwrap_or_default();
+        match self.of {
+            _ if self.is_null => DecodedField::Null,
+            _ if self.is_repeated => DecodedField::COMPOSITE,
+            ProtobufType::Bool => DecodedField::Bool(bits != 0),
+            ProtobufType::Int32 | ProtobufType::Sfixed32 => DecodedField::Int((bits as i32).into()),
+            ProtobufType::Int64 | ProtobufType::Sfixed64 => DecodedField::Int(bits as i64),
+            ProtobufType::Uint32 | ProtobufType::Fixed32 => DecodedField::Int((bits as u32).into()),
+            ProtobufType::Uint64 | ProtobufType::Fixed64 => {
+                bits.try_into().map_or_else(|_| DecodedField::Number(bits.to_string().into()), DecodedField::Int)
+            }
+            ProtobufType::Sint32 => DecodedField::Int(unzigzag((bits as u32).into())),
+            ProtobufType::Sint64 => DecodedField::Int(unzigzag(bits)),
+            ProtobufType::Float => single_precision(f32::from_bits(bits as u32)),
+            ProtobufType::Double => DecodedField::Float(f64::from_bits(bits)),
+            ProtobufType::Text => DecodedField::of_bytes(bytes),
+            ProtobufType::Bytes => DecodedField::Bytes(bytes),
+            ProtobufType::Enum(index) => {
+                let name = self.schema.enums[index].get(&(bits as i32)).cloned();
+                DecodedField::Text(name.unwrap_or_else(|| (bits as i32).to_string()).into())
+            }
+            ProtobufType::Message(_) => self.well_known().unwrap_or(DecodedField::COMPOSITE),
+        }
+    }
+
+    fn is_list(&self) -> bool {
+        self.is_repeated && self.message().is_none_or(|message| message.meaning != MessageMeaning::MapEntry)
+    }
+
+    fn items(&self, visit: &mut dyn FnMut(&Self)) {
+        for occurrence in self.occurrences() {
+            occurrence.unpack(self.of, |item| visit(&Self::single(self.schema, self.of, Some(item))));
+        }
+    }
+
+    fn members(&self, node: &PathTree, visit: &mut dyn FnMut(&PathTree, &Self)) {
+        let Some(message) = self.message().filter(|_| !self.is_null) else { return };
+        if self.is_repeated {
+            return self.items(&mut |entry| {
+                let child = entry.numbered(1).and_then(|key| node.child_named(key.field().text()?.as_bytes()));
+                if let Some(child) = child
+                    && let Some(value) = entry.numbered(2)
+                {
+                    visit(child, &value);
+                }
+            });
+        }
+        let matters = |field: &ProtobufField| field.oneof.is_some() || node.child_of_field(field.name).is_some();
+        let mut found = Occurrences::new();
+        self.split(|number| field_of(message, number).is_some_and(matters), &mut found);
+        for field in &message.fields {
+            if let Some(child) = node.child_of_field(field.name) {
+                visit(child, &self.member(message, field, &found));
+            }
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Protobuf's wire format: splits a message into tagged values, and validates them against a schema.
+
+use featuregrid_protocol::limits::RECORD_DEPTH_MAX;
+use featuregrid_protocol::schema::protobuf::{ProtobufField, ProtobufMessage, ProtobufSchema, ProtobufType};
+
+use crate::decode::formats::binary::varint;
+
+const VARINT: u8 = 0;
+const FIXED_64: u8 = 1;
+const DELIMITED: u8 = 2;
+const GROUP_START: u8 = 3;
+const GROUP_END: u8 = 4;
+const FIXED_32: u8 = 5;
+
+/// One occurrence of a field. The default is the default value of every type.
+#[derive(Clone, Copy, Default)]
+pub(super) struct WireValue<'a> {
+    pub(super) number: u32,
+    wire_type: u8,
+    pub(super) bits: u64,
+    pub(super) bytes: &'a [u8],
+}
+
+impl<'a> WireValue<'a> {
+    /// `None` at the end of the input too.
+    #[inline]
+    pub(super) fn read(input: &mut &'a [u8]) -> Option<Self> {
+        Self::read_at_depth(input, 0)
+    }
+
+    #[inline(always)]
+    fn read_at_depth(input: &mut &'a [u8], depth: usize) -> Option<Self> {
+        let tag = u32::try_from(varint(input)?).ok().filter(|tag| tag >> 3 != 0)?;
+        let mut value = Self { number: tag >> 3, wire_type: (tag & 7) as u8, ..Self::default() };
+        match value.wire_type {
+            DELIMITED => {
+                let length = usize::try_from(varint(input)?).ok()?;
+                value.bytes = input.split_off(..length)?;
+            }
+            GROUP_START => value.bytes = group(input, value.number, depth + 1)?,
+            GROUP_END if depth > 0 => {}
+            other => value.bits = bits(input, other)?,
+        }
+        Some(value)
+    }
+
+    /// Visits the items in this occurrence of a repeated field: one, or any number if they are packed.
+    pub(super) fn unpack(self, of: ProtobufType, mut visit: impl FnMut(Self)) -> Option<()> {
+        let expected = wire_type(of);
+        if self.wire_type != DELIMITED || expected == DELIMITED {
+            visit(self);
+            return Some(());
+        }
+        let mut input = self.bytes;
+        while !input.is_empty() {
+            visit(Self { bits: bits(&mut input, expected)?, ..self });
+        }
+        Some(())
+    }
+}
+
+#[inline]
+fn bits(input: &mut &[u8], wire_type: u8) -> Option<u64> {
+    match wire_type {
+        VARINT => varint(input),
+        FIXED_64 => Some(u64::from_le_bytes(*input.split_off(..8)?.first_chunk()?)),
+        FIXED_32 => Some(u32::from_le_bytes(*input.split_off(..4)?.first_chunk()?).into()),
+        _ => None,
+    }
+}
+
+/// The content of a group, proto2's older encoding of a nested message.
+#[cold]
+fn group<'a>(input: &mut &'a [u8], number: u32, depth: usize) -> Option<&'a [u8]> {
+    if depth > RECORD_DEPTH_MAX {
+        return None;
+    }
+    let start = *input;
+    loop {
+        let content = &start[..start.len() - input.len()];
+        let value = WireValue::read_at_depth(input, depth)?;
+        if value.wire_type == GROUP_END {
+            return (value.number == number).then_some(content);
+        }
+    }
+}
+
+fn wire_type(of: ProtobufType) -> u8 {
+    use ProtobufType::*;
+    match of {
+        Bool | Int32 | Int64 | Uint32 | Uint64 | Sint32 | Sint64 | Enum(_) => VARINT,
+        Fixed64 | Sfixed64 | Double => FIXED_64,
+        Fixed32 | Sfixed32 | Float => FIXED_32,
+        Text | Bytes | Message(_) => DELIMITED,
+    }
+}
+
+#[inline]
+pub(super) fn field_of(message: &ProtobufMessage, number: u32) -> Option<&ProtobufField> {
+    // Most messages number their fields from 1 without gaps.
+    let direct = message.fields.get(number as usize - 1).filter(|field| field.number == number);
+    direct.or_else(|| message.fields.get(message.fields.binary_search_by_key(&number, |field| field.number).ok()?))
+}
+
+/// Unknown fields are valid. A known field of another wire type is not: it would silently be read as its default.
+pub(super) fn validate(schema: &ProtobufSchema, message: usize, mut input: &[u8], depth: usize) -> Option<()> {
+    let message = schema.messages.get(message).filter(|_| depth < RECORD_DEPTH_MAX)?;
+    while !input.is_empty() {
+        let value = WireValue::read(&mut input)?;
+        let Some(field) = field_of(message, value.number) else { continue };
+        match (field.of, value.wire_type) {
+            (ProtobufType::Message(inner), DELIMITED | GROUP_START) => validate(schema, inner, value.bytes, depth + 1)?,
+            (of, found) if found == wire_type(of) => {}
+            (of, DELIMITED) if field.is_repeated => value.unpack(of, drop)?,
+            _ => return None,
+        }
+    }
+    Some(())
+}

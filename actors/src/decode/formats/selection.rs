@@ -1,0 +1,181 @@
+//! The declared paths as a tree, and the extraction of their values from a payload that has been validated.
+
+use featuregrid_protocol::limits::RECORD_ROWS_MAX;
+use featuregrid_protocol::plan::{FieldSlot, PathStep};
+
+use crate::decode::{DecodedField, follow_json};
+
+/// A value inside a valid payload.
+pub(super) trait EncodedValue<'a>: Sized {
+    fn field(&self) -> DecodedField<'a>;
+    fn is_list(&self) -> bool;
+    /// Visits the items of a list.
+    fn items(&self, visit: &mut dyn FnMut(&Self));
+    /// Visits the members of a record or map for which `node` has a child.
+    fn members(&self, node: &PathTree, visit: &mut dyn FnMut(&PathTree, &Self));
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct PathTree {
+    children: Vec<(PathStep, PathTree)>,
+    /// The child for each field of a schema, so that no names are compared per record.
+    by_field: Vec<Option<u16>>,
+    /// The slots of the paths that end here.
+    leaves: Vec<FieldSlot>,
+    /// The remainders of longer paths, if they may continue inside a text that holds JSON.
+    in_json: Vec<(FieldSlot, Vec<PathStep>)>,
+    /// On the path of `explode`: the slots that are read in each element here, and shared by the rows below it.
+    element_slots: Option<Vec<FieldSlot>>,
+    /// At the root: the slots that are outside all exploded lists.
+    record_slots: Vec<FieldSlot>,
+    /// The end of the path of `explode`.
+    is_row: bool,
+}
+
+impl PathTree {
+    pub(super) fn new<'p>(
+        paths: impl Iterator<Item = (FieldSlot, &'p [PathStep])>,
+        explode: Option<&[PathStep]>,
+        follows_json: bool,
+    ) -> Self {
+        let mut root = Self::default();
+        if let Some(explode) = explode {
+            for length in 0..=explode.len() {
+                if !matches!(explode.get(length), Some(PathStep::Index(_))) {
+                    root.node_at(&explode[..length]).element_slots = Some(Vec::new());
+                }
+            }
+            root.node_at(explode).is_row = true;
+        }
+        for (slot, path) in paths {
+            root.node_at(path).leaves.push(slot);
+            for length in (0..path.len()).filter(|_| follows_json) {
+                root.node_at(&path[..length]).in_json.push((slot, path[length..].to_vec()));
+            }
+            match (0..=path.len()).rfind(|length| root.node_at(&path[..*length]).element_slots.is_some()) {
+                Some(length) => root.node_at(&path[..length]).element_slots.get_or_insert_default().push(slot),
+                None => root.record_slots.push(slot),
+            }
+        }
+        root
+    }
+
+    fn node_at(&mut self, path: &[PathStep]) -> &mut Self {
+        path.iter().fold(self, |node, step| {
+            let at = node.children.iter().position(|(known, _)| known == step).unwrap_or_else(|| {
+                node.children.push((step.clone(), Self::default()));
+                node.children.len() - 1
+            });
+            &mut node.children[at].1
+        })
+    }
+
+    /// Prepares [`Self::child_of_field`] for a schema with these fields.
+    pub(super) fn bind(&mut self, field_names: &[String]) {
+        if !self.children.is_empty() {
+            self.by_field = field_names.iter().map(|name| self.position(name.as_bytes())?.try_into().ok()).collect();
+            self.children.iter_mut().for_each(|(_, child)| child.bind(field_names));
+        }
+    }
+
+    fn position(&self, name: &[u8]) -> Option<usize> {
+        self.children.iter().position(|(step, _)| matches!(step, PathStep::Name(known) if known.as_bytes() == name))
+    }
+
+    #[inline]
+    pub(super) fn child_of_field(&self, field: usize) -> Option<&Self> {
+        Some(&self.children[usize::from((*self.by_field.get(field)?)?)].1)
+    }
+
+    pub(super) fn child_named(&self, name: &[u8]) -> Option<&Self> {
+        Some(&self.children[self.position(name)?].1)
+    }
+
+    /// Sets the tree's slots in `fields`. With `explode`, appends the values instead, and returns the index of the
+    /// value of each row and slot.
+    pub(super) fn extract<'a>(&self, root: &impl EncodedValue<'a>, fields: &mut Vec<DecodedField<'a>>) -> Vec<usize> {
+        let mut extraction = Extraction { width: fields.len(), fields, cells: Vec::new() };
+        extraction.child(self, root);
+        if !extraction.cells.is_empty() {
+            extraction.share(&self.record_slots, 0);
+        }
+        extraction.cells
+    }
+}
+
+struct Extraction<'f, 'a> {
+    /// The number of slots.
+    width: usize,
+    fields: &'f mut Vec<DecodedField<'a>>,
+    /// Slots without a value point at `fields[0]`, which is missing in the end.
+    cells: Vec<usize>,
+}
+
+impl<'a> Extraction<'_, 'a> {
+    fn child(&mut self, node: &PathTree, value: &impl EncodedValue<'a>) {
+        match &node.element_slots {
+            None => self.value(node, value),
+            Some(slots) if value.is_list() => value.items(&mut |item| self.element(node, slots, item)),
+            Some(_) if matches!(value.field(), DecodedField::Null) => {}
+            Some(slots) => self.element(node, slots, value),
+        }
+    }
+
+    fn element(&mut self, node: &PathTree, slots: &[FieldSlot], value: &impl EncodedValue<'a>) {
+        let width = self.width;
+        let first = self.cells.len();
+        // One row too many is enough to refuse the record.
+        if first > RECORD_ROWS_MAX * width {
+            return;
+        }
+        self.value(node, value);
+        if node.is_row {
+            self.cells.resize(first + width, 0);
+        }
+        self.share(slots, first);
+    }
+
+    /// Moves the values of these slots to the rows whose cells begin at `first`.
+    fn share(&mut self, slots: &[FieldSlot], first: usize) {
+        for slot in slots {
+            let field = std::mem::take(&mut self.fields[*slot]);
+            if self.cells.len() > first {
+                self.cells[first..].chunks_mut(self.width).for_each(|row| row[*slot] = self.fields.len());
+                self.fields.push(field);
+            }
+        }
+    }
+
+    fn value(&mut self, node: &PathTree, value: &impl EncodedValue<'a>) {
+        for slot in &node.leaves {
+            self.fields[*slot] = value.field();
+        }
+        if node.children.is_empty() {
+            return;
+        }
+        if value.is_list() {
+            self.indexed_items(node, value);
+        } else if !node.in_json.is_empty()
+            && let DecodedField::Text(text) = value.field()
+        {
+            node.in_json.iter().for_each(|(slot, rest)| self.fields[*slot] = follow_json(&text, rest));
+        } else {
+            value.members(node, &mut |child, member| self.child(child, member));
+        }
+    }
+
+    fn indexed_items(&mut self, node: &PathTree, list: &impl EncodedValue<'a>) {
+        // A record has far fewer than 2^31 values.
+        let mut length = 0;
+        list.items(&mut |_| length += 1);
+        let mut at = 0;
+        list.items(&mut |item| {
+            for (step, child) in &node.children {
+                if matches!(step, PathStep::Index(index) if *index == at || *index == at - length) {
+                    self.child(child, item);
+                }
+            }
+            at += 1;
+        });
+    }
+}

@@ -1,0 +1,186 @@
+//! The state machine that resolves one schema id for one source.
+//!
+//! ```text
+//! read the store -> ask the registry -> create if absent -> result -> note that the source uses the id
+//!                        | not found           ^
+//!                        v                     |
+//!                   does it still have the source's latest schema (the witness)? -> ask again
+//! ```
+//! Every failure leads back to the first step, because another node may have stored an answer meanwhile.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use featuregrid_protocol::codec;
+use featuregrid_protocol::limits::{SCHEMA_PATIENCE, SCHEMA_RETRY_AFTER};
+use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::schema::{KnownSchema, ParsedSchema, SchemaId};
+use featuregrid_protocol::time::Timestamp;
+
+use super::{LookupDelay, LookupRequest, NeededSchema, RegistryAnswer};
+use crate::ports::{
+    GetOutcome, ListOutcome, ListedObject, MonotonicTime, ObjectKey, ObjectPrefix, PutCondition, PutOutcome,
+    RequestIdAllocator, StoreReply, StoreRequest,
+};
+
+#[derive(Debug)]
+pub struct SchemaLookup {
+    needed: NeededSchema,
+    step: LookupStep,
+    /// When the request of the step is sent; `None` while it is in flight.
+    due: Option<MonotonicTime>,
+    result: Option<Arc<ParsedSchema>>,
+    delay: Option<LookupDelay>,
+    was_absent: bool,
+}
+
+#[derive(Debug)]
+enum LookupStep {
+    Read,
+    Ask,
+    FindWitness,
+    ReadWitness(SchemaId),
+    AskWitness(SchemaId, KnownSchema),
+    /// The first "not found" may have come from another registry than the witness did.
+    AskAgain,
+    Write(Arc<[u8]>),
+    NoteUse,
+    Finished,
+}
+
+impl SchemaLookup {
+    #[must_use]
+    pub fn new(needed: NeededSchema) -> Self {
+        let step = if enabled(Mutation::RegistryBeforeStore) { LookupStep::Ask } else { LookupStep::Read };
+        Self { needed, step, due: Some(MonotonicTime::MIN), result: None, delay: None, was_absent: false }
+    }
+
+    /// The stored meaning of the id. It is available before the lookup has finished.
+    #[must_use]
+    pub fn result(&self) -> Option<&Arc<ParsedSchema>> {
+        self.result.as_ref()
+    }
+
+    #[must_use]
+    pub fn is_finished(&self) -> bool {
+        matches!(self.step, LookupStep::Finished)
+    }
+
+    #[must_use]
+    pub fn delay(&self) -> Option<&LookupDelay> {
+        self.delay.as_ref()
+    }
+
+    /// Whether the store lacked the id. Then no node had passed a record that needs it when the lookup began.
+    #[must_use]
+    pub fn was_absent(&self) -> bool {
+        self.was_absent
+    }
+
+    /// The next request, if one is due. There is no further one until it is answered.
+    pub fn poll(&mut self, now: MonotonicTime, requests: &mut RequestIdAllocator) -> Option<LookupRequest> {
+        self.due.take_if(|due| *due <= now)?;
+        let NeededSchema { source, id: schema, .. } = self.needed;
+        let id = requests.next_id();
+        let get = |schema| StoreRequest::Get { id, key: ObjectKey::Schema(schema), bytes: None };
+        let create = |key, body| StoreRequest::Put { id, key, body, condition: PutCondition::Absent };
+        Some(LookupRequest::Store(match &self.step {
+            LookupStep::Ask | LookupStep::AskAgain => return Some(LookupRequest::Registry(schema)),
+            LookupStep::AskWitness(witness, _) => return Some(LookupRequest::Registry(*witness)),
+            LookupStep::Read => get(schema),
+            LookupStep::FindWitness => StoreRequest::List { id, prefix: ObjectPrefix::SchemaUses(source) },
+            LookupStep::ReadWitness(witness) => get(*witness),
+            LookupStep::Write(body) => create(ObjectKey::Schema(schema), Arc::clone(body)),
+            LookupStep::NoteUse => create(ObjectKey::SchemaUse(source, schema), Arc::default()),
+            LookupStep::Finished => return None,
+        }))
+    }
+
+    pub fn on_store(&mut self, now: MonotonicTime, reply: &StoreReply) {
+        let next = match (&self.step, reply) {
+            (LookupStep::Read, StoreReply::Get { outcome: GetOutcome::Found(object), .. }) => {
+                stored(&object.bytes).and_then(|known| self.resolve(&known))
+            }
+            (LookupStep::Read, StoreReply::Get { outcome: GetOutcome::Absent, .. }) => {
+                self.was_absent = true;
+                Ok(LookupStep::Ask)
+            }
+            (LookupStep::FindWitness, StoreReply::List { outcome: ListOutcome::Objects(uses), .. }) => {
+                latest(uses).map(LookupStep::ReadWitness).ok_or(LookupDelay::UnprovenRegistry)
+            }
+            (LookupStep::ReadWitness(id), StoreReply::Get { outcome: GetOutcome::Found(object), .. }) => {
+                stored(&object.bytes).map(|known| LookupStep::AskWitness(*id, known))
+            }
+            // Whichever write came first, the result is what the store has.
+            (LookupStep::Write(_), StoreReply::Put { outcome: PutOutcome::Done(_) | PutOutcome::Lost, .. }) => {
+                Ok(LookupStep::Read)
+            }
+            (LookupStep::NoteUse, StoreReply::Put { outcome: PutOutcome::Done(_) | PutOutcome::Lost, .. }) => {
+                Ok(LookupStep::Finished)
+            }
+            _ => Err(LookupDelay::Store),
+        };
+        self.advance(now, next);
+    }
+
+    pub fn on_registry(&mut self, now: MonotonicTime, wall: Timestamp, answer: RegistryAnswer) {
+        let next = match (&self.step, answer) {
+            (_, Err(_)) if enabled(Mutation::OutageIsUndecodable) => self.resolve(&KnownSchema { document: None }),
+            (_, Err(why)) => Err(LookupDelay::Registry(why)),
+            (LookupStep::AskWitness(_, witness), Ok(answer)) => {
+                witness.is_equivalent(&answer).then_some(LookupStep::AskAgain).ok_or(LookupDelay::UnprovenRegistry)
+            }
+            (LookupStep::Ask, Ok(KnownSchema { document: None })) => self.after_not_found(wall),
+            (_, Ok(answer)) => {
+                if enabled(Mutation::RegistryBeforeStore) {
+                    self.result = answer.parse().ok().map(Arc::new);
+                }
+                write(&answer)
+            }
+        };
+        self.advance(now, next);
+    }
+
+    fn after_not_found(&self, wall: Timestamp) -> Result<LookupStep, LookupDelay> {
+        // A replica of the registry may lag behind the producer. Records without a timestamp are at the end of time.
+        let recent = wall - SCHEMA_PATIENCE..=wall + SCHEMA_PATIENCE;
+        if self.needed.logged_at.is_none_or(|at| recent.contains(&at)) {
+            return Err(LookupDelay::NotFound);
+        }
+        Ok(if enabled(Mutation::AnyRegistryIsTrusted) { LookupStep::AskAgain } else { LookupStep::FindWitness })
+    }
+
+    fn resolve(&mut self, known: &KnownSchema) -> Result<LookupStep, LookupDelay> {
+        let parsed = known.parse().map_err(LookupDelay::Damaged)?;
+        self.result.get_or_insert(Arc::new(parsed));
+        Ok(if known.document.is_some() { LookupStep::NoteUse } else { LookupStep::Finished })
+    }
+
+    fn advance(&mut self, now: MonotonicTime, next: Result<LookupStep, LookupDelay>) {
+        self.due = Some(if next.is_ok() { now } else { now + SCHEMA_RETRY_AFTER });
+        self.step = next.unwrap_or_else(|delay| {
+            self.delay = Some(delay);
+            LookupStep::Read
+        });
+    }
+}
+
+fn stored(bytes: &[u8]) -> Result<KnownSchema, LookupDelay> {
+    codec::decode(bytes).map_err(|error| LookupDelay::Damaged(error.to_string()))
+}
+
+/// A schema that does not parse is not stored: a release with a better parser would decode its records differently.
+fn write(answer: &KnownSchema) -> Result<LookupStep, LookupDelay> {
+    answer.parse().map_err(LookupDelay::Unusable)?;
+    let body = codec::encode(answer).map_err(|_| LookupDelay::Unusable("it is larger than 4 MiB".to_owned()))?;
+    Ok(LookupStep::Write(body.into()))
+}
+
+/// Stores report ages in seconds; among equals, the higher id is the later one.
+fn latest(uses: &[ListedObject]) -> Option<SchemaId> {
+    let by_recency = uses.iter().filter_map(|listed| match listed.key {
+        ObjectKey::SchemaUse(_, id) => Some((Reverse(listed.age), id)),
+        _ => None,
+    });
+    by_recency.max().map(|(_, id)| id)
+}

@@ -1,0 +1,45 @@
+//! The settings of the section `schema_registry`.
+
+use super::{FlagGroup, SettingFlag, SettingKind, SettingSpec};
+
+pub(super) const SETTINGS: &[SettingSpec] = &[
+    SettingSpec {
+        name: "schema_registry.url",
+        kind: SettingKind::Text,
+        default: None,
+        meaning: "Registry with Confluent's API, for Avro and Protobuf records that have a schema id. Apicurio's URL \
+            ends in /apis/ccompat/v7. All nodes of a cluster must use the same registry. Its first answer for an id \
+            is stored in the object store and never changes.",
+        range: "an http:// or https:// URL without a password",
+        flag: Some(SettingFlag {
+            name: "--schema-registry",
+            value_name: "URL",
+            group: FlagGroup::Ingest,
+            help: "Schema registry for Avro and Protobuf records",
+        }),
+    },
+    SettingSpec {
+        name: "schema_registry.user",
+        kind: SettingKind::Text,
+        default: None,
+        meaning: "User or API key for HTTP basic authentication.",
+        range: "a name; needs schema_registry.password_file",
+        flag: None,
+    },
+    SettingSpec {
+        name: "schema_registry.password_file",
+        kind: SettingKind::Text,
+        default: None,
+        meaning: "File with the password or API secret. It is read for each request, so you can replace it at any time.",
+        range: "path of a file",
+        flag: None,
+    },
+    SettingSpec {
+        name: "schema_registry.ca",
+        kind: SettingKind::Text,
+        default: None,
+        meaning: "Certificates of the CAs that sign the registry's certificate. Without it, those of the system are used.",
+        range: "path of a PEM file",
+        flag: None,
+    },
+];

@@ -1,0 +1,28 @@
+//! Converts the section `schema_registry`.
+
+use std::path::PathBuf;
+
+use url::Url;
+
+use super::{ConfigError, EffectiveSettings};
+use crate::schemas::RegistrySettings;
+
+/// `None` without a registry.
+pub fn registry_settings(effective: &EffectiveSettings) -> Result<Option<RegistrySettings>, ConfigError> {
+    let refused = |name: &str, why: &str| Err(ConfigError(vec![format!("{}: {name}: {why}", effective.origin(name))]));
+    let Some(url) = effective.get("schema_registry.url") else { return Ok(None) };
+    let Some(url) = Url::parse(url).ok().filter(|url| matches!(url.scheme(), "http" | "https")) else {
+        return refused("schema_registry.url", "write one URL that begins with http:// or https://");
+    };
+    if !url.username().is_empty() || url.password().is_some() {
+        let why = "the URL appears in logs; set schema_registry.user and schema_registry.password_file instead";
+        return refused("schema_registry.url", why);
+    }
+    let login = match (effective.get("schema_registry.user"), effective.get("schema_registry.password_file")) {
+        (None, None) => None,
+        (Some(user), Some(file)) => Some((user.to_owned(), PathBuf::from(file))),
+        (Some(_), None) => return refused("schema_registry.user", "set schema_registry.password_file too"),
+        (None, Some(_)) => return refused("schema_registry.password_file", "set schema_registry.user too"),
+    };
+    Ok(Some(RegistrySettings { url, login, ca: effective.get("schema_registry.ca").map(PathBuf::from) }))
+}

@@ -1,0 +1,71 @@
+//! Resumes a decoder that waits for a schema, and reports the wait as an obstacle.
+
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::schemas::{LookupDelay, NeededSchema};
+use featuregrid_protocol::ids::PartitionId;
+
+use super::context::IngestContext;
+use super::partition_decoder::PartitionDecoder;
+use crate::telemetry::obstacles::{ObstacleCause, ObstacleReporter};
+
+/// A lookup that has not failed yet is an obstacle after this time.
+const REPORT_AFTER: Duration = Duration::from_secs(1);
+
+/// While a decoder waits, it ignores records. Its partition must then be fetched again from the decoder's offset.
+#[derive(Default)]
+pub(super) struct SchemaWait(Option<(Instant, ObstacleReporter)>);
+
+impl SchemaWait {
+    pub(super) fn is_waiting(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Call it between polls. Returns whether the consumer must be assigned again.
+    pub(super) fn update(
+        &mut self,
+        context: &IngestContext,
+        partition: PartitionId,
+        decoder: Option<&mut PartitionDecoder>,
+    ) -> bool {
+        let Some((needed, decoder)) = decoder.and_then(|decoder| Some((decoder.needed_schema()?, decoder))) else {
+            return self.end();
+        };
+        let pending = match context.schemas.get(needed) {
+            Err(pending) => pending,
+            Ok(_) => {
+                decoder.resume();
+                self.end();
+                return true;
+            }
+        };
+        let is_new = self.0.is_none();
+        let (since, reporter) =
+            self.0.get_or_insert_with(|| (Instant::now(), ObstacleReporter::new(ObstacleCause::Schema)));
+        if pending.delay.is_some() || since.elapsed() >= REPORT_AFTER {
+            let offset = decoder.next();
+            let place =
+                format!("partition {} of `{}`, offset {offset}", partition.number(), context.log.name(partition));
+            let why = pending.reason();
+            reporter.report(format!("schema {} ({place}): {why}", needed.id), help(needed, pending.delay.as_ref()));
+            if pending.was_absent {
+                context.progress.rebuild.stop_at(partition, offset);
+            }
+        }
+        is_new
+    }
+
+    fn end(&mut self) -> bool {
+        self.0.take().inspect(|(_, reporter)| reporter.clear()).is_some()
+    }
+}
+
+fn help(NeededSchema { id, .. }: NeededSchema, delay: Option<&LookupDelay>) -> String {
+    let check = match delay {
+        Some(LookupDelay::Store | LookupDelay::Damaged(_)) => "the object store",
+        _ => "the registry and schema_registry.url",
+    };
+    format!(
+        "check {check}; or apply `schemas: {{ {id}: SCHEMA }}` in the source's format, with `none` for a record that is garbage"
+    )
+}

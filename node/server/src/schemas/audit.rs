@@ -1,0 +1,92 @@
+//! Compares the newest stored schemas with the registry, at the start and hourly. A conflict is reported and changes
+//! nothing: the stored schema stays in force.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::anyhow;
+use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
+use featuregrid_protocol::limits::SCHEMAS_CACHED_MAX;
+use featuregrid_protocol::schema::SchemaId;
+use tokio::task::JoinHandle;
+
+use super::offline::read_stored;
+use super::{RegistryClient, SchemaCatalog};
+use crate::object_store::read::list;
+
+const INTERVAL: Duration = Duration::from_secs(3600);
+/// The first delay after a failure. It doubles up to the interval.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// The stored ids that this node has used or audited, at most [`SCHEMAS_CACHED_MAX`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SchemaCensus {
+    has_schema: BTreeMap<SchemaId, bool>,
+    /// Ids for which the registry now has another schema than the store.
+    pub conflicts: BTreeSet<SchemaId>,
+}
+
+impl SchemaCensus {
+    /// The numbers of ids with a schema, without one, and in conflict.
+    #[must_use]
+    pub fn counts(&self) -> [usize; 3] {
+        let known = self.has_schema.values().filter(|has_schema| **has_schema).count();
+        [known, self.has_schema.len() - known, self.conflicts.len()]
+    }
+
+    pub(super) fn add(&mut self, id: SchemaId, has_schema: bool) {
+        if self.has_schema.len() < SCHEMAS_CACHED_MAX {
+            self.has_schema.insert(id, has_schema);
+        }
+    }
+}
+
+/// The task runs until this is dropped.
+pub struct SchemaAudit(JoinHandle<()>);
+
+impl SchemaAudit {
+    #[must_use]
+    pub fn start(catalog: Arc<SchemaCatalog>) -> Self {
+        Self(tokio::spawn(async move {
+            let Some(registry) = &catalog.registry else { return };
+            loop {
+                let mut delay = RETRY_DELAY;
+                while let Err(error) = compare(&catalog, registry).await {
+                    tracing::warn!(%error, "cannot compare the stored schemas with the registry; trying again");
+                    tokio::time::sleep(delay).await;
+                    delay = INTERVAL.min(2 * delay);
+                }
+                tokio::time::sleep(INTERVAL).await;
+            }
+        }))
+    }
+}
+
+impl Drop for SchemaAudit {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+async fn compare(catalog: &SchemaCatalog, registry: &RegistryClient) -> anyhow::Result<()> {
+    let mut objects = list(&*catalog.store, ObjectPrefix::Schemas).await?;
+    objects.sort_by_key(|listed| listed.age);
+    for listed in objects.iter().take(SCHEMAS_CACHED_MAX) {
+        let ObjectKey::Schema(id) = listed.key else { continue };
+        let Some(stored) = read_stored(&*catalog.store, id).await? else { continue };
+        catalog.census.lock().add(id, stored.document.is_some());
+        let current = registry.fetch(id).await.map_err(|why| anyhow!(why))?;
+        // A deleted schema is harmless until its id is assigned again.
+        if current.document.is_none() || current.is_equivalent(&stored) {
+            catalog.census.lock().conflicts.remove(&id);
+        } else {
+            catalog.census.lock().conflicts.insert(id);
+            tracing::error!(
+                %id,
+                "schema conflict: the registry has another schema for this id than the object store, whose schema stays in force; restore the registry, or set `schemas` in the source's format"
+            );
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,154 @@
+//! A node's cache of parsed schemas, and the tasks that look up missing ones.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::ports::RequestIdAllocator;
+use featuregrid_actors::schemas::{LookupDelay, LookupRequest, NeededSchema, SchemaLookup};
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::limits::SCHEMAS_CACHED_MAX;
+use featuregrid_protocol::schema::{ParsedSchema, SchemaId};
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+
+use super::{RegistryClient, SchemaCensus};
+use crate::object_store::object::ObjectStore;
+use crate::{clock, entropy};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// A lookup ends when its schema has not been requested for this long.
+const ABANDON_AFTER: Duration = Duration::from_secs(2);
+/// Concurrent lookups for clients. Those for the log are bounded by the number of partitions.
+const CLIENT_LOOKUPS_MAX: usize = 16;
+
+#[derive(Debug)]
+pub struct SchemaCatalog {
+    pub(super) store: Arc<dyn ObjectStore>,
+    pub(super) registry: Option<RegistryClient>,
+    pub(super) census: Mutex<SchemaCensus>,
+    runtime: Handle,
+    state: Mutex<CatalogState>,
+}
+
+/// The progress of a lookup.
+#[derive(Clone, Debug, Default)]
+pub struct PendingSchema {
+    pub delay: Option<LookupDelay>,
+    /// See [`SchemaLookup::was_absent`].
+    pub was_absent: bool,
+}
+
+impl PendingSchema {
+    #[must_use]
+    pub fn reason(&self) -> String {
+        self.delay.as_ref().map_or_else(|| "no answer yet".to_owned(), LookupDelay::to_string)
+    }
+}
+
+#[derive(Debug, Default)]
+struct CatalogState {
+    /// Oldest first. Decoders have their own cache, so this one is not searched per record.
+    parsed: VecDeque<((SourceId, SchemaId), Arc<ParsedSchema>)>,
+    /// With the time of the latest request.
+    lookups: BTreeMap<LookupKey, (PendingSchema, Instant)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct LookupKey {
+    source: SourceId,
+    id: SchemaId,
+    is_for_client: bool,
+}
+
+impl SchemaCatalog {
+    /// Must be called within a tokio runtime.
+    #[must_use]
+    pub fn new(store: Arc<dyn ObjectStore>, registry: Option<RegistryClient>) -> Arc<Self> {
+        let runtime = Handle::current();
+        Arc::new(Self { store, registry, census: Mutex::default(), runtime, state: Mutex::default() })
+    }
+
+    #[must_use]
+    pub fn census(&self) -> SchemaCensus {
+        self.census.lock().clone()
+    }
+
+    /// Returns a cached schema, or else starts or prolongs its lookup. Never blocks.
+    pub fn get(self: &Arc<Self>, needed: NeededSchema) -> Result<Arc<ParsedSchema>, PendingSchema> {
+        let NeededSchema { source, id, logged_at } = needed;
+        let mut state = self.state.lock();
+        if let Some((_, schema)) = state.parsed.iter().find(|(key, _)| *key == (source, id)) {
+            return Ok(Arc::clone(schema));
+        }
+        let key = LookupKey { source, id, is_for_client: logged_at.is_none() };
+        if let Some((pending, requested_at)) = state.lookups.get_mut(&key) {
+            *requested_at = Instant::now();
+            return Err(pending.clone());
+        }
+        if !key.is_for_client || state.lookups.keys().filter(|key| key.is_for_client).count() < CLIENT_LOOKUPS_MAX {
+            state.lookups.insert(key, (PendingSchema::default(), Instant::now()));
+            self.runtime.spawn(Arc::clone(self).look_up(key, SchemaLookup::new(needed)));
+        }
+        Err(PendingSchema::default())
+    }
+
+    /// Waits for a schema on behalf of a client, until an attempt has failed or the deadline has passed.
+    pub async fn wait_for(
+        self: &Arc<Self>,
+        needed: NeededSchema,
+        deadline: Instant,
+    ) -> Result<Arc<ParsedSchema>, PendingSchema> {
+        loop {
+            match self.get(NeededSchema { logged_at: None, ..needed }) {
+                Err(pending) if pending.delay.is_none() && Instant::now() + POLL_INTERVAL < deadline => {
+                    tokio::time::sleep(POLL_INTERVAL).await;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn look_up(self: Arc<Self>, key: LookupKey, mut lookup: SchemaLookup) {
+        let mut requests = RequestIdAllocator::new(entropy::number(), 0);
+        while self.publish(key, &lookup) {
+            match lookup.poll(clock::monotonic(), &mut requests) {
+                None => tokio::time::sleep(POLL_INTERVAL).await,
+                Some(LookupRequest::Store(request)) => {
+                    let reply = self.store.perform(request).await;
+                    lookup.on_store(clock::monotonic(), &reply);
+                }
+                Some(LookupRequest::Registry(id)) => {
+                    let asked_at = clock::wall();
+                    let answer = match &self.registry {
+                        Some(registry) => registry.fetch(id).await,
+                        None => Err("this node has no schema registry; set --schema-registry".to_owned()),
+                    };
+                    lookup.on_registry(clock::monotonic(), asked_at, answer);
+                }
+            }
+        }
+    }
+
+    /// Makes the progress of a lookup visible, and returns whether it continues.
+    fn publish(&self, key: LookupKey, lookup: &SchemaLookup) -> bool {
+        let LookupKey { source, id, .. } = key;
+        let mut state = self.state.lock();
+        if let Some(schema) = lookup.result()
+            && state.parsed.iter().all(|(known, _)| *known != (source, id))
+        {
+            if state.parsed.len() == SCHEMAS_CACHED_MAX {
+                state.parsed.pop_front();
+            }
+            state.parsed.push_back(((source, id), Arc::clone(schema)));
+            self.census.lock().add(id, **schema != ParsedSchema::Unknown);
+        }
+        let Some((pending, requested_at)) = state.lookups.get_mut(&key) else { return false };
+        *pending = PendingSchema { delay: lookup.delay().cloned(), was_absent: lookup.was_absent() };
+        let continues = !lookup.is_finished() && (lookup.result().is_some() || requested_at.elapsed() < ABANDON_AFTER);
+        if !continues {
+            state.lookups.remove(&key);
+        }
+        continues
+    }
+}

@@ -1,0 +1,200 @@
+//! Reads schemas and their references through Confluent's registry API, and through Apicurio's for its global ids.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
+use featuregrid_actors::schemas::RegistryAnswer;
+use featuregrid_protocol::limits::{OBJECT_BYTES_MAX, SCHEMA_REFERENCES_MAX};
+use featuregrid_protocol::schema::{KnownSchema, SchemaDocument, SchemaId, SchemaKind};
+use hyper::header::AUTHORIZATION;
+use hyper::{Request, StatusCode};
+use serde_json::Value;
+use url::Url;
+
+use crate::http_client::HttpClient;
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Confluent's error code. A plain 404 may come from a proxy or a wrong path.
+const SCHEMA_NOT_FOUND: u64 = 40403;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RegistrySettings {
+    pub url: Url,
+    /// The user and the file with the password.
+    pub login: Option<(String, PathBuf)>,
+    pub ca: Option<PathBuf>,
+}
+
+#[derive(Clone, Debug)]
+pub struct RegistryClient {
+    http: HttpClient,
+    settings: RegistrySettings,
+}
+
+/// The path of a schema in one of the two APIs.
+#[derive(Clone, PartialEq)]
+enum SchemaAddress {
+    Confluent(Vec<String>),
+    Apicurio(Vec<String>),
+}
+
+struct RegisteredSchema {
+    kind: SchemaKind,
+    content: Vec<u8>,
+    references: Vec<(String, SchemaAddress)>,
+}
+
+impl RegistryClient {
+    /// Checks the files of the settings, without contacting the registry.
+    pub fn new(settings: RegistrySettings) -> anyhow::Result<Self> {
+        let client = Self { http: HttpClient::new(settings.ca.as_deref()).context("schema_registry.ca")?, settings };
+        client.authorization()?;
+        Ok(client)
+    }
+
+    /// One attempt to read a schema with all its references.
+    pub async fn fetch(&self, id: SchemaId) -> RegistryAnswer {
+        let document = self.document(id).await.map_err(|error| format!("{}: {error:#}", self.settings.url))?;
+        Ok(KnownSchema { document })
+    }
+
+    async fn document(&self, id: SchemaId) -> anyhow::Result<Option<SchemaDocument>> {
+        let address = match id {
+            SchemaId::Number(number) if i32::try_from(number).is_err() => return Ok(None),
+            SchemaId::Number(_) => SchemaAddress::Confluent(path(["schemas", "ids", &id.to_string()])),
+            SchemaId::Guid(_) => SchemaAddress::Confluent(path(["schemas", "guids", &id.to_string()])),
+            SchemaId::Global(number) => SchemaAddress::Apicurio(path(["ids", "globalIds", &number.to_string()])),
+        };
+        let Some(RegisteredSchema { kind, content, references }) = self.schema(&address).await? else {
+            return Ok(None);
+        };
+        let mut document = SchemaDocument { kind, content, references: Vec::new() };
+        self.add_references(references, &mut Vec::new(), &mut document).await?;
+        Ok(Some(document))
+    }
+
+    async fn add_references(
+        &self,
+        references: Vec<(String, SchemaAddress)>,
+        visited: &mut Vec<(String, SchemaAddress)>,
+        document: &mut SchemaDocument,
+    ) -> anyhow::Result<()> {
+        for reference in references {
+            if visited.contains(&reference) {
+                continue;
+            }
+            visited.push(reference.clone());
+            let (name, address) = reference;
+            let bytes: usize = document.references.iter().map(|(_, content)| content.len()).sum();
+            ensure!(
+                visited.len() <= SCHEMA_REFERENCES_MAX && bytes <= OBJECT_BYTES_MAX,
+                "the schema has more than {SCHEMA_REFERENCES_MAX} references or {OBJECT_BYTES_MAX} bytes"
+            );
+            let found = self.schema(&address).await.and_then(|found| found.context("not found"));
+            let found = found.with_context(|| format!("reference `{name}`"))?;
+            Box::pin(self.add_references(found.references, visited, document)).await?;
+            document.references.push((name, found.content));
+        }
+        Ok(())
+    }
+
+    async fn schema(&self, address: &SchemaAddress) -> anyhow::Result<Option<RegisteredSchema>> {
+        match address {
+            SchemaAddress::Confluent(segments) => self.confluent(segments).await,
+            SchemaAddress::Apicurio(segments) => self.apicurio(segments).await,
+        }
+    }
+
+    async fn confluent(&self, segments: &[String]) -> anyhow::Result<Option<RegisteredSchema>> {
+        let is_not_found = |error: &Value| error["error_code"] == SCHEMA_NOT_FOUND;
+        let Some(body) = self.get(&self.settings.url, segments, is_not_found).await? else { return Ok(None) };
+        let json: Value = serde_json::from_slice(&body).unwrap_or_default();
+        let text = json["schema"].as_str().context("the answer is not a schema; check the path of the URL")?;
+        let (kind, descriptor) = match json["schemaType"].as_str() {
+            None | Some("AVRO") => (SchemaKind::Avro, None),
+            // Confluent's clients register descriptors in base64, and some registries return them unchanged.
+            Some("PROTOBUF") => (SchemaKind::Protobuf, BASE64_STANDARD.decode(text).ok()),
+            Some(_) => (SchemaKind::Other, None),
+        };
+        let references = references(&json["references"], |it| {
+            SchemaAddress::Confluent(path(["subjects", &plain(&it["subject"]), "versions", &plain(&it["version"])]))
+        });
+        Ok(Some(RegisteredSchema { kind, content: descriptor.unwrap_or_else(|| text.into()), references }))
+    }
+
+    async fn apicurio(&self, segments: &[String]) -> anyhow::Result<Option<RegisteredSchema>> {
+        // Other registries have no global ids.
+        let Some((root, _)) = self.settings.url.as_str().split_once("/apis/ccompat/") else { return Ok(None) };
+        let base = Url::parse(&format!("{root}/apis/registry/v2"))?;
+        let is_not_found = |error: &Value| {
+            matches!(error["name"].as_str(), Some("ArtifactNotFoundException" | "VersionNotFoundException"))
+        };
+        let Some(body) = self.get(&base, segments, is_not_found).await? else { return Ok(None) };
+        let listed = self.get(&base, &[segments, &path(["references"])].concat(), |_| false).await?;
+        let references = references(&serde_json::from_slice(&listed.unwrap_or_default())?, |it| {
+            let group = it["groupId"].as_str().unwrap_or("default");
+            let [artifact, version] = ["artifactId", "version"].map(|key| plain(&it[key]));
+            SchemaAddress::Apicurio(path(["groups", group, "artifacts", &artifact, "versions", &version]))
+        });
+        // This API returns only the content.
+        let kind = match serde_json::from_slice::<Value>(&body) {
+            Ok(json) if json["type"] == "object" || json.get("$schema").is_some() => SchemaKind::Other,
+            Ok(_) => SchemaKind::Avro,
+            Err(_) => SchemaKind::Protobuf,
+        };
+        let content = BASE64_STANDARD.decode(&body).unwrap_or_else(|_| body.to_vec());
+        Ok(Some(RegisteredSchema { kind, content, references }))
+    }
+
+    async fn get(
+        &self,
+        base: &Url,
+        segments: &[String],
+        is_not_found: fn(&Value) -> bool,
+    ) -> anyhow::Result<Option<Bytes>> {
+        let mut url = base.clone();
+        url.path_segments_mut().ok().context("the URL has no path")?.pop_if_empty().extend(segments);
+        let mut request = Request::get(url.as_str());
+        if let Some(authorization) = self.authorization()? {
+            request = request.header(AUTHORIZATION, authorization);
+        }
+        // JSON may escape every character of the schema.
+        let response = self.http.send(request.body(Bytes::new())?, REQUEST_TIMEOUT, 2 * OBJECT_BYTES_MAX).await?;
+        match response.status() {
+            StatusCode::OK => Ok(Some(response.into_body())),
+            StatusCode::NOT_FOUND if serde_json::from_slice(response.body()).is_ok_and(|it| is_not_found(&it)) => {
+                Ok(None)
+            }
+            status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
+                bail!("HTTP {status}; check schema_registry.user and schema_registry.password_file")
+            }
+            status => bail!("HTTP {status} for {}", url.path()),
+        }
+    }
+
+    /// The file is read for each request, so that a password can be rotated.
+    fn authorization(&self) -> anyhow::Result<Option<String>> {
+        let Some((user, file)) = &self.settings.login else { return Ok(None) };
+        let password = std::fs::read_to_string(file);
+        let password = password.with_context(|| format!("schema_registry.password_file {}", file.display()))?;
+        let login = format!("{user}:{}", password.trim_end_matches(['\r', '\n']));
+        Ok(Some(format!("Basic {}", BASE64_STANDARD.encode(login))))
+    }
+}
+
+fn path<const N: usize>(segments: [&str; N]) -> Vec<String> {
+    segments.map(str::to_owned).into()
+}
+
+/// A text without its quotes, or a number.
+fn plain(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
+fn references(list: &Value, address: fn(&Value) -> SchemaAddress) -> Vec<(String, SchemaAddress)> {
+    list.as_array().into_iter().flatten().map(|reference| (plain(&reference["name"]), address(reference))).collect()
+}

@@ -3,7 +3,7 @@
 fn main() {
     #[cfg(feature = "wire")]
     if let Err(error) = wire() {
-        println!("cargo:error=the gRPC wire: {error}");
+        println!("cargo::error=the gRPC wire: {error}");
     }
 }
 

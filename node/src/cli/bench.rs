@@ -15,6 +15,7 @@ use anyhow::{Context, bail};
 use clap::Subcommand;
 use featuregrid_lab::bench;
 use featuregrid_lab::bench::fold::fold;
+use featuregrid_lab::bench::formats::BenchFormat;
 use featuregrid_lab::bench::history::{HistoryBenchReport, history};
 use featuregrid_lab::bench::ingest::{IngestBenchStage, ResourceUsage, UsageMeter};
 use featuregrid_lab::bench::training::training;
@@ -119,6 +120,9 @@ pub(super) struct IngestBenchArguments {
     /// Use this topic of an earlier run instead of a new one.
     #[arg(long)]
     topic: Option<String>,
+    /// Format of the records.
+    #[arg(long, value_enum, default_value = "json")]
+    format: BenchFormat,
     /// Run one stage in this process.
     #[arg(long, value_enum, requires = "topic", hide = true)]
     stage: Option<IngestBenchStage>,
@@ -207,12 +211,12 @@ pub(super) async fn run(command: BenchCommand) -> anyhow::Result<ExitCode> {
 async fn ingest(arguments: IngestBenchArguments) -> anyhow::Result<ExitCode> {
     let brokers = &arguments.brokers;
     if let (Some(stage), Some(topic)) = (arguments.stage, &arguments.topic) {
-        say!("{}", serde_json::to_string(&run_stage(brokers, topic, stage).await?)?);
+        say!("{}", serde_json::to_string(&run_stage(brokers, topic, stage, arguments.format).await?)?);
         return Ok(ExitCode::SUCCESS);
     }
     let topic = match &arguments.topic {
         Some(topic) => topic.clone(),
-        None => create_filled_topic(brokers, arguments.events).await?,
+        None => create_filled_topic(brokers, arguments.events, arguments.format).await?,
     };
     let mut used = Vec::new();
     for stage in [
@@ -222,7 +226,7 @@ async fn ingest(arguments: IngestBenchArguments) -> anyhow::Result<ExitCode> {
         IngestBenchStage::Feed,
         IngestBenchStage::Node,
     ] {
-        used.push(spawn_stage(brokers, &topic, stage).await?);
+        used.push(spawn_stage(brokers, &topic, stage, arguments.format).await?);
     }
     let [limit, poll, decode, feed, node] = used[..] else { bail!("a stage has no result") };
     let value = node.cpu_us_per_event;
@@ -230,6 +234,7 @@ async fn ingest(arguments: IngestBenchArguments) -> anyhow::Result<ExitCode> {
     let share = |upper: ResourceUsage, lower: f64| round((upper.cpu_us_per_event - lower).max(0.0) / value * 100.0, 1);
     let result = json!({
         "workload": "W1 from Kafka, thirty features of one view",
+        "format": arguments.format.name(),
         "events": node.events,
         "value": round(value, 3),
         "unit": "cpu us/event",
@@ -254,22 +259,31 @@ async fn ingest(arguments: IngestBenchArguments) -> anyhow::Result<ExitCode> {
 }
 
 /// Creates a topic filled with W1 events and returns its name.
-pub(in crate::cli) async fn create_filled_topic(brokers: &str, events: u64) -> anyhow::Result<String> {
+pub(in crate::cli) async fn create_filled_topic(
+    brokers: &str,
+    events: u64,
+    format: BenchFormat,
+) -> anyhow::Result<String> {
     let topic = format!("featuregrid-bench-{:016x}", entropy::number());
     create_topic(brokers, &topic, PARTITIONS).await?;
     let log = KafkaLog::new(brokers, SourceTopics::one(&topic))?;
     let begin = Instant::now();
-    append(&log, &mut W1Workload::new(W1Parameters::new(7, events)))?;
+    append(&log, &mut format.encode(W1Workload::new(W1Parameters::new(7, events))))?;
     eprintln!("{events} events are in `{topic}` after {:.0} s", begin.elapsed().as_secs_f64());
     Ok(topic)
 }
 
 /// Runs one stage in a process of its own.
-async fn spawn_stage(brokers: &str, topic: &str, stage: IngestBenchStage) -> anyhow::Result<ResourceUsage> {
+async fn spawn_stage(
+    brokers: &str,
+    topic: &str,
+    stage: IngestBenchStage,
+    format: BenchFormat,
+) -> anyhow::Result<ResourceUsage> {
     let program: PathBuf = std::env::current_exe().context("cannot find the path of this program")?;
     let name = format!("{stage:?}").to_lowercase();
     let output = tokio::process::Command::new(program)
-        .args(["bench", "ingest", "--brokers", brokers, "--topic", topic, "--stage", &name])
+        .args(["bench", "ingest", "--brokers", brokers, "--topic", topic, "--stage", &name, "--format", format.name()])
         .stderr(std::process::Stdio::inherit())
         .output()
         .await
@@ -281,11 +295,16 @@ async fn spawn_stage(brokers: &str, topic: &str, stage: IngestBenchStage) -> any
     Ok(used)
 }
 
-async fn run_stage(brokers: &str, topic: &str, stage: IngestBenchStage) -> anyhow::Result<ResourceUsage> {
+async fn run_stage(
+    brokers: &str,
+    topic: &str,
+    stage: IngestBenchStage,
+    format: BenchFormat,
+) -> anyhow::Result<ResourceUsage> {
     match stage {
         IngestBenchStage::Limit => ingest::limit(brokers, topic),
         IngestBenchStage::Poll | IngestBenchStage::Decode | IngestBenchStage::Feed => {
-            ingest::read(brokers, topic, stage)
+            ingest::read(brokers, topic, stage, format)
         }
         IngestBenchStage::Node => {
             let folder = WorkFolder::open(None)?;
@@ -293,7 +312,7 @@ async fn run_stage(brokers: &str, topic: &str, stage: IngestBenchStage) -> anyho
             let log: Arc<dyn EventLog> = Arc::new(KafkaLog::new(brokers, SourceTopics::one(topic))?);
             let open = Box::new(move |_: &_| Ok(Arc::clone(&log)));
             let data = DataDir::open(folder.path())?;
-            let definitions = featuregrid_simulations::workload::w1::DEFINITIONS;
+            let definitions = format.definitions();
             let settings = NodeSettings::new(definitions, "W1", open, Arc::new(data), super::RANGES);
             let settings = NodeSettings { memory_budget: super::memory_budget(None), ..settings };
             let node = Node::start(settings).await?;

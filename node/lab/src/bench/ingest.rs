@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use featuregrid_actors::ownership::control::ActivationHistory;
-use featuregrid_protocol::ids::{Incarnation, PartitionId, TopicId};
+use featuregrid_protocol::definition;
+use featuregrid_protocol::ids::{ControlIndex, Incarnation, PartitionId, TopicId};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::Timestamp;
@@ -24,6 +25,7 @@ use rdkafka::topic_partition_list::TopicPartitionList;
 use serde::{Deserialize, Serialize};
 
 use super::cpu;
+use super::formats::BenchFormat;
 
 /// How far a process goes with each record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -118,10 +120,11 @@ pub fn limit(brokers: &str, topic: &str) -> anyhow::Result<ResourceUsage> {
 ///
 /// # Errors
 /// When the brokers do not answer, or a feed halts.
-pub fn read(brokers: &str, topic: &str, stage: IngestBenchStage) -> anyhow::Result<ResourceUsage> {
+pub fn read(brokers: &str, topic: &str, stage: IngestBenchStage, format: BenchFormat) -> anyhow::Result<ResourceUsage> {
     let log = KafkaLog::new(brokers, SourceTopics::one(topic))?;
     let (from, ends) = bounds(&log)?;
-    let history = Arc::new(ActivationHistory::new(Arc::new(super::plan()?)));
+    let plan = definition::compile(&format.definitions(), "W1", None, ControlIndex(0))?;
+    let history = Arc::new(ActivationHistory::new(Arc::new(plan)));
     let all: RangeSet = RangeId::split_evenly(256).into_iter().collect();
     let mut actions = Vec::new();
     let mut partitions: BTreeMap<PartitionId, BenchPartition> = BTreeMap::new();

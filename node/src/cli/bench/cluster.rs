@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use featuregrid_lab::bench::formats::BenchFormat;
 use featuregrid_lab::bench::round;
 use featuregrid_lab::bench::traffic::latency::LatencyPercentiles;
 use featuregrid_lab::demo::producer::{ProducerPace, WorkloadProducer};
@@ -66,7 +67,7 @@ pub(super) async fn run(arguments: ClusterBenchArguments) -> anyhow::Result<Exit
 }
 
 async fn measure(arguments: &ClusterBenchArguments, folder: &Path) -> anyhow::Result<Value> {
-    let topic = create_filled_topic(&arguments.brokers, HISTORY).await?;
+    let topic = create_filled_topic(&arguments.brokers, HISTORY, BenchFormat::Json).await?;
     let bench = ClusterBench {
         definitions: SimulatedWorkload::Payments.definitions_for_topic(&topic),
         log: Arc::new(KafkaLog::new(&arguments.brokers, SourceTopics::one(&topic))?),

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use featuregrid_lab::bench::formats::BenchFormat;
 use featuregrid_lab::bench::round;
 use featuregrid_lab::certificates::{NODE, TestAuthority};
 use featuregrid_lab::demo::workload::SimulatedWorkload;
@@ -59,7 +60,8 @@ pub(super) async fn run(arguments: TlsSelftestArguments) -> anyhow::Result<ExitC
 
 async fn test(arguments: TlsSelftestArguments, folder: &Path) -> anyhow::Result<ExitCode> {
     let TlsSelftestArguments { brokers, seconds, report } = arguments;
-    let definitions = SimulatedWorkload::Payments.definitions_for_topic(&create_filled_topic(&brokers, EVENTS).await?);
+    let definitions = SimulatedWorkload::Payments
+        .definitions_for_topic(&create_filled_topic(&brokers, EVENTS, BenchFormat::Json).await?);
     let duration = Duration::from_secs(seconds);
     let begin = async |name: &str, tls: Option<TlsSettings>| {
         let folder = &folder.join(name);

@@ -1,6 +1,8 @@
 //! Fuzzes every format that is read from a store. Inputs get valid checksums, so that they reach the decoders behind
-//! the checksum test.
+//! the checksum test. `payloads` fuzzes the record formats.
 #![no_main]
+
+mod payloads;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -16,6 +18,7 @@ use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::schema::KnownSchema;
 use featuregrid_protocol::snapshot::{RangeHead, SnapshotPage, read_part, unseal_pages};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::topics::KnownTopic;
@@ -31,11 +34,14 @@ static PLANS: LazyLock<Vec<Arc<Plan>>> = LazyLock::new(|| {
 
 fuzz_target!(|bytes: &[u8]| {
     let Some((which, bytes)) = bytes.split_first() else { return };
-    match which % 5 {
+    match which % 8 {
         0 => drop(read_part(bytes)),
         1 => drop(read_part(&part_with_head(bytes))),
         2 => page(bytes),
         3 => drop(unseal_pages(&sealed(bytes))),
+        4 => payloads::decode(&payloads::AVRO, bytes),
+        5 => payloads::decode(&payloads::PROTOBUF, bytes),
+        6 => payloads::decode(&payloads::CSV, bytes),
         _ => records(bytes),
     }
 });
@@ -96,6 +102,7 @@ fn records(body: &[u8]) {
     record::<HistoryBookmark>(body);
     record::<HistoryCoverage>(body);
     record::<LogEnds>(body);
+    record::<KnownSchema>(body);
 }
 
 fn record<T: StoredRecord>(body: &[u8]) {

@@ -1,9 +1,10 @@
 //! The test harness: running the binary (`program`), temporary folders (`scratch`), a shared Kafka broker (`kafka`,
-//! `topic`) and S3 servers (`s3`).
+//! `topic`), S3 servers (`s3`) and a schema `registry`.
 
 mod kafka;
 mod ports;
 mod program;
+mod registry;
 mod s3;
 mod scratch;
 mod topic;
@@ -12,6 +13,7 @@ pub(crate) use kafka::brokers;
 pub(crate) use kafka::secure_brokers;
 pub(crate) use ports::free_address;
 pub(crate) use program::{BackgroundProcess, FinishedCommand};
+pub(crate) use registry::MockRegistry;
 pub(crate) use s3::{S3Server, UnconditionalS3Server};
 pub(crate) use scratch::TestFolder;
 pub(crate) use topic::{TestTopic, TestTopicRecord};

@@ -115,7 +115,7 @@ fn event_times_are_read_or_explained() {
 proptest! {
     #[test]
     fn typed_values_convert_like_their_text(number: i64, shift in 0..64, scale in 0..9u8, wanted in 0..19u8) {
-        let number = number >> shift;
+        let number: i64 = number >> shift;
         let unscaled = &number.to_be_bytes();
         let field = FieldPlan { rules: FieldRules::of(ReadingVersion::Two), ..FieldPlan::default() };
         let domain = NumericDomain::Decimal(wanted);

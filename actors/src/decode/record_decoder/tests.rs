@@ -164,7 +164,7 @@ fn a_view_without_a_match_leaves_the_record_unmatched() {
 #[test]
 fn event_id_is_text_or_number_and_carries_the_preceding_maximum() {
     let mut plan = Plan::clone(&plan());
-    plan.sources[0].event_id = Some(vec!["meta".to_owned(), "id".to_owned()]);
+    plan.sources[0].event_id = Some(FieldPlan::plain("event_id", &["meta", "id"], None));
     let mut decoder = RecordDecoder::new(Arc::new(plan), PartitionId(0), PartitionPosition::start(0));
     let payload = |id: &str, seconds: u32| format!(r#"{{"user":"u","meta":{{"id":{id}}},"t":{}}}"#, seconds * 1000);
     for (offset, (id, seconds)) in

@@ -142,7 +142,7 @@ fn restored_range_detects_duplicates() {
         shard.install(std::slice::from_ref(&stale), |_| Some(plan.clone())),
         Err(InstallError::Damaged { .. })
     ));
-    stale.head.ids[0].known[0].offset = stale.head.ids[0].known[1].offset;
+    stale.head.ids[0].known[0].place = stale.head.ids[0].known[1].place;
     assert!(RangeSnapshot::decode(&stale.encode().unwrap()).is_err(), "two ids of one record");
     stale.head.ids[0].known.clear();
     assert!(RangeSnapshot::decode(&stale.encode().unwrap()).is_err());

@@ -82,6 +82,7 @@ def main(seconds=300, lifetime=60):
         brokers = (kafka.folder / "oauth-address").read_text().strip()
         admin = AdminClient({"bootstrap.servers": kafka.address})
         admin.create_topics([NewTopic("payments", 4)])["payments"].result()
+        del admin
         flags = oauth_flags(brokers, "method=oidc", "client.id=grid", "client.secret=hush-hush", f"token.endpoint.url={issuer.url}/token")
         node = servers.node(*flags, "--dead-letters", "dead", "--ranges", 16).ready()
         begin = time.monotonic()

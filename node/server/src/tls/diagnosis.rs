@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::io;
+use std::time::{Duration, Instant};
 
 use tokio_rustls::rustls::{CertificateError, Error as RustlsError};
 use tonic::transport::Channel;
@@ -9,8 +10,12 @@ use tonic::{Code, Status};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
-/// A plaintext client may see the connection close before the alert arrives, so the probe is repeated.
-const PROBE_ATTEMPTS: usize = 5;
+/// An alert that arrives before the request is queued shows only as a closed connection, so the probe is repeated. On a
+/// busy machine, attempts without a pause can all lose this race.
+const PROBE_ATTEMPTS: usize = 20;
+const PROBE_PAUSE: Duration = Duration::from_millis(5);
+/// No further attempt begins after this time.
+const PROBE_TIME: Duration = Duration::from_secs(5);
 
 const REQUIRES_TLS: &str = "it requires TLS; set tls.ca (FEATUREGRID_TLS__CA) to its certificate authority";
 
@@ -43,13 +48,18 @@ pub async fn probe_tls_failure(node: &Channel) -> Option<String> {
 /// Sends a health check. Returns `None` if it succeeds, or if its failure may be temporary.
 pub async fn probe_endpoint(node: &Channel) -> Option<ProbeFailure> {
     let mut node = HealthClient::new(node.clone());
+    let begin = Instant::now();
     for _ in 0..PROBE_ATTEMPTS {
         let status = node.check(HealthCheckRequest::default()).await.err()?;
         return Some(match explain_tls_error(&status) {
             Some(why) if why == REQUIRES_TLS => ProbeFailure::NotHttp2(why),
             Some(why) => ProbeFailure::Tls(why),
             None if is_unknown_service(&status) => ProbeFailure::NoHealthService,
-            None => continue,
+            None if begin.elapsed() >= PROBE_TIME => break,
+            None => {
+                tokio::time::sleep(PROBE_PAUSE).await;
+                continue;
+            }
         });
     }
     None

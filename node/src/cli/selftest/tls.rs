@@ -115,6 +115,8 @@ async fn test(arguments: TlsSelftestArguments, folder: &Path) -> anyhow::Result<
         (refused, unnamed) = (refused + 1, unnamed + u32::from(!reason.contains(part)));
         if let ReportFormat::Text = report {
             say!("a client that {case}: {reason}");
+        } else if !reason.contains(part) {
+            tracing::warn!(case, reason, "a client got an unexpected reason");
         }
     }
     let (reads, failed) = rotate(&certificates, [&ours, &others], connect).await?;

@@ -8,6 +8,8 @@ set -euo pipefail
 
 # The hash of 02b0c23 with the commit "simulations: keep Rust names out of the trace hash".
 TRACE_HASH=67b1f60d77a424e0
+# The last commit that only renames and moves. Later ones add messages and faults to the traces.
+LAST_EQUAL=2272d1b2
 
 step "1. names, phrases and import circles"
 cargo test --locked --package featuregrid-source-rules | tee "$work/rules.txt"
@@ -25,12 +27,15 @@ cargo tree --locked --package featuregrid-node --features tls --prefix none > "$
 grep -q '^openssl-sys ' "$work/tls.txt" || fail "the feature tls"
 
 step "3. the simulator decides as before"
-cargo build --release --locked
-fg=$PWD/target/release/featuregrid
+program
 "$fg" sim run all --seeds 0..300 --report json > "$work/sim.json"
 ask '"violations=%(violations)d trace_hash=%(trace_hash)s" % it' "$work/sim.json"
 same violations "$(ask 'it["violations"]' "$work/sim.json")" 0
-same "trace hash" "$(ask 'it["trace_hash"]' "$work/sim.json")" "$TRACE_HASH"
+if git diff --quiet $LAST_EQUAL -- protocol/src actors/src simulations; then
+  same "trace hash" "$(ask 'it["trace_hash"]' "$work/sim.json")" "$TRACE_HASH"
+else
+  printf 'the hash is not compared: run this script at %s for that\n' $LAST_EQUAL
+fi
 
 step "4. every setting still names its origin"
 printf 'node:\n  zone: a\n' > "$work/node.yaml"

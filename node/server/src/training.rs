@@ -207,7 +207,7 @@ impl TrainingJob<'_> {
             bail!(lines.join("\n"));
         }
         lines.extend(warnings::about_counts(&totals.counters));
-        lines.extend(warnings::about_times(spine));
+        lines.extend(warnings::about_spine(spine));
         if totals.counters.records > 0 {
             lines.extend(totals.matches.warnings(self.plan, spine));
         }

@@ -18,8 +18,11 @@ pub(super) fn about_counts(counters: &PartitionCounters) -> Option<String> {
     })
 }
 
-/// An early time is almost always a number with another meaning, such as 20260305.
-pub(super) fn about_times(spine: &Spine) -> Option<String> {
+pub(super) fn about_spine(spine: &Spine) -> Option<String> {
+    if spine.rows.is_empty() {
+        return Some(format!("{}: the spine has no rows", spine.path().display()));
+    }
+    // An early time is almost always a number with another meaning, such as 20260305.
     let row = spine.rows.iter().position(|row| row.as_of < PLAUSIBLE_FROM)?;
     let as_of = spine.rows[row].as_of;
     Some(format!("{}: `as_of` is read as {as_of}, before 1980; write it as 2026-01-01T12:00:00Z", spine.location(row)))

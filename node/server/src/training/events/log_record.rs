@@ -92,8 +92,12 @@ impl<'a> FileRecord<'a> {
 
     /// Like [`Self::set`], and reads lists of headers without the detour through JSON, which cannot hold bytes.
     pub(super) fn set_from(&mut self, column: LogColumn, array: &'a dyn Array, row: usize) -> anyhow::Result<()> {
-        if column == LogColumn::Headers
-            && let Some(list) = array.as_list_opt::<i32>().map(|lists| lists.value(row))
+        let lists = if column == LogColumn::Headers { array.as_list_opt::<i32>() } else { None };
+        // Most records have no headers, and slicing a list allocates.
+        if lists.is_some_and(|lists| lists.value_length(row) == 0) {
+            return Ok(());
+        }
+        if let Some(list) = lists.map(|lists| lists.value(row))
             && let Some([names, values]) = list.as_struct_opt().map(|headers| headers.columns())
         {
             let header =

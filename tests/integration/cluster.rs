@@ -247,6 +247,15 @@ fn drains_complete_and_do_not_survive_a_restart() {
 }
 
 #[test]
+fn command_aimed_at_the_peer_port_is_explained() {
+    let cluster = ClusterFixture::of("peer-port", 1);
+    let _node = cluster.start(0, KEY);
+    cluster.wait_for_members(0, 1);
+    let run = FinishedCommand::of(&["status", "--address", &cluster.addresses[0].1]);
+    assert!(run.code == Some(1) && run.stderr.contains("not the gRPC port for clients"), "{}", run.stderr);
+}
+
+#[test]
 fn node_with_another_gossip_key_cannot_join() {
     let cluster = ClusterFixture::of("keys", 2);
     let first = cluster.start(0, KEY);

@@ -131,6 +131,10 @@ impl<'a> DecodedField<'a> {
                 let number = rest.iter().fold(i64::from(*first as i8), |high, byte| high << 8 | i64::from(*byte));
                 scaled(number, domain.scale() - scale)
             }
+            Self::Float(number) => match exactly_scaled(number, domain.scale()) {
+                Some(unscaled) => ParsedNumber::Unscaled(unscaled),
+                None => domain.parse(&format!("{number:?}")),
+            },
             _ => self.text().map_or(ParsedNumber::NotANumber, |text| domain.parse(&text)),
         }
     }
@@ -207,6 +211,14 @@ impl<'a> DecodedField<'a> {
             _ => Timestamp::from_millis(self.text()?.parse().ok()?),
         }
     }
+}
+
+/// Avoids printing the float. Decimals of at most 15 digits have distinct floats, so one that converts back to
+/// `number` has the value of its shortest text.
+fn exactly_scaled(number: f64, scale: u8) -> Option<i64> {
+    let power = 10_i64.pow(scale.into()) as f64;
+    let unscaled = (number * power).round();
+    (unscaled.abs() < 1e15 && unscaled / power == number).then_some(unscaled as i64)
 }
 
 /// The start of a value, for messages.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
+use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::position::PartitionPosition;
 use proptest::prelude::*;
 
@@ -67,6 +68,13 @@ fn csv_row_must_be_whole_and_have_every_column() {
 }
 
 proptest! {
+    #[test]
+    fn float_is_read_as_its_shortest_text(bits in any::<i64>(), shift in 0..64_u32, digits in 0..9, scale in 0..=9_u8) {
+        let number: f64 = format!("{}e-{digits}", i64::wrapping_shr(bits, shift)).parse().unwrap();
+        let domain = NumericDomain::Decimal(scale);
+        prop_assert_eq!(DecodedField::Float(number).number(domain), domain.parse(&number.to_string()));
+    }
+
     #[test]
     fn quoted_csv_cells_read_back(cells in ["[a\",\n é]{0,6}"; 2]) {
         let mut decoder = compile("{ csv: { columns: [a, b] } }", &["a", "b"], "").unwrap();

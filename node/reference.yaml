@@ -168,6 +168,24 @@ tls:
   # Range: a host name. Default: featuregrid. Flag: --tls-name.
   name: featuregrid
 
+schema_registry:
+  # Registry with Confluent's API, for Avro and Protobuf records that have a schema id. Apicurio's URL ends in /apis/ccompat/v7.
+  # All nodes of a cluster must use the same registry. Its first answer for an id is stored in the object store and never changes.
+  # Range: an http:// or https:// URL without a password. Default: not set. Flag: --schema-registry.
+  url: ~
+
+  # User or API key for HTTP basic authentication.
+  # Range: a name; needs schema_registry.password_file. Default: not set.
+  user: ~
+
+  # File with the password or API secret. It is read for each request, so you can replace it at any time.
+  # Range: path of a file. Default: not set.
+  password_file: ~
+
+  # Certificates of the CAs that sign the registry's certificate. Without it, those of the system are used.
+  # Range: path of a PEM file. Default: not set.
+  ca: ~
+
 kafka:
   # Bootstrap servers. If they are not set, the log is a file in node.data, which `featuregrid push` writes.
   # Range: HOST:PORT, several separated by commas. Default: not set. Flag: --brokers.

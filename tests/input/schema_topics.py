@@ -85,7 +85,7 @@ class OrderTopics:
         admin = AdminClient({"bootstrap.servers": kafka.address})
         for created in admin.create_topics([NewTopic(name, 2, 1) for name in formats]).values():
             created.result()
-        self.producer = Producer({"bootstrap.servers": kafka.address, "enable.idempotence": True})
+        self.producer = Producer({"bootstrap.servers": kafka.address, "enable.idempotence": True, "log_level": 2})
         self.random = random.Random(1)
         self.expected = collections.defaultdict(Decimal)
         self.ids = set()

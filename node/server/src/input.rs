@@ -82,6 +82,7 @@ fn detect(path: &Path, expected: &ExpectedRows<'_>) -> anyhow::Result<FileRows> 
         }
         return Ok(FileRows::Parquet(Box::new(ParquetTable::open(file, expected.types)?)));
     }
+    let is_marked = stream.head().starts_with("\u{feff}".as_bytes()) && !expected.plain_lines;
     let extension = path.extension().unwrap_or_default().to_string_lossy().to_lowercase();
     let text = stream.decompressed(&extension)?.into_utf8()?;
     if extension == "parquet" {
@@ -100,7 +101,7 @@ fn detect(path: &Path, expected: &ExpectedRows<'_>) -> anyhow::Result<FileRows> 
             return Ok(FileRows::Csv(Box::new(CsvTable::open(path, text.into_reader(), csv)?)));
         }
     }
-    Ok(FileRows::Json(JsonRows::new(path, text.into_reader(), layout)))
+    Ok(FileRows::Json(JsonRows::new(path, text.into_reader(), layout, is_marked)))
 }
 
 #[cfg(test)]

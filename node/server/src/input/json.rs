@@ -43,6 +43,8 @@ impl JsonLayout {
 /// Yields the first line and the text of each row.
 pub(crate) struct JsonRows {
     pub(crate) layout: JsonLayout,
+    /// Whether the file is uncompressed JSON from which the byte order mark of UTF-8 was removed.
+    pub(crate) is_marked: bool,
     path: PathBuf,
     input: Box<dyn BufRead>,
     /// The line of the next byte.
@@ -53,8 +55,8 @@ pub(crate) struct JsonRows {
 }
 
 impl JsonRows {
-    pub(super) fn new(path: &Path, input: Box<dyn BufRead>, layout: JsonLayout) -> Self {
-        Self { layout, path: path.to_owned(), input, line: 1, start: 1, in_array: false }
+    pub(super) fn new(path: &Path, input: Box<dyn BufRead>, layout: JsonLayout, is_marked: bool) -> Self {
+        Self { layout, is_marked, path: path.to_owned(), input, line: 1, start: 1, in_array: false }
     }
 
     fn next_line(&mut self) -> anyhow::Result<Option<String>> {

@@ -33,10 +33,15 @@ pub(super) fn read(file: &EventFile<'_>, mut rows: JsonRows, sink: &mut EventSin
         RecordFormat::Csv { .. } => !first_members.is_empty(),
         RecordFormat::Json | RecordFormat::Binary(_) => true,
     };
+    // A producer that sends the file line by line sends the mark too, so `reading` determines its effect, as in a topic.
+    let restores_mark = rows.is_marked && rows.layout == JsonLayout::Lines && !is_log;
     for row in [Ok(first)].into_iter().chain(rows) {
         let (line, text) = row?;
         let at = RowLocation::Line(file.path, line);
-        let text = added.extend(&text).unwrap_or(text);
+        let mut text = added.extend(&text).unwrap_or(text);
+        if restores_mark && line == 1 {
+            text.insert(0, '\u{feff}');
+        }
         let record = if is_log {
             log_record(&text, order)
         } else {

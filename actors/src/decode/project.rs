@@ -257,7 +257,7 @@ impl ViewProjector {
                 present |= 1 << at;
                 continue;
             };
-            cells.load(needs, &self.inputs, event).or_else(WrongType::ignore_if_allowed)?;
+            let mut lacks_input = is_ignored(cells.load(needs, &self.inputs, event))?;
             let row = &mut self.row;
             let texts = &mut self.texts;
             let is_good = match &measure.rank {
@@ -278,7 +278,7 @@ impl ViewProjector {
                     ExpressionCell::Null | ExpressionCell::Float(_) | ExpressionCell::Timestamp(_) => None,
                 }),
                 Some((needs, rank)) => {
-                    cells.load(needs, &self.inputs, event).or_else(WrongType::ignore_if_allowed)?;
+                    lacks_input |= is_ignored(cells.load(needs, &self.inputs, event))?;
                     let cells = cells.row(event.ts);
                     let rank = rank.run(&cells, |cell| match cell {
                         ExpressionCell::Number(number) => Some(i64::try_from(number).ok()),
@@ -294,6 +294,8 @@ impl ViewProjector {
                 }
             };
             match is_good {
+                // Only numbers stay bad in an expression; the other types turn into null.
+                None if lacks_input => bad |= 1 << at,
                 None => continue,
                 Some(true) => {}
                 Some(false) => bad |= 1 << at,
@@ -302,6 +304,12 @@ impl ViewProjector {
         }
         Ok((present, bad))
     }
+}
+
+/// Whether an input had the wrong type and its field allows that.
+#[inline]
+fn is_ignored(loaded: Result<(), WrongType>) -> Result<bool, WrongType> {
+    loaded.or_else(WrongType::ignore_if_allowed).map(|()| loaded.is_err())
 }
 
 /// The label stored with a rank: text, or the digits of an integer. `None` for null, `Some(None)` for a bad value.

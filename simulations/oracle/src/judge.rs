@@ -247,6 +247,9 @@ fn row(
                 ReferenceInput::ranked(fields.evaluate_ignoring(rank, ts)?, fields.evaluate_ignoring(value, ts)?)
             }
         };
+        let mut expressions = measure.value.iter().map(|(value, _)| value).chain(&measure.rank);
+        let input =
+            input.or_else(|| expressions.any(|it| fields.evaluate(it, ts).is_err()).then_some(ReferenceInput::Bad));
         measures.extend(input.map(|input| (measure.id, input)));
     }
     Ok(Some(ReferenceKeyedRow { key, row: ReferenceRow { ts, at, id, measures } }))

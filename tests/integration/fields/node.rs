@@ -122,7 +122,8 @@ fn replayed_dead_letter_has_its_key_headers_and_first_append_time() {
     producer.flush(TIMEOUT).unwrap();
     let folder = TestFolder::new();
     let store = folder.at("store");
-    let flags = ["--brokers", brokers(), "--dead-letters", dead.0, "--store", &store];
+    let url = format!("file://{store}");
+    let flags = ["--brokers", brokers(), "--dead-letters", dead.0, "--store", &url];
     let node = OrdersNode::start(&folder, &DEFINITIONS.replace("(2)", "(2), on_error: reject"), &flags);
     let shown = node.first_dead_letter();
     assert_eq!(shown["explanation"], REASON);

@@ -72,8 +72,8 @@ def test_time_of_completeness_advances_without_events(grid: fg.Client, store: Pa
         fg.training_set(grid, store.as_uri(), spine)
     assert refused.value.complete_until and event["ts"] < refused.value.complete_until < now
     with pytest.warns(fg.DataWarning, match="may lack events"):
-        fg.training_set(grid, store.as_uri(), spine, incomplete="allow")
-    assert fg.training_set(grid, store.as_uri(), spine, wait=PATIENCE)[0]["spend_1h"] == 12.5
+        fg.training_set(grid, store.as_uri(), spine, features="user_spend", incomplete="allow")
+    assert fg.training_set(grid, store.as_uri(), spine, features="user_spend", wait=PATIENCE)[0]["spend_1h"] == 12.5
 
 
 def test_command_refuses_tokens_and_counts_times(grid: fg.Client, address: str, store: Path) -> None:

@@ -93,7 +93,7 @@ def test_read_equals_the_command_line(address: str, key: str) -> None:
 
 def test_types_without_values_equal_those_of_the_program(address: str, definitions: Path, tmp_path: Path) -> None:
     rows = tmp_path / "rows.jsonl"
-    rows.write_text(json.dumps({"key": "a", "as_of": 0, "ts": 0}))
+    rows.write_text(json.dumps({"key": "a", "as_of": AS_OF.isoformat(), "ts": AS_OF.isoformat()}))
     output = tmp_path / "output.parquet"
     command("training-set", definitions, "--events", rows, "--spine", rows, "--known=as-happened", "-o", output)
     schema = pq.read_schema(output)

@@ -46,7 +46,7 @@ def test_pandas_index_and_categories_are_preserved() -> None:
 
 
 def test_view_with_a_null_key_has_no_status() -> None:
-    spine = pd.DataFrame({"user_id": [None, 1001], "merchant_id": "m", "as_of": NOON})
+    spine = pd.DataFrame({"user_id": [None, 1001], "merchant_id": EVENTS[0]["merchant_id"], "as_of": NOON})
     result = fg.evaluate(DEFINITIONS, EVENTS, spine, features="fraud_v1")
     assert result["spend_1h__status"].tolist() == [pd.NA, "PRESENT"]
 
@@ -84,13 +84,14 @@ def test_every_source_needs_events(tmp_path: Path) -> None:
     with pytest.raises(fg.ProgramFailed, match="logins.jsonl"):
         fg.evaluate(DEFINITIONS, events, SPINE)
     logins.write_text('{"user": {"id": 1001}, "ts": "2024-01-01T11:59:00Z"}\n{"ts": "never"}\n')
-    with pytest.warns(fg.DataWarning, match="1 are invalid"):
+    with pytest.warns(fg.DataWarning, match="logins.jsonl:2: event_timestamp"):
         row = fg.evaluate(DEFINITIONS, events, SPINE, prefix="f_")[2]
     assert (row["f_user_spend__count_1h"], row["f_user_logins__count_1h"]) == (2, 1)
 
 
 def test_flags_use_the_names_of_the_result() -> None:
-    row = evaluate(SPINE, [EVENTS[0] | {"amount": float("inf")}], prefix="f_")[2]
+    with pytest.warns(fg.DataWarning, match="^events-payments, row 0: amount"):
+        row = evaluate(SPINE, [EVENTS[0] | {"amount": float("inf")}], prefix="f_")[2]
     assert json.loads(row["f_flags"])["f_spend_1h"] == ["inexact_input"]
 
 

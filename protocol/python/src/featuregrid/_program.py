@@ -11,6 +11,7 @@ from importlib import metadata
 from typing import Any
 
 from ._diagnostics import log, warn
+from ._scratch import without_scratch_paths
 from ._times import from_micros, to_micros
 from .errors import IncompleteHistory, ProgramFailed, ProgramNotFound
 
@@ -54,7 +55,8 @@ def run_program(command: str, *arguments: str, on_line: Callable[[str], None] | 
 
 
 def _incomplete_history(error: dict[str, Any]) -> IncompleteHistory:
-    message = error["message"].replace("--wait 10m", "wait=600").replace("--incomplete allow", 'incomplete="allow"')
+    message = without_scratch_paths(error["message"])
+    message = message.replace("--wait 10m", "wait=600").replace("--incomplete allow", 'incomplete="allow"')
     until = error["complete_until"] and from_micros(to_micros(error["complete_until"], "complete_until"))
     return IncompleteHistory(message, error["rows"], until)
 
@@ -75,7 +77,7 @@ def _execute(*command: str, on_line: Callable[[str], None] | None = None) -> sub
                         on_line(line)
                     if not line.startswith('{"progress"'):
                         log.info("%s", line.rstrip())
-                        messages.append(line)
+                        messages.append(without_scratch_paths(line))
                 process.wait()
             finally:
                 # After an interrupt, the program must have ended before its folder is removed.

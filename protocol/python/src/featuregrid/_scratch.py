@@ -1,6 +1,7 @@
 """Private folders for the files of the program. Those of a killed process are removed by the next one."""
 
 import os
+import re
 import shutil
 import tempfile
 from collections.abc import Iterator
@@ -21,6 +22,11 @@ def scratch_folder() -> Iterator[Path]:
             yield folder
         finally:
             shutil.rmtree(folder, ignore_errors=True)
+
+
+def without_scratch_paths(message: str) -> str:
+    """Shortens the files of frames to their names, such as `spine`. They are gone when the message is read."""
+    return re.sub(rf"/\S*{re.escape(_SUFFIX)}/([\w-]+)\.\w+", r"\1", message)
 
 
 def _remove_abandoned() -> None:

@@ -18,7 +18,8 @@ def late_and_replayed(servers, kafka, *flags):
     replayed = [record for record in topic.records() if "featuregrid-admit" in dict(record.headers() or [])]
     for record in replayed:
         original = late[record.key()]
-        assert (record.value(), record.timestamp(), record.headers()[:-1]) == (original.value(), original.timestamp(), original.headers())
+        headers = [header for header in record.headers() if not header[0].startswith("featuregrid")]
+        assert (record.value(), record.timestamp(), headers) == (original.value(), original.timestamp(), original.headers())
     return {
         "replayed": len(replayed),
         "partitions": len({record.partition() for record in replayed}),

@@ -1,6 +1,8 @@
 //! Follows keys, headers and reasons through a node: on the embedded log, and on Kafka with dead letters and history.
 
-use std::time::Duration;
+#![expect(clippy::disallowed_methods, reason = "real processes run in real time")]
+
+use std::time::{Duration, Instant};
 
 use featuregrid_protocol::time::{Span, Timestamp};
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
@@ -123,7 +125,7 @@ fn replayed_dead_letter_has_its_key_headers_and_first_append_time() {
     let folder = TestFolder::new();
     let store = folder.at("store");
     let url = format!("file://{store}");
-    let flags = ["--brokers", brokers(), "--dead-letters", dead.0, "--store", &url];
+    let flags = ["--brokers", brokers(), "--dead-letters", dead.0, "--store", &url, "--history-every", "1s"];
     let node = OrdersNode::start(&folder, &DEFINITIONS.replace("(2)", "(2), on_error: reject"), &flags);
     let shown = node.first_dead_letter();
     assert_eq!(shown["explanation"], REASON);
@@ -139,6 +141,11 @@ fn replayed_dead_letter_has_its_key_headers_and_first_append_time() {
     let read = node.run(&["get", "spend", "user=7", "--as-of", &as_of]).report();
     assert_eq!(read["features"], json!({"orders": 1, "spend": 12.5, "tenant": "acme"}));
 
+    let started = Instant::now();
+    while node.run(&["status"]).report()["history"]["lag"] != 0 {
+        assert!(started.elapsed() < 5 * TIMEOUT, "the event history is not written");
+        std::thread::sleep(Duration::from_millis(200));
+    }
     assert_eq!(node.process.terminate(), Some(0));
     let spine = folder.write("spine.jsonl", &json!({"user": 7, "as_of": as_of}).to_string());
     let history = format!("{store}/history");

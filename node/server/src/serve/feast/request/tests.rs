@@ -2,6 +2,7 @@
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_protocol::definition::compile;
 use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::key;
 use featuregrid_protocol::request::TypedRequestValue;
 
 use super::*;

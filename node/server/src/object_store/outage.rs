@@ -1,13 +1,15 @@
 //! Reports an object store whose requests keep failing as an obstacle.
 
+use std::time::{Duration, Instant};
+
 use featuregrid_actors::ports::{GetOutcome, ListOutcome, PutOutcome, StoreReply};
 use parking_lot::Mutex;
 
 use super::object::ObjectStore;
 use crate::telemetry::obstacles::{ObstacleCause, ObstacleReporter};
 
-/// Single failures are normal, and are retried unnoticed.
-const FAILURES_IN_A_ROW: u32 = 4;
+/// Shorter series of failures are normal, such as those of concurrent writers, and are retried unnoticed.
+const OUTAGE_AFTER: Duration = Duration::from_secs(3);
 
 /// Reads and writes count separately: a full disk or a missing permission fails only one kind.
 #[derive(Debug, Default)]
@@ -18,7 +20,7 @@ pub(super) struct OutageDetector {
 
 #[derive(Debug, Default)]
 struct FailureStreak {
-    length: u32,
+    since: Option<Instant>,
     obstacle: Option<ObstacleReporter>,
 }
 
@@ -33,8 +35,8 @@ impl OutageDetector {
             StoreReply::Delete { .. } => return,
         };
         let mut streak = streak.lock();
-        streak.length = if has_failed { streak.length.saturating_add(1) } else { 0 };
-        if streak.length >= FAILURES_IN_A_ROW {
+        streak.since = has_failed.then(|| streak.since.unwrap_or_else(Instant::now));
+        if streak.since.is_some_and(|since| since.elapsed() >= OUTAGE_AFTER) {
             let why = store.last_failure().unwrap_or_else(|| "see the log".to_owned());
             streak.obstacle.get_or_insert_with(|| ObstacleReporter::new(ObstacleCause::Store)).report(
                 format!("the object store {}, which cannot be {verb}: {why}", store.location()),

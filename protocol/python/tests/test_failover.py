@@ -165,7 +165,7 @@ def test_token_without_tls_is_refused_beyond_loopback(nodes: Nodes, monkeypatch:
 
 def test_read_skips_a_node_of_the_first_release(nodes: Nodes) -> None:
     nodes[0].code = StatusCode.INVALID_ARGUMENT
-    nodes[0].details = "feature views are missing; name them, or a feature service"
+    nodes[0].details = "name the feature views, or a feature service"
     assert read(connect(nodes)) == 7
     with pytest.raises(fg.UnsupportedNode, match="upgrade"):
         read(connect(nodes[:1]))

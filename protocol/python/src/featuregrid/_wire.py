@@ -60,7 +60,7 @@ _ERRORS: dict[StatusCode, type[errors.Error]] = {
 
 
 def error_of(address: str, code: StatusCode, details: str) -> errors.Error:
-    # A node without `Describe` also ignores the field `features`, which every read has, and refuses with these words.
-    if code == StatusCode.UNIMPLEMENTED or details.startswith("feature views are missing"):
+    # A node of the first release ignores the field `features`, which every read has, and refuses with these words.
+    if code == StatusCode.UNIMPLEMENTED or details == "name the feature views, or a feature service":
         return errors.UnsupportedNode(f"{address}: {details or 'unknown method'} (upgrade it to the package's release)")
     return _ERRORS.get(code, errors.Error)(f"{address}: {details}")

@@ -81,7 +81,7 @@ fn each_row_counts_exactly_in_serving_and_training() {
     let started = Instant::now();
     while run(&["status", "-o", "json"]).report()["history"]["lag"] != 0 {
         assert!(started.elapsed() < Duration::from_secs(300), "the event history is not written");
-        std::thread::sleep(Duration::from_millis(200));
+        std::thread::park_timeout(Duration::from_millis(200));
     }
     let training = [
         "training-set",

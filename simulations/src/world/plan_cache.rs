@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::plan::WorkloadPlan;
 
-const TEXTS: &[&str] = &[
+pub const TEXTS: &[&str] = &[
     include_str!("../definitions/0.yaml"),
     include_str!("../definitions/1.yaml"),
     include_str!("../definitions/2.yaml"),

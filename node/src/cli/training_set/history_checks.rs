@@ -94,7 +94,7 @@ impl HistoryCheckArguments {
             if pause == PAUSE_MIN {
                 eprintln!("waiting, because {incomplete}");
             }
-            std::thread::sleep(pause.min(left));
+            std::thread::park_timeout(pause.min(left));
             pause = (pause * 2).min(PAUSE_MAX);
         }
     }

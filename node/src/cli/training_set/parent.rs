@@ -58,7 +58,7 @@ fn print_progress(progress: &Weak<TrainingProgress>) {
     };
     // One write for a line, so that the end of the process does not cut it.
     while progress.upgrade().is_some_and(|progress| std::io::stderr().write_all(line(progress).as_bytes()).is_ok()) {
-        std::thread::sleep(PROGRESS_INTERVAL);
+        std::thread::park_timeout(PROGRESS_INTERVAL);
     }
 }
 

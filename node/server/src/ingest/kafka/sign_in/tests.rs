@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use aws_credential_types::Credentials;
 use axum::http::{HeaderMap, StatusCode};
 use featuregrid_protocol::time::{Span, Timestamp};
-use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::sync::mpsc::{Receiver, channel};
 
 use super::*;
 
@@ -21,10 +21,11 @@ async fn fetch(own: &str) -> Result<BearerToken, String> {
 }
 
 /// The settings that name the issuer, and authorization and body of each request to it.
-async fn issuer(status: StatusCode, reply: &'static str) -> (String, UnboundedReceiver<String>) {
-    let (sender, requests) = unbounded_channel();
+async fn issuer(status: StatusCode, reply: &'static str) -> (String, Receiver<String>) {
+    let (sender, requests) = channel(16);
     let answer = move |headers: HeaderMap, body: String| async move {
-        let _ = sender.send(format!("{} {body}", headers.get("authorization").map_or("-", |it| it.to_str().unwrap())));
+        let _ =
+            sender.try_send(format!("{} {body}", headers.get("authorization").map_or("-", |it| it.to_str().unwrap())));
         (status, reply)
     };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -175,15 +175,15 @@ schema_registry:
   url: ~
 
   # User or API key for HTTP basic authentication.
-  # Range: a name; needs schema_registry.password_file. Default: not set.
+  # Range: a name; needs schema_registry.password_file. Default: not set. Flag: --schema-registry-user.
   user: ~
 
   # File with the password or API secret. It is read for each request, so you can replace it at any time.
-  # Range: path of a file. Default: not set.
+  # Range: path of a file. Default: not set. Flag: --schema-registry-password-file.
   password_file: ~
 
   # Certificates of the CAs that sign the registry's certificate. Without it, those of the system are used.
-  # Range: path of a PEM file. Default: not set.
+  # Range: path of a PEM file. Default: not set. Flag: --schema-registry-ca.
   ca: ~
 
 kafka:

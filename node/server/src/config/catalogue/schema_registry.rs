@@ -24,7 +24,12 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         default: None,
         meaning: "User or API key for HTTP basic authentication.",
         range: "a name; needs schema_registry.password_file",
-        flag: None,
+        flag: Some(SettingFlag {
+            name: "--schema-registry-user",
+            value_name: "NAME",
+            group: FlagGroup::Ingest,
+            help: "User or API key of the schema registry",
+        }),
     },
     SettingSpec {
         name: "schema_registry.password_file",
@@ -32,7 +37,12 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         default: None,
         meaning: "File with the password or API secret. It is read for each request, so you can replace it at any time.",
         range: "path of a file",
-        flag: None,
+        flag: Some(SettingFlag {
+            name: "--schema-registry-password-file",
+            value_name: "FILE",
+            group: FlagGroup::Ingest,
+            help: "File with the password of that user",
+        }),
     },
     SettingSpec {
         name: "schema_registry.ca",
@@ -40,6 +50,11 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         default: None,
         meaning: "Certificates of the CAs that sign the registry's certificate. Without it, those of the system are used.",
         range: "path of a PEM file",
-        flag: None,
+        flag: Some(SettingFlag {
+            name: "--schema-registry-ca",
+            value_name: "FILE",
+            group: FlagGroup::Ingest,
+            help: "CA certificates of the schema registry",
+        }),
     },
 ];

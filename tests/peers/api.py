@@ -119,7 +119,7 @@ def check_grpc_errors(address: str) -> None:
         ("4,097 entities", read(["u1"] * 4097), "INVALID_ARGUMENT"),
         ("unknown key of 1,024 bytes", read(["u" * 1024]), "OK"),
         ("key of 1,025 bytes", read(["u" * 1025]), "INVALID_ARGUMENT"),
-        ("more than 4 MiB", read(["u" * 1024] * 4096), "OUT_OF_RANGE"),
+        ("more than 16 MiB", read(["u" * 4096] * 4096), "OUT_OF_RANGE"),
         ("unknown view", read(["u1"], "unknown"), "NOT_FOUND"),
         ("token beyond the log", read(["u1"], at_least=pb.Token(offsets={0: 1000})), "DEADLINE_EXCEEDED"),
         ("unknown source", pb.PushRequest(source="unknown", payload=b"{}"), "NOT_FOUND"),

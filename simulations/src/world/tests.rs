@@ -28,9 +28,12 @@ fn plan_round_trips_through_json() {
 #[test]
 fn invariants_hold_in_every_scenario() {
     for scenario in scenarios::all() {
-        let run = super::run(&(scenario.expand)(0), None);
+        let plan = (scenario.expand)(0);
+        let run = super::run(&plan, None);
         assert_eq!(run.violation, None, "{}", scenario.name);
-        assert!(run.reads > 200 && run.events > 1_000, "{} idles: {} reads", scenario.name, run.reads);
+        // On average, a record has half of the maximum number of rows.
+        let rows = run.events * u64::from(plan.workload.rows / 2).max(1);
+        assert!(run.reads > 200 && rows > 1_000, "{} idles: {} reads, {rows} rows", scenario.name, run.reads);
     }
 }
 

@@ -298,7 +298,7 @@ fn compiled_expressions_match_reference() {
     }
     println!("refused {refused}\noperations {drawn:#?}\nanswers {answers:#?}");
     assert!(refused < EXPRESSIONS / 3, "{refused} of {EXPRESSIONS} were refused");
-    assert_eq!(drawn.len(), 38, "every operation was drawn: {drawn:?}");
+    assert_eq!(drawn.len(), 39, "every operation was drawn: {drawn:?}");
     assert!(drawn.values().all(|times| *times > 20), "{drawn:?}");
     assert!(answers.len() == 7 && answers.values().all(|times| *times > 300), "{answers:?}");
 }

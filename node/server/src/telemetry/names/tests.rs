@@ -6,8 +6,9 @@ use super::*;
 
 const PAGE: &str = include_str!("../../../../METRICS.md");
 /// The allowed label names, all of bounded cardinality.
-const LABELS: [&str; 17] = [
+const LABELS: [&str; 19] = [
     "source",
+    "field",
     "outcome",
     "reason",
     "action",
@@ -24,6 +25,7 @@ const LABELS: [&str; 17] = [
     "class",
     "kind",
     "reader",
+    "client",
 ];
 
 fn table() -> String {

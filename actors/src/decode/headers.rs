@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use featuregrid_protocol::ids::Offset;
+
 /// A header of a record: its name, and its value if it has one.
 pub type RecordHeader = (String, Option<Vec<u8>>);
 
@@ -27,6 +29,9 @@ impl<'a> RecordHeaders<'a> {
     /// The log timestamp that a replayed dead letter had at first, in RFC 3339. A topic with `LogAppendTime` replaces
     /// the timestamp itself.
     pub const FIRST_TIMESTAMP: &'static str = "featuregrid-timestamp";
+    /// The offset at which the views rejected a replayed dead letter. Unlike other dead letters, that record is in the
+    /// event history, so a training set with corrected definitions would count both.
+    pub const REJECTED_OFFSET: &'static str = "featuregrid-rejected-offset";
 
     #[must_use]
     pub fn new(headers: &'a dyn LazyHeaders) -> Self {
@@ -50,6 +55,12 @@ impl<'a> RecordHeaders<'a> {
             }
         });
         last
+    }
+
+    /// The value of [`Self::REJECTED_OFFSET`].
+    #[must_use]
+    pub fn rejected_offset(self) -> Option<Offset> {
+        str::from_utf8(self.last(Self::REJECTED_OFFSET)?).ok()?.parse().ok()
     }
 
     #[must_use]

@@ -78,6 +78,9 @@ struct HistoryPartition {
     interpreter: RecordDecoder,
     checkpoints: VisibilityCheckpoints,
     known_for: Span,
+    first_offset: Option<Offset>,
+    /// The offsets in the current chunk, ascending, of replayed records whose original was read too.
+    repeated: Vec<Offset>,
 }
 
 /// The queries of a training set and the rows needed to evaluate them.
@@ -177,6 +180,12 @@ impl TrainingHistory {
         record: &RawRecord<'_>,
         applied_at: Option<Timestamp>,
     ) -> Result<RecordOutcome, TrainingHistoryError> {
+        if let Some(original) = record.headers.rejected_offset()
+            && let Some(state) = self.partitions.get_mut(&partition)
+            && state.first_offset.is_some_and(|first| first <= original)
+        {
+            state.repeated.push(record.offset);
+        }
         let record = RawRecord { admit: record.admit || self.order == EventOrder::Time, ..*record };
         self.read(partition, record.offset, applied_at, |interpreter| interpreter.record(&record))
     }
@@ -227,6 +236,7 @@ impl TrainingHistory {
                 before: unordered.before,
             }
         })?;
+        partition.first_offset.get_or_insert(offset);
         let outcome = read(&mut partition.interpreter);
         if partition.interpreter.is_full() {
             self.flush(id)?;
@@ -239,6 +249,8 @@ impl TrainingHistory {
         let source = plan.source(id.source()).ok_or(TrainingHistoryError::UnknownSource(id))?;
         let partition = HistoryPartition {
             known_for: SourcePlan::id_retention(source),
+            first_offset: None,
+            repeated: Vec::new(),
             interpreter: RecordDecoder::new(Arc::clone(plan), id, PartitionPosition::start(0)),
             checkpoints: VisibilityCheckpoints::new(self.queries.offsets(id), Arc::clone(&self.visibility_times)),
         };
@@ -250,6 +262,7 @@ impl TrainingHistory {
     fn flush(&mut self, id: PartitionId) -> Result<(), TrainingHistoryError> {
         let Some(partition) = self.partitions.get_mut(&id) else { return Ok(()) };
         let Some(chunk) = partition.interpreter.cut() else { return Ok(()) };
+        let repeated = std::mem::take(&mut partition.repeated);
         self.queries.find_all(&chunk.rows, &mut self.found);
         for row in chunk.rows.iter().take(self.queries.plan.views.len()) {
             self.sample_keys.entry(row.head.view).or_insert_with(|| row.key.to_vec());
@@ -260,6 +273,7 @@ impl TrainingHistory {
             }
             let view = self.queries.plan.views[usize::from(row.head.view)].id;
             let occurrence = match self.order {
+                _ if repeated.binary_search(&row.head.place.offset()).is_ok() => IdOccurrence::Duplicate,
                 EventOrder::Arrival if self.known.admit(id, view, &row, partition.known_for) => IdOccurrence::First,
                 EventOrder::Arrival => IdOccurrence::Duplicate,
                 EventOrder::Time => {

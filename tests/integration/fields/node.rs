@@ -150,7 +150,7 @@ fn replayed_dead_letter_has_its_key_headers_and_first_append_time() {
     let spine = folder.write("spine.jsonl", &json!({"user": 7, "as_of": as_of}).to_string());
     let history = format!("{store}/history");
     let row = FinishedCommand::of(&["eval", &fixed, "--events", &history, "--spine", &spine]).report();
-    assert_eq!(row["features"]["tenant"], "acme");
+    assert_eq!(row["features"], read["features"], "the rejected record and its replay count once");
 }
 
 fn first_header(topic: &TestTopic, name: &str) -> String {

@@ -6,6 +6,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::value::Value;
 
 use super::*;
+use crate::decode::RecordHeaders;
 use crate::shard::ViewReading;
 use crate::training::VisibilityCutoff;
 
@@ -110,4 +111,24 @@ fn invalid_input_and_exceeded_budget_are_rejected() {
         event(&mut small, "u1", offset, None).unwrap();
     }
     assert_eq!(small.evaluate(|_, _: ViewReading| {}), Err(TrainingHistoryError::TooLarge { budget }));
+}
+
+#[test]
+fn replay_of_a_rejected_record_counts_only_without_its_original() {
+    // The record at offset 5 was replayed, rejected again and replayed again.
+    let log = [(5, None), (8, Some("5")), (9, Some("8"))];
+    for first in 0..log.len() {
+        let mut history = history_with_queries(TrainingMode::AsKnown, &[VisibilityCutoff::At(Timestamp(0))]);
+        for &(offset, original) in &log[first..] {
+            let headers = vec![(RecordHeaders::REJECTED_OFFSET.to_owned(), original.map(Vec::<u8>::from))];
+            let record = RawRecord {
+                offset,
+                payload: Some(br#"{"user_id":"u1","ts":0}"#),
+                headers: RecordHeaders::new(&headers),
+                ..RawRecord::default()
+            };
+            history.record(P0, &record, Some(Timestamp(0))).unwrap();
+        }
+        assert_eq!(counts(history), [Value::Int(1)], "from record {first}");
+    }
 }

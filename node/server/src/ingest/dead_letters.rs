@@ -8,7 +8,7 @@ pub mod writer;
 
 use std::borrow::Cow;
 
-use featuregrid_actors::decode::RecordHeaders;
+use featuregrid_actors::decode::{DeadReason, RecordHeaders};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::time::Timestamp;
@@ -49,10 +49,9 @@ impl DeadLetter {
     pub fn into_replay(mut self, now: Timestamp, level: FormatLevel) -> NewRecord {
         // Without a timestamp it could be rejected again.
         let timestamp = if self.timestamp == Timestamp::MAX { now } else { self.timestamp };
-        let first = RecordHeaders::FIRST_TIMESTAMP;
-        // At level 1 no field reads this header, and the embedded log must stay without headers.
-        if level >= FormatLevel::TWO && self.headers.iter().all(|(name, _)| name != first) {
-            self.headers.push((first.to_owned(), Some(timestamp.to_string().into_bytes())));
+        // At level 1 the embedded log must stay without headers.
+        if level >= FormatLevel::TWO {
+            self.add_replay_headers(timestamp);
         }
         NewRecord {
             source: self.partition.source(),
@@ -62,6 +61,17 @@ impl DeadLetter {
             timestamp,
             admit: true,
             payload: self.payload,
+        }
+    }
+
+    fn add_replay_headers(&mut self, timestamp: Timestamp) {
+        let header = |name: &str, value: String| (name.to_owned(), Some(value.into_bytes()));
+        if self.headers.iter().all(|(name, _)| name != RecordHeaders::FIRST_TIMESTAMP) {
+            self.headers.push(header(RecordHeaders::FIRST_TIMESTAMP, timestamp.to_string()));
+        }
+        if self.reason == DeadReason::Rejected.name() {
+            self.headers.retain(|(name, _)| name != RecordHeaders::REJECTED_OFFSET);
+            self.headers.push(header(RecordHeaders::REJECTED_OFFSET, self.offset.to_string()));
         }
     }
 }

@@ -2,9 +2,11 @@
 
 import argparse
 import asyncio
+import contextlib
 import itertools
 import os
 import signal
+import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -36,6 +38,11 @@ def disturb(nodes, end):
             node.process.send_signal(signal.SIGSTOP)
             time.sleep(FAULT_SECONDS)
             node.process.send_signal(signal.SIGCONT)
+            # If the others have fenced its lease meanwhile, the node ends, and a supervisor restarts it.
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                node.process.wait(timeout=5)
+                assert "the lease is lost" in node.log()[-2000:], node.log()[-2000:]
+                node.start()
         node.ready()
 
 

@@ -163,6 +163,13 @@ def test_token_without_tls_is_refused_beyond_loopback(nodes: Nodes, monkeypatch:
         connect(nodes, token="secret")
 
 
+def test_http_port_is_not_mistaken_for_an_old_node(nodes: Nodes) -> None:
+    nodes[0].code = StatusCode.UNIMPLEMENTED
+    nodes[0].details = "Received http2 header with status: 404"
+    with pytest.raises(fg.Unavailable, match="serves HTTP, not gRPC"):
+        read(connect(nodes[:1]))
+
+
 def test_read_skips_a_node_of_the_first_release(nodes: Nodes) -> None:
     nodes[0].code = StatusCode.INVALID_ARGUMENT
     nodes[0].details = "name the feature views, or a feature service"

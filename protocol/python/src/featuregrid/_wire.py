@@ -60,6 +60,9 @@ _ERRORS: dict[StatusCode, type[errors.Error]] = {
 
 
 def error_of(address: str, code: StatusCode, details: str) -> errors.Error:
+    # grpcio reports the answer of a plain HTTP server as an unimplemented method.
+    if code == StatusCode.UNIMPLEMENTED and "status: 404" in details:
+        return errors.Unavailable(f"{address}: this port serves HTTP, not gRPC; use the client port (default: 7450)")
     # A node of the first release ignores the field `features`, which every read has, and refuses with these words.
     if code == StatusCode.UNIMPLEMENTED or details == "name the feature views, or a feature service":
         return errors.UnsupportedNode(f"{address}: {details or 'unknown method'} (upgrade it to the package's release)")

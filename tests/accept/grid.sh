@@ -8,75 +8,17 @@
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/checks"
 
-cores=$(nproc)
-RATE=${RATE:-$((cores < 16 ? cores * 250 : 20000))}
-READS=${READS:-$((cores < 16 ? cores * 25 : 2000))}
-LIVE_RATE=${LIVE_RATE:-20000}
-LIVE_READS=${LIVE_READS:-2000}
-SECONDS_EACH=${SECONDS_EACH:-60}
 FROZEN=${FROZEN:-60}
 CUT=${CUT:-30}
 SEEDS=${SEEDS:-2000}
 
+program --features plants
+. tests/accept/cluster
 printf '%s cores: %s events and %s reads a second in step 1, then %s and %s\n' "$cores" "$LIVE_RATE" "$LIVE_READS" "$RATE" "$READS"
-cargo build --release --features plants
-fg=$PWD/target/release/featuregrid
-tests/kafka/broker start "$work/kafka" > "$work/broker.txt"
-brokers=$(tail -n 1 "$work/broker.txt")
-"$fg" produce payments --brokers "$brokers" --create 4 --count 100000
-tests/s3/server start "$work/s3" > "$work/s3.txt"
-. "$work/s3/environment" # AWS_ENDPOINT_URL, AWS_REGION, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, BUCKET
-export FEATUREGRID_GOSSIP__KEYS
-FEATUREGRID_GOSSIP__KEYS=$(head -c 32 /dev/urandom | base64)
-
-definitions=tests/accept/fraud.yaml
-declare -A node_pid
-# The client and gossip addresses of node N, with or without network namespaces (tests/net).
-machines=
-client_address() { [ -z "$machines" ] && echo "127.0.0.1:746$1" || echo "10.77.$1.2:7460"; }
-gossip_address() { [ -z "$machines" ] && echo "127.0.0.1:747$1" || echo "10.77.$1.2:7470"; }
-# node N [FLAG...]: starts node N.
-node() {
-  local n=$1; shift
-  ${machines:+tests/net run "$n"} "$fg" serve --definitions "$definitions" --brokers "$brokers" --store "s3://$BUCKET/$grid" \
-    --data "$work/$grid-$n" --name "node-$n" --listen "$(client_address "$n")" --gossip "$(gossip_address "$n")" --seeds "$(gossip_address 1),$(gossip_address 2),$(gossip_address 3)" \
-    --ranges 64 --snapshot-interval 20s --feast off --metrics off "$@" >> "$work/node-$n.txt" 2>&1 & node_pid[$n]=$!; pids+=($!)
-}
-# owned N: how many ranges node N owns.
-owned() { "$fg" members --address "$(client_address "$1")" -o json | python3 -c 'import json,sys; print(next(m["ranges"] for m in map(json.loads, sys.stdin) if m["self"]))'; }
-end_node() { kill "${node_pid[$1]}"; wait "${node_pid[$1]}" || true; }
-# begin GRID [FLAG...]: starts a new cluster of three nodes.
-begin() { grid=$1; shift; rm -f "$work"/node-*.txt; for n in 1 2 3; do node "$n" "$@"; done; "$fg" members --address "$(client_address 1)" --wait-for 3 --wait 60s || { tail -n 3 "$work"/node-*.txt >&2; fail "the cluster did not reach three nodes"; }; }
-end() { for n in "${!node_pid[@]}"; do kill -9 "${node_pid[$n]}" 2>/dev/null || true; done; wait "${node_pid[@]}" 2>/dev/null || true; node_pid=(); }
-# load SECONDS [FLAG...]: open-loop events and reads; every reply is compared with the reference implementation.
-load() {
-  local seconds=$1; shift
-  "$fg" load payments --brokers "$brokers" --addresses "$(client_address 1),$(client_address 2),$(client_address 3)" \
-    --events "$RATE/s" --reads "$READS/s" --for "${seconds}s" --deadline 250ms --verify --report json "$@"
-}
 
 step "1. a fourth node joins, the first is drained, a range moves, all are restarted in turn"
-reshard() {
-  # A separate topic, so that later clusters need not read these events.
-  definitions=$work/live.yaml
-  sed "s/topic: payments/topic: live-$1/" tests/accept/fraud.yaml > "$definitions"
-  "$fg" produce payments --brokers "$brokers" --topic "live-$1" --create 4 --count 100000
-  begin "live-$1"
-  RATE=$LIVE_RATE READS=$LIVE_READS load "$SECONDS_EACH" --entities 1 > "$work/live.json" & loading=$!; pids+=($!)
-  sleep $((SECONDS_EACH / 6)); node 4
-  sleep $((SECONDS_EACH / 6)); "$fg" drain node-1 --wait 60s --address 127.0.0.1:7462
-  range=$("$fg" ranges --address 127.0.0.1:7462 -o json | python3 -c 'import json,sys; print(next(r["range"] for r in map(json.loads, sys.stdin) if r["owner"] == "node-2"))')
-  "$fg" move "$range" node-3 --wait 30s --address 127.0.0.1:7462
-  for n in 2 3 4; do kill "${node_pid[$n]}"; wait "${node_pid[$n]}" || true; node "$n"; "$fg" members --address "127.0.0.1:746$n" --wait-for 3 --wait 60s; done
-  wait "$loading" || true
-  end
-}
 measure "$work/live.json" reshard
-definitions=tests/accept/fraud.yaml
-# The longest staleness of a range, and the longest time without an owner, as logged by the transfer sources.
-paused=$(sed -n 's/.*the range has moved.*paused_ms\W*\([0-9]*\).*/\1/p' "$work"/node-*.txt | sort -n | tail -n 1)
-ask '"failed=%(failed)d owner_changes=%(owner_changes)d differing=%(differing)d fold_pause_ms=%(staleness_ms)d output_pause_ms='"${paused:?no range has moved}"'" % it' "$work/live.json"
-[ "$(ask 'it["failed"] == 0 and it["owner_changes"] > 0 and it["differing"] == 0' "$work/live.json")" = True ] || fail "resharding: failed reads, wrong values or no owner change"
+expect 'failed == 0 and owner_changes > 0 and differing == 0' pauses
 
 step "2. kill -9 of an owner, with two replicas and with one"
 lose() {

@@ -2,10 +2,11 @@
 //! and sends a hedged request if it is slow.
 //!
 //! - `routes`: the order in which nodes are tried, from members and ranges that are refreshed every second.
-//! - `budget`: limits the share of hedged requests.
+//! - [`hedged`]: tries them; `budget` limits the share of hedged requests.
 //! - [`UnresponsiveNodes`]: tracks unresponsive nodes, which are tried last.
 
 mod budget;
+mod hedging;
 mod unresponsive_nodes;
 mod routes;
 
@@ -16,11 +17,11 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::task::JoinSet;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
 use self::budget::HedgingBudget;
+pub use self::hedging::{HEDGE_AFTER, RetryCause, hedged};
 use self::routes::RoutingTable;
 pub use self::unresponsive_nodes::UnresponsiveNodes;
 use crate::wire::v1::admin_client::AdminClient;
@@ -46,7 +47,7 @@ pub struct ClientTimeouts {
 impl Default for ClientTimeouts {
     /// Suitable for a model that serves interactive requests.
     fn default() -> Self {
-        Self { deadline: Duration::from_millis(250), hedge_after: Duration::from_millis(50) }
+        Self { deadline: Duration::from_millis(250), hedge_after: HEDGE_AFTER }
     }
 }
 
@@ -175,51 +176,39 @@ impl ClientState {
     async fn send(&self, mut order: Vec<String>, request: GetFeaturesRequest) -> Result<GetFeaturesResponse, Status> {
         self.budget.lock().earn();
         self.unresponsive_nodes().order(&mut order);
-        let mut in_flight = JoinSet::new();
-        let mut left = order.into_iter();
-        let mut last_error = Status::unavailable("no node of the cluster answers; run `featuregrid members`");
-        let mut next = left.next();
-        let mut latest = (String::new(), 0);
-        loop {
-            if let Some(address) = next.take() {
-                let channel = self.channel(&address)?;
-                let mut request = Request::new(request.clone());
-                request.set_timeout(self.timeouts.deadline);
-                latest = (address.clone(), self.unresponsive_nodes().replies(&address));
-                in_flight.spawn(async move {
-                    let mut client = FeatureGridClient::new(channel).max_decoding_message_size(REPLY_BYTES_MAX);
-                    (address, client.get_features(request).await)
-                });
+        let last_error = Mutex::new(None);
+        let send = |address| async {
+            match self.send_to(address, request.clone()).await {
+                Err(status) if is_retryable(&status) => {
+                    *last_error.lock() = Some(status);
+                    None
+                }
+                result => Some(result),
             }
-            let is_first = in_flight.len() == 1 && left.len() > 0;
-            let wait = if is_first { self.timeouts.hedge_after } else { self.timeouts.deadline };
-            #[expect(clippy::disallowed_methods, reason = "the client does I/O: it waits for replies")]
-            match tokio::time::timeout(wait, in_flight.join_next()).await {
-                Ok(Some(Ok((address, Ok(reply))))) => {
-                    self.unresponsive_nodes().record_reply(&address);
-                    return Ok(reply.into_inner());
-                }
-                Ok(Some(Ok((_, Err(status))))) if !is_retryable(&status) => return Err(status),
-                Ok(Some(answer)) => {
-                    last_error = match answer {
-                        Ok((_, answer)) => answer.err().unwrap_or(last_error),
-                        Err(error) => Status::internal(error.to_string()),
-                    };
-                    if in_flight.is_empty() {
-                        next = left.next();
-                        self.count(|stats| stats.failovers += u64::from(next.is_some()));
-                    }
-                }
-                Ok(None) => return Err(last_error),
-                Err(_) => {
-                    let (address, replies) = &latest;
-                    self.unresponsive_nodes().record_timeout(address, *replies);
-                    let may = is_first && self.budget.lock().spend();
-                    next = if may { left.next() } else { None };
-                    self.count(|stats| stats.hedged += u64::from(may));
-                }
-            }
+        };
+        let result =
+            hedged(order, &self.unresponsive_nodes, self.timeouts.hedge_after, send, |cause| self.may_retry(cause))
+                .await;
+        let unavailable = || Status::unavailable("no node of the cluster answers; run `featuregrid members`");
+        result.unwrap_or_else(|| Err(last_error.into_inner().unwrap_or_else(unavailable)))
+    }
+
+    async fn send_to(&self, address: String, request: GetFeaturesRequest) -> Result<GetFeaturesResponse, Status> {
+        let mut client = FeatureGridClient::new(self.channel(&address)?).max_decoding_message_size(REPLY_BYTES_MAX);
+        let mut request = Request::new(request);
+        request.set_timeout(self.timeouts.deadline);
+        let reply = client.get_features(request).await?;
+        self.unresponsive_nodes().record_reply(&address);
+        Ok(reply.into_inner())
+    }
+
+    fn may_retry(&self, cause: RetryCause) -> bool {
+        match cause {
+            RetryCause::Failover => self.count(|stats| stats.failovers += 1),
+            RetryCause::Hedge if self.budget.lock().spend() => self.count(|stats| stats.hedged += 1),
+            RetryCause::Hedge => return false,
         }
+        true
     }
 
     fn unresponsive_nodes(&self) -> MutexGuard<'_, UnresponsiveNodes<String>> {

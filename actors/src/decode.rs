@@ -4,12 +4,11 @@
 //! record --parse--> fields --check time--> late? dead letter? --project--> rows of every view --cut--> chunk
 //! ```
 //!
-//! An [`RecordDecoder`] processes one partition in offset order. Live reads and replays produce the same rows, because
-//! they depend only on the plan and the starting [`PartitionPosition`](featuregrid_protocol::position). A
-//! or `formats` parses payloads, `typed` converts fields, `project` builds rows, a [`DecodedChunk`] collects them, and
-//! `explain` describes what could not be used, and [`LogEndHistory`] bounds staleness.
+//! A [`RecordDecoder`] processes one partition in offset order. Live reads and replays produce the same rows, because
+//! they depend only on the plan and the starting [`PartitionPosition`](featuregrid_protocol::position). `formats`
+//! parses payloads, `typed` converts fields, `project` builds rows, a [`DecodedChunk`] collects them, `explain`
+//! describes what could not be used, and [`LogEndHistory`] bounds staleness.
 
-mod chunk;
 mod encoding;
 mod explode;
 mod explain;
@@ -24,10 +23,10 @@ mod record_decoder;
 mod project;
 mod typed;
 
-pub use chunk::DecodedChunk;
 pub use explain::InputReport;
 pub use extract::FieldExtractor;
 pub use fault::FieldFault;
+pub use featuregrid_protocol::frame::DecodedChunk;
 pub use field::DecodedField;
 pub use headers::{LazyHeaders, RecordHeader, RecordHeaders};
 pub use json::{JsonDecoder, follow_json};

@@ -14,9 +14,14 @@
 //! `now` is the node's monotonic clock; only differences matter. Effects are pushed to `out` and must be executed in
 //! order. The [`FeedSender`] does not depend on range ownership.
 //!
-//! Parts: [`messages`], [`halt`], [`receiver`], [`sender`], and [`reader_selection`], which selects the log reader.
+//! Server and simulator drive one [`PartitionFeed`] per partition, and stop them at the [`ActivationBarrier`]. A feed
+//! consists of a [`PartitionDecoder`], a [`sender`], a [`receiver`] and the [`reader_selection`].
 
 pub mod reader_selection;
+mod barrier;
+mod partition;
+mod partition_decoder;
+mod statistics;
 mod coverage;
 mod generation;
 pub mod halt;
@@ -27,16 +32,19 @@ pub mod sender;
 mod start;
 mod throttle;
 
+pub use barrier::{ActivationBarrier, BarrierSlot};
 pub use coverage::HashCoverage;
 pub use halt::HaltReason;
 pub use messages::{
     FeedMessage, FrameAck, FrameNack, NackReason, SubscribeRequest, SubscriptionAccepted, SubscriptionRefusalReason,
     SubscriptionRefused, ToReader, ToReceiver, UnsubscribeRequest,
 };
+pub use partition::{FeedAction, PartitionFeed};
+pub use partition_decoder::PartitionDecoder;
 pub use reader_selection::ReaderSelection;
-pub use receiver::{ControlIndexLookup, CrossCheck, DropReason, FeedReceiver, FrameVerdict};
+pub use receiver::{ControlIndexLookup, DropReason, FeedReceiver, FrameVerdict};
 pub use sender::{FeedSender, ReplayId};
-pub use start::start_of;
+pub use statistics::FeedStatistics;
 
 #[cfg(test)]
 mod tests;

@@ -20,8 +20,7 @@ pub mod supervisor;
 
 pub use handle::{ShardHandle, ShardStopped};
 pub use message::{
-    InstallRequest, OwnedPage, RangeActivity, RangePages, ShardRead, ShardReadItem, ShardReadOutcome, ShardStatus,
-    SharedFrame,
+    OwnedPage, RangeActivity, RangePages, ShardRead, ShardReadItem, ShardReadOutcome, ShardStatus, SharedFrame,
 };
 pub use shard::{ShardActor, ShardArguments, SliceHook};
 pub use supervisor::{ActorSupervisor, SupervisedChild};

@@ -1,24 +1,20 @@
-//! The frame: the unit in which the replication feed sends rows.
+//! Chunks of decoded rows, and the frames in which the replication feed sends them.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::ids::{ControlIndex, Generation, LeaderEpoch, Offset, PartitionId, TopicId};
+use crate::ids::{ControlIndex, Generation, Offset, PartitionId, TopicId};
 use crate::position::PartitionCounters;
 use crate::row::RowBatch;
 use crate::time::Timestamp;
 
-/// Asserts that `rows` is *every* row of `[from, to)` for the whole set named by `generation`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Frame {
-    /// Distinguishes a re-created topic of the same name.
-    pub topic: TopicId,
-    pub partition: PartitionId,
-    /// The epoch of the partition leader that the records were read from.
-    pub leader_epoch: LeaderEpoch,
+/// The encoding has a place for Kafka's leader epoch. 02b0c23 halts the partition if it rises.
+const LEADER_EPOCH: u32 = 0;
+
+/// The rows of `[from, to)` of one partition, decoded under one control index.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DecodedChunk {
     /// The control index in force over the whole interval.
     pub index: ControlIndex,
-    /// The subscription that the frame belongs to.
-    pub generation: Generation,
     /// First offset covered.
     pub from: Offset,
     /// Next offset after those covered; `from == to` proves only that nothing was lost.
@@ -29,6 +25,71 @@ pub struct Frame {
     pub max_after: Timestamp,
     /// Counters of the interval, over all ranges.
     pub deltas: PartitionCounters,
-    /// In order of offset.
+    /// In order of offset, then of view.
     pub rows: RowBatch,
+}
+
+/// Asserts that `chunk` has *every* row of its interval for the whole set of ranges named by `generation`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Frame {
+    /// Distinguishes a re-created topic of the same name.
+    pub topic: TopicId,
+    pub partition: PartitionId,
+    /// The subscription that the frame belongs to.
+    pub generation: Generation,
+    pub chunk: DecodedChunk,
+}
+
+impl DecodedChunk {
+    /// A frame for use without the feed.
+    #[must_use]
+    pub fn into_local_frame(self, partition: PartitionId) -> Frame {
+        Frame { topic: TopicId::default(), partition, generation: Generation::default(), chunk: self }
+    }
+}
+
+/// The released order of the fields mixes those of frame and chunk.
+impl Serialize for Frame {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self { topic, partition, generation, chunk } = self;
+        let DecodedChunk { index, from, to, max_before, max_after, deltas, rows } = chunk;
+        (topic, partition, LEADER_EPOCH, index, generation, from, to, max_before, max_after, deltas, rows)
+            .serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Frame {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (topic, partition, _, index, generation, from, to, max_before, max_after, deltas, rows) =
+            <(_, _, u32, _, _, _, _, _, _, _, _)>::deserialize(deserializer)?;
+        let chunk = DecodedChunk { index, from, to, max_before, max_after, deltas, rows };
+        Ok(Self { topic, partition, generation, chunk })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::{Incarnation, NodeId};
+
+    #[test]
+    fn encoding_is_that_of_the_first_release() {
+        let chunk = DecodedChunk {
+            index: ControlIndex(3),
+            from: 7,
+            to: 8,
+            max_before: Timestamp(5),
+            max_after: Timestamp(6),
+            deltas: PartitionCounters { records: 13, ..PartitionCounters::default() },
+            rows: RowBatch::default(),
+        };
+        let generation = Generation { incarnation: Incarnation { node: NodeId(4), boot: 5 }, counter: 6 };
+        let frame = Frame { topic: TopicId([1; 16]), partition: PartitionId(2), generation, chunk };
+        let bytes = bincode::serde::encode_to_vec(&frame, bincode::config::standard()).unwrap();
+        assert_eq!(bytes[15..27], [1, 2, 0, 3, 4, 5, 6, 7, 8, 10, 12, 13]);
+        assert_eq!(
+            bincode::serde::decode_from_slice(&bytes, bincode::config::standard()).unwrap(),
+            (frame, bytes.len())
+        );
+    }
 }

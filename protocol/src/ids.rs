@@ -39,10 +39,6 @@ number_id!(
     ControlIndex(u64), "k"
 );
 number_id!(
-    /// Kafka's leader epoch of a partition; a lower one means an older view of the log.
-    LeaderEpoch(u32), "l"
-);
-number_id!(
     /// Canonical hash of a feature view's name and entity.
     ViewId(u64), "view-"
 );

@@ -74,8 +74,8 @@ pub const NACK_EVERY: Span = Span::millis(50);
 /// A receiver resubscribes after this long without a frame for a group: three idle frames were lost, or the log reader
 /// restarted and lost the subscription.
 pub const RESUBSCRIBE_AFTER: Span = Span::millis(300);
-/// Retry interval for unanswered requests to the control log, the broker or a second log reader.
-pub const REQUEST_RETRY_AFTER: Span = Span::millis(300);
+/// After a mismatch with a log reader, the next one counts only after this long, since its frames may be in flight.
+pub const MISMATCH_EVERY: Span = Span::millis(300);
 /// A subscription is dropped after this long without a message (30 missed replies to idle frames). A live subscriber
 /// resubscribes.
 pub const SUBSCRIPTION_TIMEOUT: Span = Span::seconds(3);
@@ -118,7 +118,16 @@ pub const REPORT_EVERY: Span = Span::millis(200);
 pub const PROPOSE_RETRY_AFTER: Span = Span::seconds(1);
 /// Poll interval for the manifests of ranges that a node should own, and for the leases that it waits for.
 pub const RECONCILE_EVERY: Span = Span::millis(500);
-/// Resend interval for both sides of a transfer.
+/// Placement must be stable for this long before replicas are added or dropped, so that a flapping node moves no state.
+pub const PLACEMENT_SETTLED_AFTER: Span = Span::seconds(1);
+/// Delay after a failed restore of a replica.
+pub const RESTORE_RETRY_AFTER: Span = Span::seconds(5);
+/// Delay after the final snapshot of a transfer failed, usually because another scan of the range was running.
+pub const CUT_RETRY_AFTER: Span = Span::millis(5);
+/// While a final snapshot is being written, the next transfer waits this long before it stops effects. Snapshots that
+/// began together would wait for one another, and all their ranges with them.
+pub const CUT_SPACING: Span = Span::millis(40);
+/// Resend interval of the source of a transfer.
 pub const MOVE_RESEND_EVERY: Span = Span::millis(200);
 /// A transfer is abandoned if the target has not caught up after this long. Restoring tens of GB takes minutes.
 pub const MOVE_CATCH_UP_MAX: Span = Span::seconds(600);

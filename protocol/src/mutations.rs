@@ -47,7 +47,7 @@ mutations! {
     B5DeadOwnerAhead => "b5_dead_owner_ahead",
     /// A partition discovered after the report is not held at 0.
     B6NewPartition => "b6_new_partition",
-    /// A fenced node keeps applying rows and gets a new lease without restoring.
+    /// A node that has applied rows past an activation continues without restoring.
     B7NoRestore => "b7_no_restore",
     /// Only the coordinator may abort.
     B8OnlyCoordinatorAborts => "b8_only_coordinator_aborts",
@@ -73,6 +73,16 @@ mutations! {
     C8EqualClocks => "c8_equal_clocks",
     /// A restarted node renews the lease of its old process.
     C9OldIncarnation => "c9_old_incarnation",
+    /// A replica answers reads before it has caught up.
+    ReadWhileCatchingUp => "read_while_catching_up",
+    /// A new owner has effects before its replica is restored.
+    EffectsBeforeRestore => "effects_before_restore",
+    /// An owner drains a range that is placed elsewhere.
+    OwnedRangeDrains => "owned_range_drains",
+    /// A replica is dropped while log readers still feed it.
+    DropBeforeDetach => "drop_before_detach",
+    /// The ranges of a restarted shard still count as serving.
+    LostShardServes => "lost_shard_serves",
     /// A record becomes a dead letter because the schema registry does not answer.
     OutageIsUndecodable => "outage_is_undecodable",
     /// The registry's current schema is used instead of the stored one.

@@ -6,6 +6,7 @@ use std::ops::AddAssign;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{Offset, PartitionId, SourceId, ViewId};
+use crate::range::RangeId;
 use crate::time::Timestamp;
 
 /// Next offset per partition. A missing partition is at 0.
@@ -134,6 +135,8 @@ impl PartitionPosition {
 
 /// Positions of all partitions. Together with the control log they determine the state.
 pub type PartitionPositions = BTreeMap<PartitionId, PartitionPosition>;
+
+pub type RangePositions = BTreeMap<RangeId, PartitionPositions>;
 
 #[must_use]
 pub fn offsets(positions: &PartitionPositions) -> OffsetVector {

@@ -8,6 +8,8 @@
 //! | snapshots are complete and are not lost | `snapshot_restorable`, `referenced_parts_stay`, `durable_v_monotone` |
 //! | recovery may be interrupted any number of times | `recovery_repeats` |
 //! | every record is counted once: applied, late, dead-lettered, tombstone or unmatched | `state_is_function_of_logs` |
+//! | the reads of a node never go back | `reads_monotonic` |
+//! | the replica table agrees with shard, log readers and ownership after every step | `replica_table_agrees` |
 //! | queues and holds are bounded | `bounded_queues`, `hold_bounded` |
 //! | definitions change everywhere at the same record | `decisions_agree` |
 //! | the cluster recovers after the last fault | `liveness` |
@@ -21,6 +23,8 @@ mod liveness;
 mod no_effect_without_lease;
 mod no_rows_lost;
 mod reads_equal_oracle;
+mod reads_monotonic;
+mod replica_table_agrees;
 mod recovery_repeats;
 mod referenced_parts_stay;
 mod single_owner_per_epoch;
@@ -37,6 +41,7 @@ use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::{OffsetVector, PartitionCounters, PartitionPositions};
 use featuregrid_protocol::range::RangeId;
 pub(crate) use no_effect_without_lease::NoEffectWithoutLease;
+pub use replica_table_agrees::ReplicaFacts;
 
 use crate::environment::event_queue::SimMicros;
 
@@ -76,6 +81,10 @@ pub enum ObservedFact<'a> {
         /// Names of the features.
         features: &'a [String],
     },
+    /// A node answered a client's read of a range at these offsets.
+    Served { node: Incarnation, range: RangeId, v: &'a OffsetVector },
+    /// A node has made a step.
+    Replicas { node: Incarnation, replicas: &'a [ReplicaFacts] },
     /// The state of a replica was inspected.
     State {
         node: Incarnation,
@@ -159,6 +168,8 @@ pub fn all() -> Vec<Box<dyn SimInvariant>> {
         Box::new(snapshot_restorable::SnapshotRestorable),
         Box::new(referenced_parts_stay::ReferencedPartsStay),
         Box::<recovery_repeats::RecoveryRepeats>::default(),
+        Box::<reads_monotonic::ReadsMonotonic>::default(),
+        Box::new(replica_table_agrees::ReplicaTableAgrees),
         Box::new(bounded_queues::BoundedQueues),
         Box::new(liveness::LivenessInvariant),
     ]

@@ -103,6 +103,8 @@ pub struct ScheduledFault {
 pub enum SimFaultKind {
     /// The node dies, loses its memory, and starts again later.
     Crash { node: u32, for_ms: u32 },
+    /// The node's shard fails and is restarted empty.
+    ShardCrash { node: u32 },
     /// The node pauses and keeps its memory; messages to it are lost.
     Suspend { node: u32, for_ms: u32 },
     /// The node pauses; messages to it are queued and arrive together when it resumes as a zombie.
@@ -139,7 +141,7 @@ pub enum SimFaultKind {
     Join { node: u32 },
     /// The topic gets one more partition.
     AddPartition,
-    /// Another broker leads the partition.
+    /// Another broker leads the partition; fetches stall during the election.
     LeaderChange { partition: u32 },
     /// The log deletes the records below the durable offsets, once.
     Retention,
@@ -161,6 +163,7 @@ impl SimFaultKind {
     pub fn name(&self) -> &'static str {
         match self {
             Self::Crash { .. } => "crash",
+            Self::ShardCrash { .. } => "shard_crash",
             Self::Suspend { .. } => "suspend",
             Self::Freeze { .. } => "freeze",
             Self::ClockRate { .. } => "clock_rate",

@@ -2,13 +2,14 @@
 //!
 //! [`random`] draws faults from the seed. `activation`, `feed`, `ownership` and `values` are scripted with `script`:
 //! one scenario per trace of PROTOCOLS.md and per further mutation, in which the seed varies only irrelevant details.
-//! `operation` covers routine operation, `schemas` the schema registry.
+//! `operation` covers routine operation, `schemas` the schema registry, `replicas` the replica table.
 
 mod activation;
 mod feed;
 mod operation;
 mod ownership;
 pub mod random;
+mod replicas;
 mod schemas;
 mod script;
 mod values;
@@ -33,7 +34,8 @@ pub struct Scenario {
 /// Every scenario, random ones first.
 #[must_use]
 pub fn all() -> Vec<Scenario> {
-    [random::ALL, operation::ALL, feed::ALL, activation::ALL, ownership::ALL, values::ALL, schemas::ALL].concat()
+    [random::ALL, operation::ALL, feed::ALL, activation::ALL, ownership::ALL, values::ALL, schemas::ALL, replicas::ALL]
+        .concat()
 }
 
 #[must_use]

@@ -1,9 +1,9 @@
 //! The simulator's event loop and environment, driven by one event queue and one seed. The checks are in
 //! [`crate::invariants`].
 //!
-//! - Environment: [`crate::environment`], [`clock`], [`log`], [`faults`].
-//! - Participants: [`node`], [`message`], [`plan_cache`], [`producer`], [`clients`].
-//! - Observation: [`observer`], [`mod@reference`], [`inspection`], [`durable`].
+//! - Environment: [`crate::environment`], [`clock`], [`log`], `gossip`, `schemas`, [`faults`].
+//! - Participants: `node` and its [`ports`], [`message`], [`plan_cache`], [`producer`], [`clients`].
+//! - Observation: [`observer`], [`mod@reference`], [`inspection`], `supervision`, [`durable`].
 
 pub mod clock;
 pub mod durable;
@@ -12,19 +12,25 @@ pub mod reference;
 pub mod plan_cache;
 pub mod log;
 pub mod message;
-pub mod node;
+mod node;
+mod gossip;
+pub mod ports;
+mod schemas;
+mod supervision;
 mod activation;
 pub mod clients;
 pub mod inspection;
 pub mod producer;
 pub mod observer;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use clients::SimClients;
 use clock::SimClock;
 use durable::DurabilityTracker;
+use featuregrid_actors::ownership::engine::OwnershipEngine;
+use featuregrid_actors::ownership::garbage::GarbageSettings;
 use featuregrid_actors::ports::{ObjectKey, PutOutcome, StoreReply, StoreRequest};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlDecision, ControlEntry};
@@ -33,12 +39,13 @@ use featuregrid_protocol::ids::{ControlIndex, NodeId, PartitionId, TopicId};
 use featuregrid_protocol::lease::Lease;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::OffsetVector;
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::time::{Span, Timestamp};
 use log::SimLog;
 use message::SimMessage;
-use node::{PlacementOverrides, SimAction, SimNode, SimNodeContext};
+use node::SimNode;
 use observer::RunObserver;
 use plan_cache::SimPlanCache;
+use ports::{PlacementOverrides, SimAction, SimNodeContext};
 use producer::SimProducer;
 use reference::ReferenceAdapter;
 
@@ -53,6 +60,9 @@ use crate::report::RunReport;
 
 /// The wall clock's time when a run begins: 2026-01-01T00:00:00Z.
 pub const EPOCH: Timestamp = Timestamp(1_767_225_600_000_000);
+
+/// Fast garbage collection, because runs last only seconds.
+const GARBAGE: GarbageSettings = GarbageSettings { every: Span::millis(900), age: Span::millis(1_500) };
 
 /// Runs a plan; `trace` takes a line per event.
 #[must_use]
@@ -118,6 +128,8 @@ struct Machine {
     /// Number of the current process; replies to earlier ones are dropped.
     process: u64,
     node: Option<SimNode>,
+    /// Definitions that an operator wants to apply here.
+    definitions: VecDeque<String>,
     /// Events deferred while the machine is paused.
     deferred: Vec<SimEvent>,
     stalled: BTreeSet<PartitionId>,
@@ -159,6 +171,8 @@ struct SimWorld<'p, 't> {
     /// Total duration of store outages; extends the bound on holds.
     outage: SimMicros,
     outage_since: Option<SimMicros>,
+    /// When the last read that the store does not answer times out. For a part that takes a minute.
+    last_read_timeout: SimMicros,
 }
 
 impl<'p, 't> SimWorld<'p, 't> {
@@ -176,6 +190,7 @@ impl<'p, 't> SimWorld<'p, 't> {
                 clock,
                 process: 0,
                 node: None,
+                definitions: VecDeque::new(),
                 deferred: Vec::new(),
                 stalled: BTreeSet::new(),
                 paused: 0,
@@ -207,6 +222,7 @@ impl<'p, 't> SimWorld<'p, 't> {
             healed: false,
             outage: 0,
             outage_since: None,
+            last_read_timeout: 0,
         }
     }
 
@@ -224,7 +240,7 @@ impl<'p, 't> SimWorld<'p, 't> {
         let safety = i64::from(self.plan.safety_ms) * 1_000;
         self.run_until(safety);
         self.heal();
-        self.await_recovery(safety);
+        self.await_recovery(safety.max(self.last_read_timeout));
         self.observer.report.simulated_ms = (self.heap.now() / 1_000) as u64;
         self.observer.report.events = self.log.partitions().values().map(|log| log.history().len() as u64).sum();
         let (sent, lost) = self.net.counts();
@@ -252,7 +268,7 @@ impl<'p, 't> SimWorld<'p, 't> {
                     MachineState::On => {
                         let next = self.random.between(700, 1_300) * i64::from(self.plan.cluster.turn_ms);
                         self.heap.push(self.heap.now() + next, SimEvent::Tick { node, process });
-                        self.with_node(node, |node, context| node.on_tick(context));
+                        self.tick_node(node);
                     }
                     MachineState::Off => {}
                     MachineState::Frozen | MachineState::Suspended => {
@@ -308,9 +324,11 @@ impl<'p, 't> SimWorld<'p, 't> {
         let level = if self.plan.cluster.begins_at_level_one { FormatLevel::ONE } else { FormatLevel::NEWEST };
         let definitions = plan_cache::definitions(&self.plan.workload, 0);
         let genesis = ControlChange::genesis(level, self.plan.cluster.ranges, v0, definitions);
-        let stream =
+        let mut stream =
             RandomStream::new(self.plan.seed).fork(&self.plan.scenario).fork(&format!("node {node} {process}"));
-        machine.node = Some(SimNode::new(node, stream, genesis, &self.plan.cluster));
+        let engine = OwnershipEngine::new(node, stream.next(), Some(genesis)).with_garbage_settings(GARBAGE);
+        let ends = OffsetVector(self.log.partitions().iter().map(|(partition, log)| (*partition, log.end())).collect());
+        machine.node = Some(SimNode::new(node, engine, &self.plan.cluster, ends, stream));
         self.observer.note(now, node.0, "start", process, String::new);
         self.heap.push(now, SimEvent::Tick { node, process });
     }
@@ -335,12 +353,14 @@ impl<'p, 't> SimWorld<'p, 't> {
             actions: &mut acts,
         };
         act(node, &mut context);
+        node.perform_effects(&mut context);
         let me = node.me;
         let process = machine.process;
         self.observer.note(now, id.0, "acts", acts.len() as u64, String::new);
         for act in acts {
             self.perform(id, me, process, act);
         }
+        self.inspect_table(id);
     }
 
     fn perform(&mut self, id: NodeId, me: featuregrid_protocol::ids::Incarnation, process: u64, act: SimAction) {
@@ -348,15 +368,7 @@ impl<'p, 't> SimWorld<'p, 't> {
         match act {
             SimAction::Send(to, message) => self.send(id, to, message),
             SimAction::Store(request) => self.send_to_store(id, process, request),
-            SimAction::Output(range, epoch) => {
-                self.observer.note(now, id.0, "output", range.prefix ^ epoch.0, || format!("{range} {epoch}"));
-                let current = self.durable.manifest(range);
-                self.observer.observe(now, &ObservedFact::Output { node: me, range, epoch, process, current });
-            }
-            SimAction::DecisionApplied(index, decision) => {
-                self.observer.note(now, id.0, "obeyed", index.0, || format!("{index} {decision:?}"));
-                self.observer.observe(now, &ObservedFact::DecisionApplied { node: me, index, decision: &decision });
-            }
+            SimAction::Observed(effect) => self.observe_effect(me, effect),
             SimAction::Held(index, since) => {
                 let excused_us = self.hold_allowance(id, since);
                 let for_us = now - since;
@@ -369,12 +381,8 @@ impl<'p, 't> SimWorld<'p, 't> {
             }
             SimAction::Mark(name, times) => self.observer.mark_many(name, times),
             SimAction::Answer(answer) => self.on_read_answer(&answer),
-            SimAction::Queue(name, length, bound) => {
-                self.observer.observe(now, &ObservedFact::Queue { node: me, name, length, bound });
-            }
-            SimAction::Note(kind, text) => self.observer.note(now, id.0, kind, text.len() as u64, || text),
-            SimAction::Restart => {
-                self.observer.mark("retention_restarts");
+            SimAction::Restart(cause) => {
+                self.observer.mark(cause);
                 self.crash(id, 500_000);
             }
         }
@@ -408,6 +416,9 @@ impl<'p, 't> SimWorld<'p, 't> {
             }
             (StoreRequest::Put { .. }, Some(crate::environment::store::InjectedFailure::Timeout), None) => {
                 self.observer.mark("unknown_lost")
+            }
+            (StoreRequest::Get { .. }, Some(_), _) => {
+                self.last_read_timeout = self.last_read_timeout.max(schedule.answers)
             }
             (_, _, Some(_)) => self.durable.on_sent(&request),
             _ => {}

@@ -17,7 +17,7 @@ use featuregrid_protocol::position::{PartitionCounters, PartitionPosition, ViewC
 use featuregrid_protocol::row::{EventId, RowBatch, RowPlace};
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use super::chunk::DecodedChunk;
+use super::DecodedChunk;
 use super::extract::FieldExtractor;
 use super::fault::{FaultKind, FieldFault, FieldFaults};
 use super::field::DecodedField;

@@ -40,8 +40,6 @@ pub enum NackReason {
     Gap,
     /// Frames were dropped while the receiver could not apply them; now it can.
     Resume,
-    /// The log reader's maximum event time differs from the receiver's, and a cross-check confirmed the receiver's.
-    WrongPrefix,
 }
 
 /// Acknowledges frames and returns credit. Cumulative, so the next one replaces a lost one.

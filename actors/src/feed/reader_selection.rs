@@ -13,7 +13,7 @@ const BACKOFF_TICKS: u32 = 50;
 /// A remote reader is used after it has been assigned for this many ticks, plus a jitter of up to as many again. A new
 /// reader replays a little of the log for each subscriber, so they should not all switch at once. Until then the
 /// previous reader is used.
-const SETTLE_TICKS: u32 = 50;
+pub const SETTLE_TICKS: u32 = 50;
 /// Within this many offsets of the log end, a remote reader has the next records in its ring buffer.
 const LAG_MAX: Offset = 1024;
 
@@ -51,8 +51,8 @@ pub struct SelectionInput {
 
 impl ReaderSelection {
     #[must_use]
-    pub fn new(me: NodeId, partition: PartitionId) -> Self {
-        let settled = SETTLE_TICKS + me.0.wrapping_add(partition.0.wrapping_mul(17)) % SETTLE_TICKS;
+    pub fn new(me: NodeId, partition: PartitionId, settle_ticks: u32) -> Self {
+        let settled = settle_ticks + me.0.wrapping_add(partition.0.wrapping_mul(17)) % settle_ticks;
         Self {
             me,
             settle_ticks: settled,
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn lagging_node_reads_the_log_itself() {
-        let mut selection = ReaderSelection::new(ME, PartitionId(0));
+        let mut selection = ReaderSelection::new(ME, PartitionId(0), SETTLE_TICKS);
         let behind = |tick: u32| input(ME, tick.into(), Offset::from(tick) + LAG_MAX + 1);
         assert_eq!(ticks_until(&mut selection, OTHER, 3 * SETTLE_TICKS, behind), None);
         assert_eq!(selection.tick(SelectionInput { is_joined: false, ..input(ME, 10, 10) }), ME);
@@ -127,7 +127,7 @@ mod tests {
 
     #[test]
     fn briefly_assigned_reader_is_not_selected() {
-        let mut selection = ReaderSelection::new(ME, PartitionId(3));
+        let mut selection = ReaderSelection::new(ME, PartitionId(3), SETTLE_TICKS);
         let asked = ticks_until(&mut selection, OTHER, 3 * SETTLE_TICKS, |_| input(ME, 7, 7));
         assert!(asked.is_some_and(|tick| (SETTLE_TICKS..=2 * SETTLE_TICKS).contains(&tick)), "{asked:?}");
         for placed in [None, Some(ME), Some(NodeId(3))] {
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn previous_reader_is_used_until_the_next_settles_unless_it_leaves() {
-        let mut selection = ReaderSelection::new(ME, PartitionId(3));
+        let mut selection = ReaderSelection::new(ME, PartitionId(3), SETTLE_TICKS);
         let joined = NodeId(3);
         let from = |asked, stays| SelectionInput { stays, placed: Some(joined), ..input(asked, 7, 7) };
         let asked = (1..=3 * SETTLE_TICKS).find(|_| match selection.tick(from(OTHER, true)) {
@@ -146,13 +146,13 @@ mod tests {
             other => other == joined || panic!("{other}"),
         });
         assert!(asked.is_some_and(|tick| (SETTLE_TICKS..=2 * SETTLE_TICKS + 1).contains(&tick)), "{asked:?}");
-        let mut selection = ReaderSelection::new(ME, PartitionId(3));
+        let mut selection = ReaderSelection::new(ME, PartitionId(3), SETTLE_TICKS);
         assert_eq!(selection.tick(from(OTHER, false)), ME);
     }
 
     #[test]
     fn stalled_reader_is_abandoned_with_backoff() {
-        let mut selection = ReaderSelection::new(ME, PartitionId(0));
+        let mut selection = ReaderSelection::new(ME, PartitionId(0), SETTLE_TICKS);
         assert_eq!(
             ticks_until(&mut selection, ME, 3 * SETTLE_TICKS, |_| input(OTHER, 7, 7)),
             None,

@@ -6,26 +6,19 @@
 //! when the offsets are equal. A group advances only by frames of its own generation, because a frame of an older one
 //! may lack the rows of a range added since.
 //!
-//! Parts: `admit` (frame checks), `group`, `join`, `ranges`, `hold`, `cross_check`, `tick` (timeouts) and `effect`.
+//! Parts: `admit` (frame checks), `group`, `join`, `ranges`, `tick` (timeouts) and `effect`.
 
 mod admit;
 mod effect;
 mod group;
-mod hold;
 mod join;
-mod cross_check;
 mod ranges;
 mod tick;
 
 use std::collections::BTreeMap;
 
-pub use cross_check::CrossCheck;
 pub use effect::{DropReason, FrameVerdict, ReceiverEffect};
-use featuregrid_protocol::ids::{
-    ControlIndex, Generation, Incarnation, LeaderEpoch, NodeId, Offset, PartitionId, TopicId,
-};
-use featuregrid_protocol::mutations;
-use featuregrid_protocol::mutations::Mutation;
+use featuregrid_protocol::ids::{ControlIndex, Generation, Incarnation, NodeId, Offset, PartitionId, TopicId};
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::Timestamp;
@@ -34,7 +27,9 @@ use group::RangeGroup;
 use super::generation::GenerationAllocator;
 use super::halt::HaltReason;
 use super::messages::{FrameAck, FrameNack, NackReason, SubscribeRequest, ToReader, UnsubscribeRequest};
+use super::statistics::FeedStatistics;
 use super::throttle::RequestThrottle;
+use crate::ownership::control::ActivationHistory;
 
 /// Looks up the activations known to a node.
 pub trait ControlIndexLookup {
@@ -44,35 +39,14 @@ pub trait ControlIndexLookup {
     fn newest(&self) -> ControlIndex;
 }
 
-/// Monotonic counters of a receiver.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ReceiverStatistics {
-    /// Frames applied.
-    pub applied: u64,
-    /// Frames at or before `v`.
-    pub duplicates: u64,
-    /// Empty frames that proved that nothing was lost.
-    pub idle: u64,
-    /// Frames that began after `v` or spanned it.
-    pub gaps: u64,
-    /// Nacks sent, whatever the reason.
-    pub nacks: u64,
-    /// Frames of an unknown or outdated generation.
-    pub stale_generation_frames: u64,
-    /// Frames decoded under an index that is not in force over their interval.
-    pub other_index_frames: u64,
-    /// Frames of an older leader.
-    pub lower_leader_frames: u64,
-    /// Frames dropped because their group had to wait.
-    pub held_frames: u64,
-    /// Times a leading group began to wait for a lagging one.
-    pub holds: u64,
-    /// Groups merged.
-    pub joins: u64,
-    /// Subscriptions repeated after a timeout.
-    pub resubscribes: u64,
-    /// Cross-checks requested.
-    pub second_readers: u64,
+impl ControlIndexLookup for ActivationHistory {
+    fn index_at(&self, partition: PartitionId, offset: Offset) -> ControlIndex {
+        self.index_at(partition, offset)
+    }
+
+    fn newest(&self) -> ControlIndex {
+        self.latest().index
+    }
 }
 
 /// The feed of one source partition, on one node.
@@ -81,22 +55,17 @@ pub struct FeedReceiver {
     me: Incarnation,
     topic: TopicId,
     partition: PartitionId,
-    leader: Option<LeaderEpoch>,
     reader: Option<NodeId>,
     generations: GenerationAllocator,
     groups: BTreeMap<Generation, RangeGroup>,
     /// The group that is the node's frontier; `None` only if there are no groups.
     shared: Option<Generation>,
-    /// Nothing at or after it is applied.
-    hold: Option<Offset>,
     joining: join::JoinState,
-    control_throttle: RequestThrottle,
-    leader_throttle: RequestThrottle,
-    cross_check_throttle: RequestThrottle,
+    mismatch_throttle: RequestThrottle,
     /// The largest `to` seen; used only by a mutation.
     to_largest: Offset,
     halted: Option<HaltReason>,
-    statistics: ReceiverStatistics,
+    statistics: FeedStatistics,
 }
 
 impl FeedReceiver {
@@ -107,19 +76,15 @@ impl FeedReceiver {
             me,
             topic,
             partition,
-            leader: None,
             reader: None,
             generations: GenerationAllocator::new(me),
             groups: BTreeMap::new(),
             shared: None,
-            hold: None,
             joining: join::JoinState::default(),
-            control_throttle: RequestThrottle::default(),
-            leader_throttle: RequestThrottle::default(),
-            cross_check_throttle: RequestThrottle::default(),
+            mismatch_throttle: RequestThrottle::default(),
             to_largest: 0,
             halted: None,
-            statistics: ReceiverStatistics::default(),
+            statistics: FeedStatistics::default(),
         }
     }
 
@@ -132,13 +97,6 @@ impl FeedReceiver {
     #[must_use]
     pub fn frontier(&self) -> Option<&PartitionPosition> {
         self.shared.and_then(|name| self.groups.get(&name)).map(|group| &group.position)
-    }
-
-    /// The offset to report during a hold: the next offset after all applied rows, or 0.
-    #[must_use]
-    pub fn next_offset(&self) -> Offset {
-        let next = self.groups.values().map(|group| group.position.next).max().unwrap_or(0);
-        if mutations::enabled(Mutation::B2ReportsLargest) { next.saturating_sub(1) } else { next }
     }
 
     /// All groups, including the frontier.
@@ -163,9 +121,9 @@ impl FeedReceiver {
         self.reader
     }
 
-    #[must_use]
-    pub fn statistics(&self) -> &ReceiverStatistics {
-        &self.statistics
+    /// The counts since the last call.
+    pub fn take_statistics(&mut self) -> FeedStatistics {
+        std::mem::take(&mut self.statistics)
     }
 
     fn halt(&mut self, reason: HaltReason, out: &mut Vec<ReceiverEffect>) {

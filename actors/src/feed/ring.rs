@@ -9,7 +9,6 @@ use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::row::RowBatch;
-use featuregrid_protocol::time::Timestamp;
 
 use crate::decode::DecodedChunk;
 
@@ -36,10 +35,6 @@ impl ChunkRing {
         &self.head
     }
 
-    pub(super) fn tail_after_push(&self) -> Offset {
-        if self.chunks.len() < RING_CHUNKS_MAX { self.tail.next } else { self.chunks[0].to }
-    }
-
     /// Appends the chunk that begins at the head; drops the oldest if the buffer is full.
     pub(super) fn push(&mut self, chunk: Arc<DecodedChunk>) {
         debug_assert!(chunk.from == self.head.next, "chunks come without a hole");
@@ -54,11 +49,6 @@ impl ChunkRing {
 
     pub(super) fn len(&self) -> usize {
         self.chunks.len()
-    }
-
-    /// The chunk that begins at `next`.
-    pub(super) fn at(&self, next: Offset) -> Option<&Arc<DecodedChunk>> {
-        self.chunks.binary_search_by_key(&next, |chunk| chunk.from).ok().map(|index| &self.chunks[index])
     }
 
     /// The remainder of the chunk that contains `position`. A chunk can be split anywhere, because the position
@@ -93,11 +83,6 @@ impl ChunkRing {
         }))
     }
 
-    /// The maximum event time before `next`, if `next` is a chunk boundary.
-    pub(super) fn max_at(&self, next: Offset) -> Option<Timestamp> {
-        if next == self.head.next { Some(self.head.max) } else { self.at(next).map(|chunk| chunk.max_before) }
-    }
-
     /// Drops the chunks that end after `at`; returns whether the head was past `at`. The tail never moves back.
     pub(super) fn truncate(&mut self, at: Offset) -> bool {
         if self.head.next <= at {
@@ -110,10 +95,6 @@ impl ChunkRing {
             advance_position(&mut self.head, chunk);
         }
         true
-    }
-
-    pub(super) fn reset(&mut self, start: PartitionPosition) {
-        *self = Self::new(start);
     }
 }
 

@@ -10,7 +10,7 @@
 //!
 //! Nothing blocks: a subscriber without credit gets no rows, and needs a replay once its cursor has left the buffer.
 //!
-//! Parts: `subscription`, `messages`, `live`, `replay`, `switch` (activations and leader changes), `tick` and `effect`.
+//! Parts: `subscription`, `messages`, `live`, `replay`, `switch` (activations), `tick` and `effect`.
 
 mod effect;
 mod live;
@@ -23,44 +23,26 @@ mod tick;
 use std::collections::BTreeMap;
 
 pub use effect::{ReplayId, SenderEffect};
-use featuregrid_protocol::ids::{ControlIndex, Generation, Incarnation, LeaderEpoch, Offset, PartitionId, TopicId};
-use featuregrid_protocol::mutations;
-use featuregrid_protocol::mutations::Mutation;
+use featuregrid_protocol::frame::{DecodedChunk, Frame};
+use featuregrid_protocol::ids::{ControlIndex, Generation, Incarnation, Offset, PartitionId, TopicId};
 use featuregrid_protocol::position::PartitionPosition;
 use subscription::FeedSubscription;
 
-use super::halt::HaltReason;
 use super::ring::ChunkRing;
 use super::start::start_of;
+use super::statistics::FeedStatistics;
 
 /// Identifies the log that a sender reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FeedOrigin {
     pub topic: TopicId,
     pub partition: PartitionId,
-    /// The leader the log is read from.
-    pub leader: LeaderEpoch,
 }
 
-/// Monotonic counters of a sender.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SenderStatistics {
-    /// Frames that cover at least one offset.
-    pub frames: u64,
-    /// Empty frames.
-    pub idle_frames: u64,
-    /// Replays opened.
-    pub replays: u64,
-    /// Live subscriptions that fell out of the ring buffer for lack of credit.
-    pub fell_behind: u64,
-    /// Nacks that moved a cursor.
-    pub nacks: u64,
-    /// Times the live decoder was rewound.
-    pub rereads: u64,
-    /// Subscriptions removed after a timeout.
-    pub expired: u64,
-    /// Subscriptions refused.
-    pub refused: u64,
+impl FeedOrigin {
+    fn frame(self, generation: Generation, chunk: DecodedChunk) -> Frame {
+        Frame { topic: self.topic, partition: self.partition, generation, chunk }
+    }
 }
 
 /// The feed of one source partition, on its reader's node.
@@ -74,11 +56,7 @@ pub struct FeedSender {
     replay_last: u64,
     /// The latest known active entry and its activation offset in this partition.
     active: (ControlIndex, Offset),
-    hold: Option<Offset>,
-    /// Chunks were refused: the log must be read again from the head.
-    refused_chunks: bool,
-    halted: Option<HaltReason>,
-    statistics: SenderStatistics,
+    statistics: FeedStatistics,
     #[cfg(feature = "plants")]
     stale_map: BTreeMap<featuregrid_protocol::ids::NodeId, super::coverage::HashCoverage>,
 }
@@ -101,10 +79,7 @@ impl FeedSender {
             replays: BTreeMap::new(),
             replay_last: 0,
             active: (index, index_from),
-            hold: None,
-            refused_chunks: false,
-            halted: None,
-            statistics: SenderStatistics::default(),
+            statistics: FeedStatistics::default(),
             #[cfg(feature = "plants")]
             stale_map: BTreeMap::new(),
         }
@@ -116,26 +91,15 @@ impl FeedSender {
         self.ring.head()
     }
 
-    /// The offset to report during a hold: the next offset after all decoded, and hence all sent, records.
-    #[must_use]
-    pub fn next_offset(&self) -> Offset {
-        let next = self.ring.head().next;
-        if mutations::enabled(Mutation::B2ReportsLargest) { next.saturating_sub(1) } else { next }
-    }
-
-    #[must_use]
-    pub fn halted(&self) -> Option<&HaltReason> {
-        self.halted.as_ref()
-    }
-
-    #[must_use]
-    pub fn origin(&self) -> &FeedOrigin {
-        &self.origin
-    }
-
     #[must_use]
     pub fn subscriptions(&self) -> usize {
         self.subscriptions.len()
+    }
+
+    /// Whether other nodes get their rows from here.
+    #[must_use]
+    pub fn feeds_others(&self) -> bool {
+        self.subscriptions.values().any(|subscription| subscription.subscriber != self.me)
     }
 
     #[must_use]
@@ -143,9 +107,9 @@ impl FeedSender {
         self.ring.len()
     }
 
-    #[must_use]
-    pub fn statistics(&self) -> &SenderStatistics {
-        &self.statistics
+    /// The counts since the last call.
+    pub fn take_statistics(&mut self) -> FeedStatistics {
+        std::mem::take(&mut self.statistics)
     }
 
     /// Sets the outdated placement that the mutation of trace A6 filters by.
@@ -156,14 +120,6 @@ impl FeedSender {
     ) {
         self.stale_map =
             owned.iter().map(|(node, set)| (*node, super::coverage::HashCoverage::of(set.iter()))).collect();
-    }
-
-    fn halt(&mut self, reason: HaltReason, out: &mut Vec<SenderEffect>) {
-        for id in std::mem::take(&mut self.replays).into_keys() {
-            out.push(SenderEffect::CloseReplay { id });
-        }
-        self.halted = Some(reason.clone());
-        out.push(SenderEffect::Halt(reason));
     }
 }
 

@@ -6,17 +6,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use featuregrid_protocol::ids::ViewId;
 use featuregrid_protocol::limits::{SHARD_READ_BATCHES_MAX, SHARD_ROW_BATCHES_MAX};
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::position::{OffsetVector, RangePositions};
 use featuregrid_protocol::range::RangeId;
 use ractor::ActorRef;
 use thiserror::Error;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
+use crate::replicas::InstallRequest;
 use crate::shard::ActorFacts;
 
-use super::message::{
-    InstallRequest, RangeActivity, RangePages, ShardMessage, ShardRead, ShardReadOutcome, ShardStatus, SharedFrame,
-};
+use super::message::{RangeActivity, RangePages, ShardMessage, ShardRead, ShardReadOutcome, ShardStatus, SharedFrame};
 use crate::shard::ScannedRange;
 use crate::snapshot::RebuildError;
 
@@ -108,6 +107,16 @@ impl ShardHandle {
     /// Whether a range received rows since these offsets; `None` if unknown.
     pub async fn changed(&self, range: RangeId, since: OffsetVector) -> Result<Option<RangeActivity>, ShardStopped> {
         self.call(|reply| ShardMessage::Changed(range, since, reply)).await
+    }
+
+    /// The positions of those of `ranges` that the shard holds, as soon as all of them have reached `at_least`. Few
+    /// requests wait at a time, so it takes no permit.
+    pub async fn positions(
+        &self,
+        ranges: Vec<RangeId>,
+        at_least: OffsetVector,
+    ) -> Result<RangePositions, ShardStopped> {
+        self.call(|reply| ShardMessage::Positions(ranges, at_least, reply)).await
     }
 
     /// The shard's status after all queued messages.

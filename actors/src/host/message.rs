@@ -7,16 +7,15 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::{ControlIndex, ViewId};
 use featuregrid_protocol::key::KeyHash;
-use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::position::{OffsetVector, PartitionPositions};
+use featuregrid_protocol::position::{OffsetVector, PartitionPositions, RangePositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::request::TypedRequestColumns;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use crate::ownership::control::ActivationHistory;
 use crate::ports::MonotonicTime;
+use crate::replicas::InstallRequest;
 use crate::shard::{ActorFacts, HotKey, ResultSelection, RowCounts, ScannedRange, ViewReading};
 use crate::snapshot::RebuildError;
 use crate::window::AsOf;
@@ -111,7 +110,7 @@ pub struct RangePages {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShardStatus {
-    pub ranges: BTreeMap<RangeId, PartitionPositions>,
+    pub ranges: RangePositions,
     /// Rows by view.
     pub rows: BTreeMap<ViewId, RowCounts>,
     /// Keys that have a page, counted once for each view.
@@ -124,20 +123,6 @@ pub struct ShardStatus {
     pub bytes: usize,
     /// The recent hot keys of each range that has any.
     pub busy: BTreeMap<RangeId, Vec<HotKey>>,
-}
-
-/// The snapshot from which a range is restored.
-#[derive(Debug)]
-pub struct InstallRequest {
-    pub range: RangeId,
-    /// `None` if the range never had an owner.
-    pub manifest: Option<Arc<Manifest>>,
-    /// The parts that the manifest names, in its order.
-    pub parts: Vec<Arc<[u8]>>,
-    /// All plans with their activation offsets.
-    pub history: Arc<ActivationHistory>,
-    /// The manifest's positions, plus the start of each partition that it lacks.
-    pub positions: PartitionPositions,
 }
 
 /// Whether a range received rows since given offsets, and its current positions.
@@ -169,5 +154,7 @@ pub enum ShardMessage {
     Slice(RangeId),
     /// Whether a range received rows since these offsets; `None` if unknown.
     Changed(RangeId, OffsetVector, oneshot::Sender<Option<RangeActivity>>),
+    /// Return the positions of those of the ranges that the shard holds, once all have reached these offsets.
+    Positions(Vec<RangeId>, OffsetVector, oneshot::Sender<RangePositions>),
     Status(OwnedSemaphorePermit, oneshot::Sender<ShardStatus>),
 }

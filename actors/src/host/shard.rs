@@ -10,18 +10,16 @@ use featuregrid_protocol::ids::ViewId;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::SLICE_WORDS;
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::position::{OffsetVector, offsets};
+use featuregrid_protocol::position::{OffsetVector, RangePositions, offsets};
 use featuregrid_protocol::range::RangeId;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr};
 use tokio::sync::oneshot;
 
 use super::handle::ShardHandle;
 use super::message::{
-    InstallRequest, OwnedPage, RangeActivity, RangePages, ShardMessage, ShardRead, ShardReadOutcome, ShardStatus,
-    SharedFrame,
+    OwnedPage, RangeActivity, RangePages, ShardMessage, ShardRead, ShardReadOutcome, ShardStatus, SharedFrame,
 };
 use crate::shard::{ActorFacts, BoundedShard, MemoryBound, ResultSelection, ScanProgress, ScannedRange, Shard};
-use crate::snapshot::{RebuildError, rebuild};
 
 /// Pages prefetched together: about the number of cache misses that a CPU can have in flight.
 const PREFETCH_BATCH: usize = 16;
@@ -43,6 +41,8 @@ pub struct ShardArguments {
     pub slice_hook: SliceHook,
 }
 
+type PositionsRequest = (Vec<RangeId>, OffsetVector, oneshot::Sender<RangePositions>);
+
 pub struct ShardActor;
 
 pub struct ShardState {
@@ -50,6 +50,7 @@ pub struct ShardState {
     apply_hook: ApplyHook,
     slice_hook: SliceHook,
     scans: BTreeMap<RangeId, oneshot::Sender<Option<ScannedRange>>>,
+    waiting: Vec<PositionsRequest>,
     bytes: Arc<AtomicUsize>,
 }
 
@@ -85,7 +86,7 @@ impl Actor for ShardActor {
     ) -> Result<ShardState, ActorProcessingErr> {
         let ShardArguments { plan, bound, apply_hook, slice_hook } = arguments;
         let shard = BoundedShard::new(Shard::new(plan), bound);
-        Ok(ShardState { shard, apply_hook, slice_hook, scans: BTreeMap::new(), bytes })
+        Ok(ShardState { shard, apply_hook, slice_hook, scans: BTreeMap::new(), waiting: Vec::new(), bytes })
     }
 
     async fn handle(
@@ -98,6 +99,7 @@ impl Actor for ShardActor {
         match message {
             ShardMessage::Apply(rows, permit) => {
                 state.apply(&rows)?;
+                state.report_positions();
                 drop(permit);
             }
             ShardMessage::Read(read, permit, reply) => {
@@ -126,11 +128,12 @@ impl Actor for ShardActor {
                 let _ = reply.send(facts);
             }
             ShardMessage::Install(installed, reply) => {
-                let _ = reply.send(state.install(&installed));
+                let _ = reply.send(installed.install(state.shard.shard_mut()));
                 state.enforce_memory_limit()?;
             }
             ShardMessage::Remove(range) => {
                 state.shard.shard_mut().remove_range(range);
+                state.report_positions();
                 state.enforce_memory_limit()?;
             }
             ShardMessage::Scan(range, since, reply) => {
@@ -153,6 +156,10 @@ impl Actor for ShardActor {
                 let changed = has_rows.zip(shard.positions(range).cloned());
                 let _ = reply.send(changed.map(|(has_rows, positions)| RangeActivity { has_rows, positions }));
             }
+            ShardMessage::Positions(ranges, v, reply) => {
+                state.waiting.push((ranges, v, reply));
+                state.report_positions();
+            }
             ShardMessage::Status(permit, reply) => {
                 let status = state.status();
                 drop(permit);
@@ -164,19 +171,17 @@ impl Actor for ShardActor {
 }
 
 impl ShardState {
-    fn install(&mut self, installed: &InstallRequest) -> Result<(), RebuildError> {
-        let InstallRequest { range, manifest, parts, history, positions } = installed;
-        let shard = self.shard.shard_mut();
-        history.iter().for_each(|activation| shard.register_plan(Arc::clone(&activation.plan)));
-        match manifest {
-            Some(manifest) => {
-                rebuild(shard, manifest, parts, |index| history.plan(index).cloned())?;
-                shard.switch_range(*range, Arc::clone(&history.latest().plan));
-                shard.advance_to(*range, positions);
-            }
-            None => shard.add_range(*range, positions.clone()),
+    /// Replies to the requests for positions whose offsets are reached, and discards abandoned ones.
+    fn report_positions(&mut self) {
+        let shard = self.shard.shard();
+        let is_due = |(ranges, v, reply): &mut PositionsRequest| {
+            reply.is_closed()
+                || ranges.iter().filter_map(|range| shard.positions(*range)).all(|at| offsets(at).covers(v))
+        };
+        for (ranges, _, reply) in self.waiting.extract_if(.., is_due) {
+            let held = ranges.into_iter().filter_map(|range| Some((range, shard.positions(range)?.clone())));
+            let _ = reply.send(held.collect());
         }
-        Ok(())
     }
 
     /// Evicts idle entities if needed and publishes the memory use. Call after any operation that allocates.
@@ -200,7 +205,7 @@ impl ShardState {
     }
 
     fn apply(&mut self, rows: &SharedFrame) -> io::Result<()> {
-        let shard = self.shard.with_entities(rows.frame.rows.iter().map(|row| row.head.hash))?;
+        let shard = self.shard.with_entities(rows.frame.chunk.rows.iter().map(|row| row.head.hash))?;
         (self.apply_hook)(rows, &mut || {
             shard.apply(&rows.frame, &rows.ranges);
             rows.mark_applied()

@@ -16,7 +16,7 @@ mod dispatch;
 use std::collections::BTreeMap;
 
 use featuregrid_protocol::control::{ActivationPoint, ControlChange};
-use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Offset, PartitionId};
+use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId};
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::{RangeId, RangeSet};
@@ -165,7 +165,13 @@ impl OwnershipEngine {
     /// Whether the lease is valid at `now`.
     #[must_use]
     pub fn is_leased(&self, now: MonotonicTime) -> bool {
-        self.lease_loss.is_none() && self.lease.as_ref().is_some_and(|lease| lease.is_valid(now))
+        now < self.leased_until()
+    }
+
+    /// When the lease ends unless it is renewed.
+    #[must_use]
+    pub fn leased_until(&self) -> MonotonicTime {
+        self.lease.as_ref().filter(|_| self.lease_loss.is_none()).map_or(MonotonicTime::MIN, LeaseHolder::valid_until)
     }
 
     /// Whether effects for this range are allowed at `now`. Check it immediately before each effect.
@@ -200,12 +206,6 @@ impl OwnershipEngine {
     #[must_use]
     pub fn ranges(&self) -> Vec<RangeId> {
         if self.ownerships.is_empty() { Vec::new() } else { RangeId::split_evenly(self.ownerships.len() as u32) }
-    }
-
-    /// The next offset this node may reach by sending or applying; `None` without a hold.
-    #[must_use]
-    pub fn limit(&self, partition: PartitionId) -> Option<Offset> {
-        self.participant.as_ref().and_then(|participant| participant.limit(partition))
     }
 
     /// The undecided entry that holds this node.
@@ -274,15 +274,6 @@ impl OwnershipEngine {
         })
     }
 
-    /// A frame or a reply named a control index this node does not know.
-    pub fn on_unknown_index(&mut self, now: MonotonicTime, index: ControlIndex) -> Vec<OwnershipEffect> {
-        self.dispatch(now, |engine, out| {
-            if let Some(participant) = &mut engine.participant {
-                participant.hint(now, index, out);
-            }
-        })
-    }
-
     /// Proposes a change and retries until it is activated, withdrawn or superseded. A change is valid only for the
     /// definitions that it is based on.
     pub fn propose(
@@ -337,7 +328,7 @@ impl OwnershipEngine {
         })
     }
 
-    /// Sets the next offsets of a local replica. Must be called at least during a transfer.
+    /// Sets the next offsets of a local replica. A transfer proceeds only once both sides have called it.
     pub fn set_applied(&mut self, range: RangeId, v: OffsetVector) {
         if let Some(ownership) = self.ownership_mut(range) {
             ownership.applied(v);

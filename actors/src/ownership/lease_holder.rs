@@ -134,10 +134,15 @@ impl LeaseHolder {
     /// Whether effects are allowed at `now`. Check it immediately before each effect.
     #[must_use]
     pub fn is_valid(&self, now: MonotonicTime) -> bool {
+        now < self.valid_until()
+    }
+
+    #[must_use]
+    pub fn valid_until(&self) -> MonotonicTime {
         let length = if enabled(Mutation::C8EqualClocks) { LEASE_SUCCESSOR } else { LEASE_HOLDER };
         match &self.state {
-            HolderState::Held { renewed, .. } => now < *renewed + length && !self.leaving,
-            HolderState::Creating(_) | HolderState::Lost(_) => false,
+            HolderState::Held { renewed, .. } if !self.leaving => *renewed + length,
+            _ => MonotonicTime::MIN,
         }
     }
 

@@ -23,7 +23,7 @@ pub enum OwnershipMessage {
         /// The source's epoch.
         epoch: Epoch,
     },
-    /// From target to source, repeated: the progress of its replica.
+    /// From target to source, in reply to each `Prepare`: the progress of its replica.
     CatchingUp {
         range: RangeId,
         /// The source's epoch.

@@ -45,6 +45,8 @@ pub struct OwnershipContext<'a> {
     pub v0: &'a OffsetVector,
     /// The index in force.
     pub index: ControlIndex,
+    /// Whether an outgoing transfer may stop effects now.
+    pub may_cut: bool,
 }
 
 /// Why a transfer was not started. Nothing changed.
@@ -72,8 +74,8 @@ pub struct RangeOwnership {
     recorded: bool,
     pending_write: Option<PendingManifestWrite>,
     active_transfer: Option<ActiveTransfer>,
-    /// The next offsets of the local replica.
-    applied: OffsetVector,
+    /// The next offsets of the local replica, if they were set since the transfer began and are not reported yet.
+    applied: Option<OffsetVector>,
     /// When to claim (again).
     claim_due: MonotonicTime,
     blocked_by: Option<Incarnation>,
@@ -106,7 +108,7 @@ impl RangeOwnership {
             recorded: false,
             pending_write: None,
             active_transfer: None,
-            applied: OffsetVector::default(),
+            applied: None,
             claim_due: MonotonicTime::MIN,
             blocked_by: None,
             duplicate_process: false,
@@ -175,7 +177,7 @@ impl RangeOwnership {
 
     /// Sets the next offsets of the local replica.
     pub fn applied(&mut self, v: OffsetVector) {
-        self.applied = v;
+        self.applied = Some(v);
     }
 
     /// Starts a transfer to `to`.
@@ -192,6 +194,7 @@ impl RangeOwnership {
         if self.active_transfer.is_some() {
             return Err(TransferError::InProgress(self.range));
         }
+        self.applied = None;
         self.active_transfer =
             Some(ActiveTransfer::Outgoing(TransferSource::new(context.now, self.range, known.manifest.epoch, to)));
         self.advance(context, out);
@@ -272,6 +275,7 @@ impl RangeOwnership {
                 self.active_transfer =
                     Some(ActiveTransfer::Incoming(TransferTarget::new(now, self.range, from, *epoch)));
                 if is_new {
+                    self.applied = None;
                     out.push(OwnershipEffect::StandBy { range: self.range });
                 }
             }
@@ -484,7 +488,10 @@ impl RangeOwnership {
                 match source.phase() {
                     // A pending write would block the commit of the final snapshot.
                     TransferPhase::Preparing
-                        if self.pending_write.is_none() && context.leased && source.is_caught_up(&self.applied) =>
+                        if self.pending_write.is_none()
+                            && context.leased
+                            && context.may_cut
+                            && self.applied.as_ref().is_some_and(|v| source.is_caught_up(v)) =>
                     {
                         source.enter(now, TransferPhase::Cutting);
                         out.push(OwnershipEffect::StopEffects { range });
@@ -507,7 +514,7 @@ impl RangeOwnership {
                 }
             }
             Some(ActiveTransfer::Incoming(target)) => {
-                target.resend_if_due(now, &self.applied, out);
+                target.report(&mut self.applied, out);
                 if target.is_overdue(now) && self.pending_write.is_none() {
                     self.leave_standby(out);
                 } else if target.should_poll_manifest(now) && self.claim_due <= now {

@@ -71,9 +71,9 @@ impl Shard {
         let mut rows = 0;
         // Bounds are shared by ranges with the same plan and frontier.
         let mut bounds_of: Option<(usize, *const super::layout::PlanLayout)> = None;
-        let mut ahead = frame.rows.iter();
+        let mut ahead = frame.chunk.rows.iter();
         let mut locations = [const { None }; PREFETCH_BATCH];
-        for (index, row) in frame.rows.iter().enumerate() {
+        for (index, row) in frame.chunk.rows.iter().enumerate() {
             if index % PREFETCH_BATCH == 0 {
                 self.prefetch(ahead.by_ref(), &mut locations);
             }
@@ -90,13 +90,13 @@ impl Shard {
                 state.layout.bounds(self.frontiers.clocks(state.frontier), &mut self.scratch.bounds);
                 bounds_of = Some(wanted);
             }
-            if frame.index == state.layout.plan.index {
+            if frame.chunk.index == state.layout.plan.index {
                 rows += usize::from(apply_row(state, &mut self.slab, &mut self.scratch, frame, &row, hint));
-            } else if let Some(plan) = self.plans.get(&frame.index) {
+            } else if let Some(plan) = self.plans.get(&frame.chunk.index) {
                 rows += usize::from(apply_older(plan, state, &mut self.slab, &mut self.scratch, frame, &row));
             } else {
                 // Continuing would lose these rows. After a panic the shard is rebuilt from the log.
-                unreachable!("rows of {}, for which this shard has no plan", frame.index);
+                unreachable!("rows of {}, for which this shard has no plan", frame.chunk.index);
             }
         }
         rows

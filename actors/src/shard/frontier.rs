@@ -126,14 +126,15 @@ impl FrontierTable {
 
 impl SharedFrontier {
     fn advance(&mut self, frame: &Frame) {
-        let position = self.positions.entry(frame.partition).or_insert_with(|| PartitionPosition::start(frame.from));
-        position.next = frame.to;
-        position.max = frame.max_after;
-        position.counters += &frame.deltas;
+        let position =
+            self.positions.entry(frame.partition).or_insert_with(|| PartitionPosition::start(frame.chunk.from));
+        position.next = frame.chunk.to;
+        position.max = frame.chunk.max_after;
+        position.counters += &frame.chunk.deltas;
         let source = usize::from(frame.partition.source().0);
         if self.clocks.len() <= source {
             self.clocks.resize(source + 1, Timestamp::MIN);
         }
-        self.clocks[source] = self.clocks[source].max(frame.max_after);
+        self.clocks[source] = self.clocks[source].max(frame.chunk.max_after);
     }
 }

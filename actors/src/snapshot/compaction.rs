@@ -2,7 +2,8 @@
 //! parts.
 
 use featuregrid_protocol::limits::DELTAS_MAX;
-use featuregrid_protocol::manifest::SnapshotPart;
+use featuregrid_protocol::manifest::{Manifest, SnapshotPart};
+use featuregrid_protocol::position::OffsetVector;
 
 /// Whether the next part must be a base: there is none yet, there are too many deltas, or they are larger than the
 /// base.
@@ -13,6 +14,12 @@ use featuregrid_protocol::manifest::SnapshotPart;
 pub fn base_is_due(parts: &[SnapshotPart]) -> bool {
     let Some((base, deltas)) = parts.split_first() else { return true };
     deltas.len() >= DELTAS_MAX || deltas.iter().map(|delta| delta.bytes).sum::<u64>() > base.bytes
+}
+
+/// The offsets after which the next part holds changes; `None` if it must be a base.
+#[must_use]
+pub fn next_delta_start(manifest: &Manifest) -> Option<OffsetVector> {
+    (!base_is_due(&manifest.parts)).then(|| manifest.parts_offsets())
 }
 
 #[cfg(test)]

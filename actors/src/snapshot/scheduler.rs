@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use featuregrid_protocol::limits::{SNAPSHOT_RETRY_AFTER, SNAPSHOT_SCANS_MAX};
-use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::Span;
 
 use crate::ports::MonotonicTime;
@@ -67,7 +67,7 @@ impl SnapshotScheduler {
     }
 
     /// Adds newly owned ranges. `applied` is the number of log records applied so far.
-    pub fn add_ranges(&mut self, now: MonotonicTime, applied: u64, ranges: impl ExactSizeIterator<Item = RangeId>) {
+    fn add_ranges(&mut self, now: MonotonicTime, applied: u64, ranges: impl ExactSizeIterator<Item = RangeId>) {
         // Transferred ranges arrive one by one; they must not keep postponing the node record.
         if self.schedules.is_empty() {
             self.record_due = now + self.interval;
@@ -77,6 +77,13 @@ impl SnapshotScheduler {
                 RangeSchedule { due, retry_at: now, begun: None, durable: now, applied, applied_next: applied };
             self.schedules.insert(range, schedule);
         }
+    }
+
+    /// Schedules exactly these ranges from now on.
+    pub fn set_ranges(&mut self, now: MonotonicTime, applied: u64, ranges: &RangeSet) {
+        self.schedules.retain(|range, _| ranges.contains(*range));
+        let new: Vec<RangeId> = ranges.iter().filter(|range| !self.schedules.contains_key(range)).collect();
+        self.add_ranges(now, applied, new.into_iter());
     }
 
     /// Changes the interval and spreads the snapshots over it again.

@@ -3,8 +3,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use featuregrid_protocol::frame::Frame;
-use featuregrid_protocol::ids::{Generation, LeaderEpoch, Offset, PartitionId, TopicId};
+use featuregrid_protocol::frame::{DecodedChunk, Frame};
+use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{PartitionCounters, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
@@ -186,19 +186,16 @@ struct ReplayShard {
 
 impl ReplayShard {
     fn new(plan: &Arc<Plan>) -> Self {
-        let frame = Frame {
-            topic: TopicId::default(),
-            partition: PartitionId::default(),
-            leader_epoch: LeaderEpoch(0),
+        let frame = DecodedChunk {
             index: plan.index,
-            generation: Generation::default(),
             from: 0,
             to: 0,
             max_before: Timestamp::MIN,
             max_after: Timestamp::MIN,
             deltas: PartitionCounters::default(),
             rows: RowBatch::default(),
-        };
+        }
+        .into_local_frame(PartitionId::default());
         Self { shard: Shard::new(Arc::clone(plan)), ranges: RangeSet::from_iter([RangeId::WHOLE]), frame }
     }
 
@@ -217,14 +214,14 @@ impl ReplayShard {
     ) {
         let QueriedEntity { view, hash, ref key } = *entity;
         self.frame.partition = partition;
-        self.frame.to = position.next;
-        self.frame.max_after = position.max;
-        self.frame.rows.clear();
+        self.frame.chunk.to = position.next;
+        self.frame.chunk.max_after = position.max;
+        self.frame.chunk.rows.clear();
         for held in rows {
             let RetainedRow { ts, place, present, bad, .. } = *held;
             let head = RowHead { hash, ts, place, present, bad, view, key_len: 0, number_len: 0 };
-            self.frame.rows.push(head, key, history.retained_rows().numbers(held));
-            self.frame.rows.set_texts(history.retained_rows().texts(held));
+            self.frame.chunk.rows.push(head, key, history.retained_rows().numbers(held));
+            self.frame.chunk.rows.set_texts(history.retained_rows().texts(held));
         }
         self.shard.apply(&self.frame, &self.ranges);
     }

@@ -46,7 +46,6 @@ fn every_mutation_causes_a_violation() {
         Mutation::B2ReportsLargest,
         Mutation::B4JoinerIgnores,
         Mutation::B5DeadOwnerAhead,
-        Mutation::B6NewPartition,
         Mutation::B7NoRestore,
         Mutation::B8OnlyCoordinatorAborts,
         Mutation::B9WithoutPrevious,

@@ -84,7 +84,7 @@ impl EngineTestNode {
     /// Processes one partition, at most up to `end`.
     pub(crate) fn fold(&mut self, partition: PartitionId, end: Offset) {
         let from = self.next.get(partition);
-        let end = self.engine.limit(partition).map_or(end, |limit| limit.min(end));
+        let end = if self.engine.held_by().is_some() { from } else { end };
         for offset in from..end {
             let index = self.index_at(partition, offset);
             match self.intervals.last_mut() {

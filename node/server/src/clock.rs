@@ -2,10 +2,11 @@
 //! either.
 
 use std::sync::OnceLock;
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_protocol::time::Timestamp;
+use rustix::time::{ClockId, Timespec, clock_gettime};
 
 #[must_use]
 pub fn wall() -> Timestamp {
@@ -16,9 +17,17 @@ pub fn wall() -> Timestamp {
     Timestamp(micros)
 }
 
+/// Counts the time for which the machine is suspended, as other nodes do while they wait for its lease to end.
+#[cfg(target_os = "linux")]
+const MONOTONIC: ClockId = ClockId::Boottime;
+#[cfg(not(target_os = "linux"))]
+const MONOTONIC: ClockId = ClockId::Monotonic;
+
 /// Time since the first call in this process.
 #[must_use]
 pub fn monotonic() -> MonotonicTime {
-    static START: OnceLock<Instant> = OnceLock::new();
-    MonotonicTime(START.get_or_init(Instant::now).elapsed().as_micros() as i64)
+    static START: OnceLock<Timespec> = OnceLock::new();
+    let start = *START.get_or_init(|| clock_gettime(MONOTONIC));
+    let elapsed = clock_gettime(MONOTONIC) - start;
+    MonotonicTime(elapsed.tv_sec * 1_000_000 + elapsed.tv_nsec / 1_000)
 }

@@ -22,10 +22,13 @@ pub enum CrashPoint {
     InRecovery,
     /// A range is about to be transferred; its release is not written.
     InMove,
+    /// The release of a range is decided, but the rights to write it are not checked yet.
+    BeforeRelease,
 }
 
 impl CrashPoint {
-    pub const ALL: [Self; 5] = [Self::InUpload, Self::UploadToCas, Self::CasToCommit, Self::InRecovery, Self::InMove];
+    pub const ALL: [Self; 6] =
+        [Self::InUpload, Self::UploadToCas, Self::CasToCommit, Self::InRecovery, Self::InMove, Self::BeforeRelease];
 
     /// The name used in the environment variables.
     #[must_use]
@@ -36,6 +39,7 @@ impl CrashPoint {
             Self::CasToCommit => "cas_to_commit",
             Self::InRecovery => "in_recovery",
             Self::InMove => "in_move",
+            Self::BeforeRelease => "before_release",
         }
     }
 
@@ -94,6 +98,10 @@ pub fn die(point: CrashPoint) {
         eprintln!("stopped at {}, as requested", point.name());
         // If the signal fails, the process continues and the test detects it.
         let _ = rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::STOP);
+        // The signal may reach another thread first.
+        while !has_frozen() {
+            std::thread::park_timeout(FREEZE_MIN);
+        }
         return;
     }
     eprintln!("{}", point.crash_message());

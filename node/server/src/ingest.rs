@@ -1,7 +1,7 @@
 //! The event log interface, implemented by `kafka` and `embedded`, and the code that consumes it.
 //!
-//! `reader` supervises a `worker` thread, which runs one feed per partition (`partition`, `partition_decoder`,
-//! `replay`). `barrier` stops the workers for a definitions change, `watch` monitors topics, and `dead_letters` stores
+//! `reader` supervises a `worker` thread, which runs one feed per partition and each `replay` that they request.
+//! `barrier` stops the workers for a definitions change, `watch` monitors topics, and `dead_letters` stores
 //! rejected records. `start_offsets`, `topics` and `log_ends` keep facts about the log in the object store.
 //!
 //! Offsets are sparse (transaction markers, compaction), so the log reports the end of a partition explicitly. Offsets
@@ -17,7 +17,6 @@ mod error;
 pub mod kafka;
 mod rejection;
 pub mod log_ends;
-pub mod partition;
 pub mod reader;
 mod replay;
 mod retrying_consumer;
@@ -25,7 +24,6 @@ mod pause;
 mod schema_wait;
 pub mod context;
 pub mod topics;
-pub mod partition_decoder;
 pub mod watch;
 pub mod worker;
 

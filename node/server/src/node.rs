@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 
 use crate::cluster::ownership::{OwnershipHandle, OwnershipTask, OwnershipTaskError};
 use crate::cluster::peers::ClusterMembers;
-use crate::cluster::replicas::ReplicaManager;
+use crate::cluster::replicas::ReplicaTask;
 use crate::cluster::snapshots::SnapshotTasks;
 use crate::cluster::snapshots::offsets::durable;
 use crate::disk::{DataDir, DataDirError};
@@ -34,7 +34,7 @@ use crate::ingest::{EventLog, LogError, OpenLog, log_ends};
 use crate::object_store::object::ObjectStore;
 use crate::object_store::read::StoreTimeoutError;
 use crate::object_store::write_once::WriteOnceError;
-use crate::routing::{ReadRouter, ReplicaState};
+use crate::routing::ReadRouter;
 use crate::schemas::{RegistryClient, SchemaAudit, SchemaCatalog};
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
@@ -47,9 +47,6 @@ pub const SNAPSHOT_INTERVAL: Span = Span::seconds(60);
 
 /// Time limit for a leaving node to transfer its ranges.
 pub const LEAVE_MAX: Duration = Duration::from_secs(30);
-
-/// How long a node keeps serving after it announced its departure, so that peers stop routing to it first.
-const DEPARTURE_GRACE: Duration = Duration::from_millis(250);
 
 pub struct NodeSettings {
     /// `None` for a single node.
@@ -177,7 +174,7 @@ pub struct Node {
     /// `None` for a single node.
     pub cluster_members: Option<Arc<ClusterMembers>>,
     heartbeat_task: Option<tokio::task::JoinHandle<()>>,
-    _replica_manager: Option<ReplicaManager>,
+    _replica_task: ReplicaTask,
     /// Persists the log end samples from which staleness is computed.
     _log_end_writer: log_ends::LogEndWriter,
     /// Dropped last: the lease must outlive all work that depends on it.
@@ -189,7 +186,7 @@ impl Node {
     /// Whether the lease allows the node to act.
     #[must_use]
     pub fn is_leased(&self) -> bool {
-        self.ownership_task.as_ref().is_some_and(OwnershipTask::is_leased)
+        self.ownership.is_leased()
     }
 
     /// The latest known epoch of each range, from local ownership or heartbeats; 0 until a range has its first owner.
@@ -201,9 +198,7 @@ impl Node {
 
     /// Waits until this node owns every range. Only owned ranges are snapshotted.
     pub async fn owns_all(&self) {
-        while self.ownership.owned().count() < self.router.ranges() as usize {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        self.router.replicas().wait_until(|view| view.owned.len() == view.states().len()).await;
     }
 
     /// The offsets up to which all ranges are snapshotted; `None` while some range has no owner.
@@ -244,16 +239,26 @@ impl Node {
     /// Waits until every range has reached `v`. Returns `false` at the deadline, or as soon as a partition halts or
     /// recovery fails.
     pub async fn reaches(&self, v: &OffsetVector, deadline: Instant) -> bool {
-        loop {
-            if !self.is_behind(v).await {
-                return true;
+        let reached = async {
+            let mut target = v.clone();
+            // A newly discovered partition is at its start offset until its first frame.
+            target.0.retain(|partition, next| *next > self.progress.start_offset(*partition));
+            let mut views = self.router.replicas().subscribe();
+            while views.changed().await.is_ok() {
+                let view = Arc::clone(&views.borrow_and_update());
+                let fed = view.fed();
+                if view.is_restored() && self.router.positions(&fed, &target).await.len() == fed.len() {
+                    break;
+                }
             }
-            let has_failed = self.progress.any_halted().is_some() || self.recovery.failure().is_some();
-            if Instant::now() >= deadline || has_failed {
-                return false;
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
+        };
+        tokio::select! {
+            () = reached => return true,
+            () = self.progress.first_halt() => {}
+            _ = self.recovery.failure.wait() => {}
+            () = tokio::time::sleep_until(deadline.into()) => {}
         }
+        self.recovery.failure.get().is_none() && !self.is_behind(v).await
     }
 
     /// Like [`Self::reaches`], but returns the reason for a failure as an error.
@@ -264,24 +269,15 @@ impl Node {
         Err(CatchUpError(self.progress.any_halted().unwrap_or_else(|| "timeout".to_owned())))
     }
 
-    /// Waits until every range has reached `v`, ignoring halted partitions and records that wait for a new schema.
-    pub async fn rebuilt(&self, v: &OffsetVector) {
-        let mut v = v.clone();
-        loop {
-            v.0.retain(|partition, _| self.progress.halted(*partition).is_none());
-            if self.progress.rebuild.limit(&mut v) {
-                self.router.limit_floors();
-            }
-            if !self.is_behind(&v).await {
-                return;
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+    /// Waits until the replicas of the start serve: they have reached the ends that the log had then, ignoring halted
+    /// partitions and records that wait for a new schema.
+    pub async fn rebuilt(&self) {
+        self.router.replicas().wait_until(|view| view.recovering.is_empty()).await;
     }
 
     /// Whether some range has not reached `v` or is not restored yet.
     async fn is_behind(&self, v: &OffsetVector) -> bool {
-        if !self.recovery.is_complete() {
+        if !self.router.replicas().view().is_restored() {
             return true;
         }
         let statuses = self.router.statuses().await;
@@ -306,22 +302,26 @@ impl Node {
         async move {
             let Some(fatal_error) = fatal_error else { return std::future::pending().await };
             tokio::select! {
-                Err(why) = recovery.complete() => Some(why),
+                why = recovery.failure.wait() => Some(why.clone()),
                 why = over => Some(why),
                 why = fatal_error => why.ok(),
             }
         }
     }
 
-    /// Transfers all ranges to other nodes, if there are any, and keeps serving until they do.
+    /// Transfers all ranges to other nodes, if there are any, and keeps serving and feeding until they do.
     pub async fn leave(&self) {
         let Some(cluster_members) = &self.cluster_members else { return };
         cluster_members.pause();
         let deadline = Instant::now() + LEAVE_MAX;
-        let answers = || self.router.replica_table().ranges_where(|phase| phase == ReplicaState::Serving);
-        let is_needed = || self.ownership.owned().count() > 0 || !cluster_members.is_held_elsewhere(&answers());
+        let is_needed = || {
+            let view = self.router.replicas().view();
+            !view.owned.is_empty()
+                || !cluster_members.is_held_elsewhere(&view.serving())
+                || self.progress.feeds_others()
+        };
         while is_needed() && cluster_members.has_successors(self.me.node) && Instant::now() < deadline {
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            cluster_members.next_heartbeat().await;
         }
         match self.ownership.owned().count() {
             0 => tracing::info!("all ranges were handed over"),
@@ -339,7 +339,8 @@ impl Node {
         }
         if let Some(cluster_members) = self.cluster_members.take() {
             cluster_members.announce_departure().await;
-            tokio::time::sleep(DEPARTURE_GRACE).await;
+            // Reads that still arrive are refused at once, so that their nodes ask another replica.
+            self.ownership.report_shard_lost(RangeId::split_evenly(self.router.ranges()).into_iter().collect()).await;
         }
         self.stop.store(true, Ordering::Relaxed);
         let timeout = Some(ractor::concurrency::Duration::from_secs(5));

@@ -1,33 +1,31 @@
 //! The read router: sends each key to its shard or to another node and merges the answers.
 //!
-//! A read specifies the minimum offsets it accepts. The router adds its own floor: the log ends at node start and,
-//! after a shard restart, the offsets visible before it. Clients therefore never see state go backwards. Halted
-//! partitions are exempt, so that they do not block reads. A read with `max_staleness` ignores the floor and accepts
-//! any state that is recent enough.
+//! Only replicas that serve according to the replica table answer, so clients never see the state of a node go backwards.
+//! If no node serves a range, a read waits for the local replica; one with `max_staleness` accepts any state of it that
+//! is recent enough.
 //!
-//! [`remote_reads`] forwards reads of ranges without a local replica, `remote_request` has the messages for that, and
-//! `replica_table` tracks the state of local replicas.
+//! [`remote_reads`] forwards reads of ranges that other nodes serve, and `remote_request` has the messages for that.
 
 mod remote_reads;
-mod replica_table;
 mod remote_request;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use arc_swap::ArcSwap;
 use featuregrid_actors::host::{ShardHandle, ShardRead, ShardReadItem, ShardReadOutcome, ShardStatus};
+use featuregrid_actors::replicas::{ReplicaState, ReplicaView};
 use featuregrid_actors::shard::{ActorFacts, ResultSelection, ViewReading};
 use featuregrid_actors::window::AsOf;
-use featuregrid_protocol::ids::{ControlIndex, PartitionId};
+use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::position::{OffsetVector, PartitionPositions};
+use featuregrid_protocol::position::{OffsetVector, RangePositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::time::Span;
 use futures_util::StreamExt as _;
+use futures_util::future::{join_all, try_join_all};
 use futures_util::stream::FuturesUnordered;
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
@@ -36,15 +34,15 @@ use tokio::sync::Notify;
 
 pub use self::remote_reads::{RemoteFuture, RemoteReads};
 pub use self::remote_request::{RemoteReply, RemoteRequest};
-pub use self::replica_table::{ReplicaState, ReplicaTable};
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
 use crate::state::recovery::RecoveryTracker;
+use crate::state::replicas::PublishedReplicas;
 
-/// Retry interval while a shard restarts or switches definitions.
+/// Retry interval while no node answers for a range, or a shard switches definitions.
 pub const RETRY_INTERVAL: Duration = Duration::from_millis(10);
-/// How often a waiting read checks whether its partitions have halted.
-const HALT_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+/// How often a waiting read checks its staleness, which also depends on new samples of the log ends.
+const STALENESS_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Why a read failed. All of these can be retried.
 #[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
@@ -107,7 +105,7 @@ pub type ViewAnswer = (ViewReading, Arc<OffsetVector>);
 /// The router's dependencies other than its shards.
 pub struct RouterDependencies {
     pub plans: Arc<PlanRegistry>,
-    pub replica_table: Arc<ReplicaTable>,
+    pub replicas: PublishedReplicas,
     /// `None` for a single node.
     pub remote_reads: Option<Arc<dyn RemoteReads>>,
     pub progress: Arc<IngestProgress>,
@@ -118,35 +116,28 @@ pub struct RouterDependencies {
 pub struct ReadRouter {
     plans: Arc<PlanRegistry>,
     bits: u8,
-    replica_table: Arc<ReplicaTable>,
+    replicas: PublishedReplicas,
     remote_reads: Option<Arc<dyn RemoteReads>>,
-    shards: Vec<ShardSlot>,
+    shards: Vec<RwLock<ShardHandle>>,
     progress: Arc<IngestProgress>,
     recovery: Arc<RecoveryTracker>,
-    /// Notified when a frame becomes visible.
+    /// Notified when a frame or a restored range becomes visible, and when the replica table changes.
     pub visible: Notify,
-}
-
-struct ShardSlot {
-    handle: RwLock<ShardHandle>,
-    /// The least offsets a read of this shard accepts.
-    floor: ArcSwap<OffsetVector>,
 }
 
 impl ReadRouter {
     /// Each shard is assigned an equal, contiguous share of all ranges, and holds those that this node replicates.
     #[must_use]
     pub fn new(parts: RouterDependencies, shards: Vec<ShardHandle>) -> Self {
-        let slot = |handle| ShardSlot { handle: RwLock::new(handle), floor: ArcSwap::default() };
-        let shards = shards.into_iter().map(slot).collect();
-        let RouterDependencies { plans, replica_table, remote_reads, progress, recovery } = parts;
-        let bits = replica_table.bits();
-        Self { plans, bits, replica_table, remote_reads, shards, progress, recovery, visible: Notify::new() }
+        let shards = shards.into_iter().map(RwLock::new).collect();
+        let RouterDependencies { plans, replicas, remote_reads, progress, recovery } = parts;
+        let bits = replicas.view().states().len().trailing_zeros() as u8;
+        Self { plans, bits, replicas, remote_reads, shards, progress, recovery, visible: Notify::new() }
     }
 
     #[must_use]
-    pub fn replica_table(&self) -> &ReplicaTable {
-        &self.replica_table
+    pub fn replicas(&self) -> &PublishedReplicas {
+        &self.replicas
     }
 
     #[must_use]
@@ -184,57 +175,19 @@ impl ReadRouter {
 
     #[must_use]
     pub fn handles(&self) -> Vec<ShardHandle> {
-        self.shards.iter().map(|slot| slot.handle.read().clone()).collect()
+        self.shards.iter().map(|slot| slot.read().clone()).collect()
     }
 
-    /// Installs a restarted shard. Reads wait until it has reached the offsets that were visible before.
-    pub fn replace_shard(&self, at: usize, handle: ShardHandle, shown: OffsetVector) {
-        self.raise_floor(at, &shown);
-        *self.shards[at].handle.write() = handle;
+    /// Installs a restarted shard. The replica table must already know of the loss of its predecessor.
+    pub fn replace_shard(&self, at: usize, handle: ShardHandle) {
+        *self.shards[at].write() = handle;
     }
 
     /// The current handle of the shard for a range.
     #[must_use]
     pub fn shard_of(&self, range: RangeId) -> ShardHandle {
         let slot = &self.shards[shard_of(range, 1 << self.bits, self.shards.len())];
-        slot.handle.read().clone()
-    }
-
-    /// Raises the minimum offsets of all future reads.
-    pub fn raise_floors(&self, least: &OffsetVector) {
-        for at in 0..self.shards.len() {
-            self.raise_floor(at, least);
-        }
-    }
-
-    /// Lowers the minimum offsets to those at which the initial replay waits for a new schema.
-    pub fn limit_floors(&self) {
-        for shard in &self.shards {
-            shard.floor.rcu(|floor| {
-                let mut limited = OffsetVector::clone(floor);
-                self.progress.rebuild.limit(&mut limited);
-                limited
-            });
-        }
-    }
-
-    fn raise_floor(&self, at: usize, least: &OffsetVector) {
-        self.shards[at].floor.rcu(|floor| {
-            let mut raised = OffsetVector::clone(floor);
-            raised.raise(least);
-            raised
-        });
-    }
-
-    /// The minimum offsets for reads of a shard, without halted partitions.
-    fn floor(&self, at: usize) -> Arc<OffsetVector> {
-        let floor = self.shards[at].floor.load_full();
-        if self.progress.any_halted().is_none() {
-            return floor;
-        }
-        let is_running = |partition: &PartitionId| self.progress.halted(*partition).is_none();
-        let of_others = floor.0.iter().filter(|(partition, _)| is_running(partition));
-        Arc::new(OffsetVector(of_others.map(|(partition, offset)| (*partition, *offset)).collect()))
+        slot.read().clone()
     }
 
     /// Returns answers ordered by entity, then by view.
@@ -248,41 +201,48 @@ impl ReadRouter {
     }
 
     async fn read_from(&self, read: RoutedRead, accepts: ReadConsistency) -> Result<Vec<Vec<ViewAnswer>>, ReadError> {
-        match &self.remote_reads {
-            Some(remote_reads) if !read.entities.iter().all(|asked| self.is_local(&asked.key)) => {
-                self.read_distributed(remote_reads, &read, accepts).await
+        let Some(remote_reads) = &self.remote_reads else { return self.read_local(&read, accepts).await };
+        let view = self.replicas.view();
+        if read.entities.iter().all(|entity| view.serves_reads(self.range_of(&entity.key))) {
+            match self.read_local(&read, accepts).await {
+                // A replica has just been dropped or lost.
+                Err(ReadError::NoReplica) => {}
+                answered => return answered,
             }
-            _ => self.read_local(read, accepts).await,
         }
+        self.read_distributed(remote_reads, &read, accepts).await
     }
 
-    /// Whether a key's range is held and up to date.
-    fn is_local(&self, key: &[u8]) -> bool {
-        self.replica_table.serves_reads(RangeId::of(KeyHash::of(key), self.bits))
+    fn range_of(&self, key: &[u8]) -> RangeId {
+        RangeId::of(KeyHash::of(key), self.bits)
     }
 
-    async fn read_local(&self, read: RoutedRead, accepts: ReadConsistency) -> Result<Vec<Vec<ViewAnswer>>, ReadError> {
+    #[must_use]
+    pub fn is_served_elsewhere(&self, range: RangeId) -> bool {
+        self.remote_reads.as_ref().is_some_and(|remote_reads| !remote_reads.holders(range).is_empty())
+    }
+
+    async fn read_local(&self, read: &RoutedRead, accepts: ReadConsistency) -> Result<Vec<Vec<ViewAnswer>>, ReadError> {
         let views = read.selections.len();
         let mut answers: Vec<Option<ViewAnswer>> = vec![None; read.entities.len() * views];
-        let mut waiting = self.items(&read);
+        let mut waiting = self.items(read);
         loop {
             let shown = self.visible.notified();
             tokio::pin!(shown);
             shown.as_mut().enable();
             let (behind, rebuilding) =
-                self.query_shards(&read, accepts, std::mem::take(&mut waiting), &mut answers).await?;
+                self.query_shards(read, accepts, std::mem::take(&mut waiting), &mut answers).await?;
             if behind.is_empty() {
                 break;
             }
             waiting = behind;
-            let again = Instant::now() + if rebuilding { RETRY_INTERVAL } else { HALT_CHECK_INTERVAL };
+            let again = Instant::now() + STALENESS_CHECK_INTERVAL;
             let until = again.min(read.deadline);
-            let late = tokio::time::timeout_at(until.into(), shown).await.is_err();
-            if late && Instant::now() >= read.deadline {
-                let own = |at| read.at_least.covers(&self.floor(at));
+            let _ = tokio::time::timeout_at(until.into(), shown).await;
+            if Instant::now() >= read.deadline {
                 return Err(match accepts {
                     ReadConsistency::BoundedStaleness(_) => ReadError::Stale,
-                    ReadConsistency::Monotonic if (0..self.shards.len()).all(own) => ReadError::Behind,
+                    ReadConsistency::Monotonic if !rebuilding => ReadError::Behind,
                     ReadConsistency::Monotonic => ReadError::Rebuilding,
                 });
             }
@@ -313,8 +273,7 @@ impl ReadRouter {
         items
     }
 
-    /// Queries the shards concurrently. Returns the items to retry, and whether some shard was restarting or not fully
-    /// restored.
+    /// Queries the shards concurrently. Returns the items to retry, and whether some replica does not serve yet.
     async fn query_shards(
         &self,
         read: &RoutedRead,
@@ -323,17 +282,14 @@ impl ReadRouter {
         answers: &mut [Option<ViewAnswer>],
     ) -> Result<(BTreeMap<usize, Vec<ShardReadItem>>, bool), ReadError> {
         let mut asked = FuturesUnordered::new();
+        let at_least = Arc::new(read.at_least.clone());
         for (at, items) in items {
-            let mut at_least = read.at_least.clone();
-            if let ReadConsistency::Monotonic = accepts {
-                at_least.raise(&self.floor(at));
-            }
-            let handle = self.shards[at].handle.read().clone();
-            // Check before querying the shard: a range could be restored between its reply and a later check.
-            let awaited: Vec<bool> = items.iter().map(|item| self.awaits(item)).collect();
+            // In this order: the view that belongs to an earlier shard must not judge the replies of its successor.
+            let handle = self.shards[at].read().clone();
+            let view = self.replicas.view();
             let items: Arc<[ShardReadItem]> = items.into();
             let selections = Arc::clone(&read.selections);
-            let at_least = Arc::new(at_least);
+            let at_least = Arc::clone(&at_least);
             let request = ShardRead {
                 index: read.index,
                 selections,
@@ -341,43 +297,62 @@ impl ReadRouter {
                 items: Arc::clone(&items),
                 at_least,
             };
-            asked.push(async move { (at, items, awaited, handle.read(request).await) });
+            asked.push(async move { (at, items, view, handle.read(request).await) });
         }
         let mut again = BTreeMap::new();
         let mut gone = false;
-        while let Some((at, items, awaited, outcomes)) = asked.next().await {
+        while let Some((at, items, view, outcomes)) = asked.next().await {
             let Ok(outcomes) = outcomes else {
                 gone = true;
                 again.insert(at, items.to_vec());
                 continue;
             };
-            for (((slot, outcome), item), awaited) in outcomes.into_iter().zip(&*items).zip(awaited) {
+            for ((slot, outcome), item) in outcomes.into_iter().zip(&*items) {
                 match outcome {
-                    ShardReadOutcome::Reading(reading, token) if self.accepts(accepts, read, item, &token) => {
+                    ShardReadOutcome::Reading(reading, token)
+                        if self.accepts(accepts, read, item, &token, view.serves_reads(reading.range)) =>
+                    {
                         answers[slot] = Some((reading, token));
                     }
-                    ShardReadOutcome::NotLocal if awaited => {
-                        gone = true;
-                        again.entry(at).or_insert_with(Vec::new).push(item.clone());
-                    }
-                    ShardReadOutcome::Reading(..) | ShardReadOutcome::Behind => {
-                        again.entry(at).or_insert_with(Vec::new).push(item.clone());
-                    }
-                    ShardReadOutcome::NotLocal => return Err(ReadError::NoReplica),
                     ShardReadOutcome::Redefined => return Err(ReadError::Redefined),
+                    outcome => {
+                        let is_awaited = self.awaits(&view, self.range_of(&item.key))?;
+                        if !is_awaited && matches!(outcome, ShardReadOutcome::NotLocal) {
+                            return Err(ReadError::NoReplica);
+                        }
+                        gone |= is_awaited;
+                        again.entry(at).or_insert_with(Vec::new).push(item.clone());
+                    }
                 }
             }
         }
         Ok((again, gone))
     }
 
-    /// Whether the item's range has yet to be restored.
-    fn awaits(&self, item: &ShardReadItem) -> bool {
-        !self.recovery.is_complete() && self.recovery.awaits(RangeId::of(KeyHash::of(&item.key), self.bits))
+    /// Whether a read must wait until the local replica serves.
+    ///
+    /// # Errors
+    /// [`ReadError::NoReplica`] if the read belongs to another node.
+    fn awaits(&self, view: &ReplicaView, range: RangeId) -> Result<bool, ReadError> {
+        if view.serves_reads(range) {
+            return Ok(false);
+        }
+        if view.state(range) == ReplicaState::Absent || self.is_served_elsewhere(range) {
+            return Err(ReadError::NoReplica);
+        }
+        self.recovery.prefer(range);
+        Ok(true)
     }
 
-    fn accepts(&self, accepts: ReadConsistency, read: &RoutedRead, item: &ShardReadItem, v: &OffsetVector) -> bool {
-        let ReadConsistency::BoundedStaleness(max) = accepts else { return true };
+    fn accepts(
+        &self,
+        accepts: ReadConsistency,
+        read: &RoutedRead,
+        item: &ShardReadItem,
+        v: &OffsetVector,
+        serves: bool,
+    ) -> bool {
+        let ReadConsistency::BoundedStaleness(max) = accepts else { return serves };
         let plan = self.plan();
         let view = plan.views.get(read.selections[item.selection].view);
         let staleness = view.and_then(|view| self.progress.staleness(view.source, v));
@@ -385,10 +360,10 @@ impl ReadRouter {
     }
 
     async fn inspect_local(&self, index: ControlIndex, view: usize, key: Arc<[u8]>) -> Result<ActorFacts, ReadError> {
-        let range = RangeId::of(KeyHash::of(&key), self.bits);
-        let slot = &self.shards[shard_of(range, 1 << self.bits, self.shards.len())];
-        let handle = slot.handle.read().clone();
-        let missing = if self.recovery.awaits(range) { ReadError::Rebuilding } else { ReadError::NoReplica };
+        let range = self.range_of(&key);
+        let handle = self.shard_of(range);
+        let missing =
+            if self.awaits(&self.replicas.view(), range)? { ReadError::Rebuilding } else { ReadError::NoReplica };
         let facts = handle.inspect(view, key).await.map_err(|_| ReadError::Rebuilding)?;
         match facts.ok_or(missing)? {
             facts if facts.index == index => Ok(facts),
@@ -396,19 +371,31 @@ impl ReadRouter {
         }
     }
 
-    /// The status of each shard, limited to ranges that readers feed. Waits for restarting shards.
+    /// The status of each shard, limited to ranges that readers feed. Waits until restarted shards are restored.
     pub async fn statuses(&self) -> Vec<ShardStatus> {
-        let mut statuses = self.all_statuses().await;
-        for status in &mut statuses {
-            status.ranges.retain(|range, _| self.replica_table.state(*range) >= ReplicaState::CatchingUp);
+        let mut views = self.replicas.subscribe();
+        loop {
+            // The router holds the sender, so the channel stays open.
+            let _ = views.changed().await;
+            let handles = self.handles();
+            let view = Arc::clone(&views.borrow_and_update());
+            if (!view.has_started || view.is_restored())
+                && let Ok(mut statuses) = try_join_all(handles.iter().map(ShardHandle::status)).await
+            {
+                let is_shown = |range: &RangeId| !view.has_started || view.state(*range) >= ReplicaState::CatchingUp;
+                statuses.iter_mut().for_each(|status| status.ranges.retain(|range, _| is_shown(range)));
+                return statuses;
+            }
         }
-        statuses
     }
 
-    /// The positions of those of `ranges` that the shards hold.
-    pub async fn range_positions(&self, ranges: &RangeSet) -> Vec<(RangeId, PartitionPositions)> {
-        let all = self.all_statuses().await.into_iter().flat_map(|status| status.ranges);
-        all.filter(|(range, _)| ranges.contains(*range)).collect()
+    /// The positions of those of `ranges` that running shards hold, once they have reached `at_least`.
+    pub async fn positions(&self, ranges: &RangeSet, at_least: &OffsetVector) -> RangePositions {
+        let requests = self
+            .by_shard(ranges)
+            .into_iter()
+            .map(|(shard, ranges)| async move { shard.positions(ranges, at_least.clone()).await.unwrap_or_default() });
+        join_all(requests).await.into_iter().flatten().collect()
     }
 
     /// Groups ranges by their shard.
@@ -419,20 +406,6 @@ impl ReadRouter {
             by_shard.entry(shard_of(range, 1 << self.bits, self.shards.len())).or_default().push(range);
         }
         by_shard.into_values().map(|ranges| (self.shard_of(ranges[0]), ranges)).collect()
-    }
-
-    async fn all_statuses(&self) -> Vec<ShardStatus> {
-        let mut statuses = Vec::with_capacity(self.shards.len());
-        for slot in &self.shards {
-            loop {
-                let handle = slot.handle.read().clone();
-                match handle.status().await {
-                    Ok(status) => break statuses.push(status),
-                    Err(_) => tokio::time::sleep(RETRY_INTERVAL).await,
-                }
-            }
-        }
-        statuses
     }
 
     /// Bytes of entity state.

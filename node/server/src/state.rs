@@ -1,7 +1,8 @@
-//! State that the tasks of a node share: the active [`plans`], the [`progress`] in each partition, and the [`recovery`]
-//! of ranges and [`rebuild`] from the log after a start.
+//! State that the tasks of a node share: the active [`plans`], the view of the [`replicas`], the [`progress`] in each
+//! partition, and the [`recovery`] of ranges and [`rebuild`] from the log after a start.
 
 pub mod plans;
 pub mod progress;
 pub mod rebuild;
 pub mod recovery;
+pub mod replicas;

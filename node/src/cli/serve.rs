@@ -114,9 +114,8 @@ async fn serve(
         }
     };
     let serving = async {
-        let ends = node.progress.rebuild.ends();
         // A halted partition is in the log and in GetStatus, and does not block the others.
-        node.rebuilt(&ends).await;
+        node.rebuilt().await;
         node.progress.rebuild.end(clock::monotonic());
         tracing::info!("the state is rebuilt; the node answers reads");
         node.freshness.reset();
@@ -144,18 +143,18 @@ async fn serve(
         }
     };
     let served = tokio::select! {
-            () = shutdown_signal() => {
-    set_leaving(true).await;
-                node.leave().await;
-                Ok(ExitCode::SUCCESS)
-            }
-            why = fatal_error => {
-                tracing::error!(error = why.unwrap_or_default(), "the node stops because of an error");
-                Ok(ExitCode::FAILURE)
-            }
-            ended = serving => ended.map(|()| ExitCode::SUCCESS),
-            () = commit_durable_offsets(node) => Ok(ExitCode::SUCCESS),
-        };
+        () = shutdown_signal() => {
+            set_leaving(true).await;
+            node.leave().await;
+            Ok(ExitCode::SUCCESS)
+        }
+        why = fatal_error => {
+            tracing::error!(error = why.unwrap_or_default(), "the node stops because of an error");
+            Ok(ExitCode::FAILURE)
+        }
+        ended = serving => ended.map(|()| ExitCode::SUCCESS),
+        () = commit_durable_offsets(node) => Ok(ExitCode::SUCCESS),
+    };
     if let Some(feast) = feast {
         feast.stop().await;
     }

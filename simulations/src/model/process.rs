@@ -125,7 +125,6 @@ impl ModelProcess {
         for what in [ProgressSource::Reader, ProgressSource::Fold, ProgressSource::Disk] {
             self.engine.report_progress(what);
         }
-        self.engine.set_applied(RANGE, at(self.applied));
         let desired: RangeSet = is_desired.then_some(RANGE).into_iter().collect();
         self.drive(store, |engine, now| engine.set_desired(now, &desired))?;
         for incarnation in self.suspected.clone() {
@@ -178,6 +177,7 @@ impl ModelProcess {
         store: &mut CopyOnWrite<ModelStore>,
         input: impl FnOnce(&mut OwnershipEngine, MonotonicTime) -> Vec<OwnershipEffect>,
     ) -> Result<(), String> {
+        self.engine.set_applied(RANGE, at(self.applied));
         let effects = input(&mut self.engine, self.now);
         self.perform(effects, store)
     }
@@ -198,6 +198,10 @@ impl ModelProcess {
                 }
                 OwnershipEffect::Send { to, message } => self.outbox.push((to, message)),
                 OwnershipEffect::Restore => effects.extend(self.engine.on_restored(self.now)),
+                OwnershipEffect::StandBy { .. } => {
+                    self.engine.set_applied(RANGE, at(self.applied));
+                    effects.extend(self.engine.tick(self.now));
+                }
                 OwnershipEffect::StopEffects { .. } => self.is_cutting = true,
                 OwnershipEffect::ResumeEffects { .. } | OwnershipEffect::Demote { .. } => self.is_cutting = false,
                 OwnershipEffect::End(_) => self.end(),

@@ -47,7 +47,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "b7_leased_again",
-        about: "a disconnected node reads past the activation offset, then gets a new lease",
+        about: "a disconnected node reads past the activation offset, and learns of it before it exits",
         mutations: &[Mutation::B7NoRestore],
         expand: b7,
     },
@@ -163,6 +163,7 @@ fn b7(seed: u64) -> RunPlan {
     let mut draft = RunPlanBuilder::script("b7_leased_again", seed, [0, 1, 2, 0], [0, 1]);
     draft.plan().safety_ms = 30_000;
     draft.at(7_000, SimFaultKind::StoreCut { node: 2, for_ms: 11_000 });
+    draft.write(17_900, Some(2), WriteClass::Lease, 4, StoreRuleAction::UnknownLost);
     draft.disconnect(7_000, 11_000, 2, 0);
     draft.disconnect(7_000, 11_000, 2, 1);
     let apply = draft.jittered(13_500, "apply");

@@ -52,28 +52,29 @@ pub(super) const ALL: &[Scenario] = &[
     },
 ];
 
-/// The log is idle, so every manifest is at its end. The next rows reach node 1 immediately and again after its
-/// restart; newer frames are lost until then.
+/// The log is idle, so every manifest is at its end, and each process of node 1 needs only one generation. The next rows
+/// reach it immediately, and again after a restart at which it hears no peer and restores all ranges.
 fn a1(seed: u64) -> RunPlan {
     let mut draft = RunPlanBuilder::script("a1_old_frame_after_restart", seed, [1, 0, 2, 2], [0, 2]);
-    draft.plan().cluster.standbys = 0;
-    draft.plan().cluster.snapshot_ms = 4_000;
+    (draft.plan().cluster.standbys, draft.plan().cluster.snapshot_ms) = (0, 4_000);
+    draft.plan().workload.events_per_s = 100;
     let crash = draft.jittered(14_150, "crash");
-    draft.at(8_000, SimFaultKind::Quiet { for_ms: 6_000 });
-    draft.to(13_950, crash - 13_950, MessageClass::Frame, 1, NetRuleAction::AgainMs(1_200));
+    draft.at(3_000, SimFaultKind::Quiet { for_ms: 11_000 });
+    draft.at(11_500, SimFaultKind::Crash { node: 1, for_ms: 100 });
+    draft.to(13_950, crash - 13_950, MessageClass::Frame, 1, NetRuleAction::AgainMs(1_500));
     draft.at(crash, SimFaultKind::Crash { node: 1, for_ms: 100 });
-    draft.at(crash, SimFaultKind::Move { range: 0, to: 2 });
-    draft.at(crash, SimFaultKind::Move { range: 1, to: 1 });
+    draft.to(crash, 1_800, MessageClass::Heartbeat, 1, NetRuleAction::Drop);
     draft.to(crash, 1_800, MessageClass::Frame, 1, NetRuleAction::Drop);
+    (0..2).for_each(|partition| draft.at(crash, SimFaultKind::FetchStall { node: 1, partition, for_ms: 1_800 }));
     draft.finish()
 }
 
-/// Node 1 dies; the offsets of its manifests are near the start of the readers' rings.
+/// Node 1 reads the log and dies. The rings of the next readers begin after the offsets of its manifests.
 fn a2(seed: u64) -> RunPlan {
-    let mut draft = RunPlanBuilder::script("a2_decoded_before_included", seed, [1, 1, 0, 2], [0, 2]);
+    let mut draft = RunPlanBuilder::script("a2_decoded_before_included", seed, [1, 1, 0, 2], [1, 1]);
     draft.plan().cluster.standbys = 0;
     draft.plan().cluster.snapshot_ms = 1_500;
-    let crash = draft.jittered(8_000, "crash");
+    let crash = draft.jittered(16_000, "crash");
     draft.at(crash, SimFaultKind::Crash { node: 1, for_ms: 9_000 });
     draft.finish()
 }
@@ -89,16 +90,15 @@ fn a3(seed: u64) -> RunPlan {
     draft.finish()
 }
 
+/// Node 0 reads the log, and gets ranges whose snapshots are older than its rings.
 fn a4(seed: u64) -> RunPlan {
-    let mut draft = RunPlanBuilder::script("a4_replay_beside_the_frontier", seed, [0, 1, 2, 0], [0, 1]);
-    draft.plan().cluster.standbys = 0;
-    draft.plan().cluster.snapshot_ms = 9_000;
-    for step in 0..9 {
-        let range = step % 4;
-        draft.at(7_000 + 2_000 * step, SimFaultKind::Move { range, to: (range + 2 + step / 4) % 3 });
+    let mut draft = RunPlanBuilder::script("a4_replay_beside_the_frontier", seed, [0, 1, 2, 0], [0, 0]);
+    let plan = draft.plan();
+    (plan.cluster.standbys, plan.cluster.ranges, plan.cluster.snapshot_ms) = (0, 16, 60_000);
+    (plan.cluster.turn_ms, plan.workload.events_per_s) = (10, 120);
+    for range in 4..10 {
+        draft.at(10_000 + 1_000 * range, SimFaultKind::Move { range, to: 0 });
     }
-    let crash = draft.jittered(12_000, "crash");
-    draft.at(crash, SimFaultKind::Crash { node: 2, for_ms: 2_000 });
     draft.finish()
 }
 

@@ -103,7 +103,8 @@ fn c2(seed: u64) -> RunPlan {
 /// Owners die while their standbys are up to date; their successors commit, and die too.
 fn c3(seed: u64) -> RunPlan {
     let mut draft = RunPlanBuilder::script("c3_first_delta", seed, [1, 1, 1, 1], [0, 2]);
-    draft.plan().cluster.snapshot_ms = 2_500;
+    // An inspection counts as a first scan, so there must be more replicas than inspections.
+    (draft.plan().cluster.snapshot_ms, draft.plan().cluster.ranges) = (2_500, 16);
     let crash = draft.jittered(9_000, "crash");
     draft.at(crash, SimFaultKind::Crash { node: 1, for_ms: 14_000 });
     draft.at(crash + 9_000, SimFaultKind::Crash { node: 0, for_ms: 3_000 });
@@ -153,6 +154,7 @@ fn c7(seed: u64) -> RunPlan {
     draft.plan().cluster.snapshot_ms = 1_500;
     for node in [0, 2] {
         draft.to(7_000, 10_500, MessageClass::Frame, node, NetRuleAction::Drop);
+        (0..2).for_each(|partition| draft.at(7_000, SimFaultKind::FetchStall { node, partition, for_ms: 10_500 }));
     }
     let crash = draft.jittered(10_200, "crash");
     draft.at(crash, SimFaultKind::Crash { node: 1, for_ms: 10_000 });
@@ -181,14 +183,17 @@ fn c9(seed: u64) -> RunPlan {
     draft.finish()
 }
 
-/// After node 1 dies, the two survivors cannot reach each other.
+/// Nodes 0 and 2 hear no other node at their start. After node 1 dies, they cannot reach each other.
 fn rivals(seed: u64) -> RunPlan {
     let mut draft = RunPlanBuilder::script("rival_claims", seed, [1, 1, 1, 1], [0, 2]);
     let crash = draft.jittered(8_000, "crash");
     draft.at(crash, SimFaultKind::Crash { node: 1, for_ms: 9_000 });
     draft.disconnect(crash, 10_000, 0, 2);
     // Both claim at nearly the same moment; slow writes make the moments overlap.
-    draft.write(crash, None, WriteClass::Claim, 200, StoreRuleAction::DelayMs(500));
+    for node in [0, 2] {
+        draft.to(0, 2_000, MessageClass::Heartbeat, node, NetRuleAction::Drop);
+    }
+    draft.write(0, None, WriteClass::Claim, 200, StoreRuleAction::DelayMs(500));
     draft.finish()
 }
 

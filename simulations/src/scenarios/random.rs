@@ -78,6 +78,7 @@ const WRITES: [WriteClass; 8] = [
 #[derive(Clone, Copy)]
 enum FaultFamily {
     Crash,
+    ShardCrash,
     Suspend,
     Freeze,
     Clocks,
@@ -108,7 +109,7 @@ fn crash_loop(seed: u64) -> RunPlan {
         "crash_loop",
         seed,
         &[FaultFamily::Crash, FaultFamily::Suspend, FaultFamily::Readers],
-        &[FaultFamily::Clocks, FaultFamily::Log, FaultFamily::Apply],
+        &[FaultFamily::Clocks, FaultFamily::Log, FaultFamily::Apply, FaultFamily::ShardCrash],
     )
 }
 
@@ -152,7 +153,7 @@ fn moves_and_joins(seed: u64) -> RunPlan {
         "moves_and_joins",
         seed,
         &[FaultFamily::Move, FaultFamily::Move, FaultFamily::Write, FaultFamily::Join],
-        &[FaultFamily::LossyNet, FaultFamily::Readers, FaultFamily::Crash],
+        &[FaultFamily::LossyNet, FaultFamily::Readers, FaultFamily::Crash, FaultFamily::ShardCrash],
     )
 }
 
@@ -176,12 +177,12 @@ fn definitions_under_load(seed: u64) -> RunPlan {
 
 fn everything(seed: u64) -> RunPlan {
     use FaultFamily::{
-        Apply, Clocks, Crash, Cut, Freeze, Join, Log, LossyNet, Move, Outage, Quiet, Readers, StoreCut, Suspend,
-        Unknown, Write,
+        Apply, Clocks, Crash, Cut, Freeze, Join, Log, LossyNet, Move, Outage, Quiet, Readers, ShardCrash, StoreCut,
+        Suspend, Unknown, Write,
     };
     let all = &[
         Crash, Suspend, Freeze, Clocks, LossyNet, Cut, Unknown, Outage, Apply, Move, Join, Log, Readers, StoreCut,
-        Quiet, Write,
+        Quiet, Write, ShardCrash,
     ];
     swarm("everything", seed, &[], all)
 }
@@ -262,6 +263,7 @@ fn schedule_faults(draft: &mut RunPlanBuilder, random: &mut RandomStream, kind: 
         let for_ms = random.between(300, 9_000) as u32;
         match kind {
             FaultFamily::Crash => draft.at(at, SimFaultKind::Crash { node, for_ms }),
+            FaultFamily::ShardCrash => draft.at(at, SimFaultKind::ShardCrash { node }),
             FaultFamily::Suspend => draft.at(at, SimFaultKind::Suspend { node, for_ms }),
             FaultFamily::Freeze => draft.at(at, SimFaultKind::Freeze { node, for_ms }),
             FaultFamily::Clocks => {

@@ -94,7 +94,7 @@ impl ProductPipeline {
     fn apply(&mut self, partition: PartitionId, chunk: DecodedChunk) {
         let frame = chunk.into_local_frame(partition);
         let ranges = self.ranges.clone();
-        self.with(frame.rows.iter().map(|row| row.head.hash).collect()).apply(&frame, &ranges);
+        self.with(frame.chunk.rows.iter().map(|row| row.head.hash).collect()).apply(&frame, &ranges);
         self.applied += 1;
         if self.applied.is_multiple_of(EVICT_EVERY)
             && let Err(error) = self.shard.evict(EVICTED_BYTES)

@@ -18,7 +18,12 @@ impl SimWorld<'_, '_> {
         let Some(active) = self.reference.latest().and_then(|plan| self.entries.get(&plan.index)) else { return };
         let definitions = active.change.definitions().to_owned();
         let upgrade = LevelUpgrade { to: FormatLevel::NEWEST, confirmed };
-        self.with_node(coordinator, |node, context| node.upgrade(context, definitions, upgrade));
+        self.with_node(coordinator, |node, context| {
+            // A node refuses while it starts or has another proposal.
+            let _ = node
+                .controller
+                .try_drive(context.mono, |engine, now| engine.propose_upgrade(now, definitions, upgrade));
+        });
     }
 
     pub(super) fn activate(&mut self, entry: &ControlEntry, level: FormatLevel, at: &ActivationPoint) {
@@ -56,7 +61,7 @@ impl SimWorld<'_, '_> {
 
     /// The running processes of the previous release, and the others.
     fn old_and_new_incarnations(&self) -> (BTreeSet<Incarnation>, BTreeSet<Incarnation>) {
-        let running = self.machines.iter().filter_map(|machine| machine.node.as_ref()?.engine.incarnation());
+        let running = self.machines.iter().filter_map(|machine| machine.node.as_ref()?.controller.engine.incarnation());
         running.partition(|incarnation| self.plan.cluster.old_nodes.contains(&incarnation.node.0))
     }
 }

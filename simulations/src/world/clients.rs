@@ -5,6 +5,7 @@ use featuregrid_oracle::ReferenceAsOf;
 use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::key;
 use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Timestamp;
 
 use super::message::{SimRead, SimReadReply};
@@ -31,7 +32,7 @@ impl SimClients {
     }
 
     /// The next read, and the node it goes to.
-    fn next(&mut self, now: SimMicros, nodes: &[NodeId]) -> Option<(NodeId, SimRead)> {
+    fn next(&mut self, now: SimMicros, nodes: &[NodeId], ranges: u32) -> Option<(NodeId, SimRead)> {
         let to = *self.random.pick(nodes)?;
         self.reads += 1;
         let (view, part) = match self.random.below(10) {
@@ -53,7 +54,8 @@ impl SimClients {
         };
         let client = self.reads as usize % self.tokens.len();
         let at_least = if self.random.chance(400) { self.tokens[client].clone() } else { OffsetVector::default() };
-        Some((to, SimRead { id: self.reads, view: view.to_owned(), key: bytes, as_of, at_least }))
+        let range = RangeId::of(key::KeyHash::of(&bytes), ranges.trailing_zeros() as u8);
+        Some((to, SimRead { id: self.reads, view: view.to_owned(), key: bytes, range, as_of, at_least }))
     }
 
     fn user(&mut self) -> u64 {
@@ -74,8 +76,8 @@ impl SimWorld<'_, '_> {
         let on = |machine: &super::Machine| matches!(machine.state, MachineState::On);
         let nodes: Vec<NodeId> =
             (0..).map(NodeId).zip(&self.machines).filter(|(_, machine)| on(machine)).map(|(node, _)| node).collect();
-        if let Some((to, read)) = self.clients.next(now, &nodes) {
-            self.with_node(to, |node, context| node.on_read(context, to, read, 0));
+        if let Some((to, read)) = self.clients.next(now, &nodes, self.plan.cluster.ranges) {
+            self.with_node(to, |node, context| node.on_read(context, read, true));
         }
         let pause = self.clients.pause();
         self.heap.push(now + pause, SimEvent::Read);
@@ -86,6 +88,10 @@ impl SimWorld<'_, '_> {
         let client = answer.read.id as usize % self.clients.tokens.len();
         self.clients.tokens[client].raise(&answer.v);
         self.observer.report.reads += 1;
+        self.observer.observe(
+            self.heap.now(),
+            &ObservedFact::Served { node: answer.node, range: answer.read.range, v: &answer.v },
+        );
         self.compare(answer);
     }
 

@@ -13,6 +13,8 @@ use crate::plan::SimFaultKind;
 
 /// How long a log with short retention keeps records below the durable offsets.
 const RETENTION_DELAY: SimMicros = 1_000_000;
+/// How long no node can fetch from a partition that gets another leader.
+const ELECTION_MS: u32 = 700;
 
 impl SimWorld<'_, '_> {
     pub(super) fn begin_fault(&mut self, at: usize) {
@@ -77,7 +79,15 @@ impl SimWorld<'_, '_> {
                     self.log.add_partition();
                 }
             }
-            SimFaultKind::LeaderChange { partition } => self.log.change_leader(PartitionId(*partition)),
+            SimFaultKind::LeaderChange { partition } => {
+                self.machines.iter_mut().for_each(|machine| machine.stalled.extend([PartitionId(*partition)]));
+                ends = Some(&ELECTION_MS);
+            }
+            SimFaultKind::ShardCrash { node } => {
+                if self.machines.get(*node as usize).is_some_and(|machine| machine.state == MachineState::On) {
+                    self.with_node(NodeId(*node), |node, context| node.restart_shard(context));
+                }
+            }
             SimFaultKind::Retention => {
                 self.deletable = self.least_durable();
                 self.truncate_log();
@@ -120,6 +130,9 @@ impl SimWorld<'_, '_> {
             SimFaultKind::Message { .. } => self.net.remove_rule(at),
             SimFaultKind::Write { .. } => self.store.remove_rule(at),
             SimFaultKind::StoreCut { node, .. } => self.store.cut_off(NodeId(*node), false),
+            SimFaultKind::LeaderChange { partition } => {
+                self.machines.iter_mut().for_each(|machine| machine.stalled.retain(|it| it.0 != *partition))
+            }
             SimFaultKind::FetchStall { node, partition, .. } => {
                 if let Some(machine) = self.machines.get_mut(*node as usize) {
                     machine.stalled.remove(&PartitionId(*partition));
@@ -139,6 +152,7 @@ impl SimWorld<'_, '_> {
         machine.state = MachineState::Off;
         machine.node = None;
         machine.deferred.clear();
+        machine.definitions.clear();
         if let Some(since) = machine.paused_since.take() {
             machine.paused += now - since;
         }
@@ -170,6 +184,8 @@ impl SimWorld<'_, '_> {
         for event in std::mem::take(&mut machine.deferred) {
             self.heap.push(now, event);
         }
+        // Another thread may act before the ownership task has run again.
+        self.emit_outputs(node);
     }
 
     fn set_store_faults(&mut self, weather: StoreFaultRates) {
@@ -189,10 +205,8 @@ impl SimWorld<'_, '_> {
         let order = (0..count).map(|step| (node.0 as usize + step) % count);
         for at in order {
             let machine = &mut self.machines[at];
-            if machine.state == MachineState::On
-                && let Some(node) = &mut machine.node
-            {
-                node.apply(text);
+            if machine.state == MachineState::On {
+                machine.definitions.push_back(text);
                 self.text += 1;
                 return;
             }
@@ -271,7 +285,10 @@ impl SimWorld<'_, '_> {
             let active = owner.is_some_and(|owner| {
                 let machine = &self.machines[owner.node.0 as usize];
                 let mono = machine.clock.monotonic(now);
-                machine.node.as_ref().is_some_and(|node| node.me == owner && node.engine.may_have_effects(mono, range))
+                machine
+                    .node
+                    .as_ref()
+                    .is_some_and(|node| node.me == owner && node.controller.view().rights.epoch(range, mono).is_some())
             });
             if !active {
                 missing.push(format!("{range} has no active owner, its manifest names {owner:?}"));
@@ -279,10 +296,10 @@ impl SimWorld<'_, '_> {
         }
         for machine in &self.machines {
             let Some(node) = &machine.node else { continue };
-            if !node.is_running() {
-                missing.push(format!("{} does not run", node.me));
+            if !node.controller.view().has_started || !node.controller.view().recovering.is_empty() {
+                missing.push(format!("{} has not recovered", node.me));
             }
-            if node.plan().map(|plan| plan.index) != newest {
+            if node.history.as_ref().map(|history| history.latest().index) != newest {
                 missing.push(format!("{} does not know {newest:?}", node.me));
             }
             for range in node.shard.iter().flat_map(|shard| shard.ranges()) {

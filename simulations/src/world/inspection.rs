@@ -30,13 +30,13 @@ impl SimWorld<'_, '_> {
         let machine = &self.machines[node.0 as usize];
         if machine.state == MachineState::On
             && let Some(host) = &machine.node
-            && host.is_running()
         {
             let ranges: Vec<RangeId> = host.shard.iter().flat_map(Shard::ranges).collect();
             if !ranges.is_empty() {
                 self.inspect(node, ranges[(pick % ranges.len() as u64) as usize], 3);
             }
         }
+        self.inspect_feeds();
         self.heap.push(now + INSPECT_INTERVAL, SimEvent::Inspect);
     }
 
@@ -79,6 +79,7 @@ impl SimWorld<'_, '_> {
             id: 0,
             view: plan.views[view].name.clone(),
             key: page.key.clone(),
+            range: snapshot.head.range,
             as_of: ReferenceAsOf::At(at),
             at_least: OffsetVector::default(),
         };
@@ -128,6 +129,7 @@ impl SimWorld<'_, '_> {
         let (Some(index), Some(v)) = (shard.index(range), shard.positions(range).map(position::offsets)) else {
             return;
         };
+        self.observer.mark("restores");
         let plan = Arc::clone(shard.plan());
         let mut pages = DigestBuilder::default();
         plan.views.iter().for_each(|view| shard.visit(view.id, range, &mut |page| pages.add(page)));
@@ -142,6 +144,7 @@ impl SimWorld<'_, '_> {
         if manifest.parts.is_empty() {
             return;
         }
+        self.observer.mark(if manifest.parts.len() == 1 { "bases" } else { "deltas" });
         let restored = self.restore(manifest);
         let state = match &restored {
             Ok(snapshot) => Ok((snapshot.head.index, &snapshot.head.positions)),

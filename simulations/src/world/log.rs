@@ -1,9 +1,9 @@
-//! A simulated Kafka topic: partitions with sparse offsets, leader epochs and retention.
+//! A simulated Kafka topic: partitions with sparse offsets and retention.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_protocol::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
+use featuregrid_protocol::ids::{Offset, PartitionId, TopicId};
 use featuregrid_protocol::time::Timestamp;
 
 #[derive(Clone, Debug)]
@@ -26,8 +26,6 @@ pub enum SimFetchResult<'a> {
         records: &'a [SimLogRecord],
         /// Where the next fetch begins.
         next: Offset,
-        /// The leader that answered.
-        leader_epoch: LeaderEpoch,
     },
     /// Retention has deleted the requested offset.
     OutOfRange {
@@ -45,7 +43,6 @@ pub struct SimPartition {
     dropped: usize,
     earliest: Offset,
     next: Offset,
-    leader_epoch: LeaderEpoch,
 }
 
 impl SimPartition {
@@ -128,13 +125,6 @@ impl SimLog {
         }
     }
 
-    /// Another broker leads the partition from now on.
-    pub fn change_leader(&mut self, partition: PartitionId) {
-        if let Some(log) = self.partitions.get_mut(&partition) {
-            log.leader_epoch.0 += 1;
-        }
-    }
-
     /// Deletes records below `earliest`.
     pub fn retain_from(&mut self, partition: PartitionId, earliest: Offset) {
         if let Some(log) = self.partitions.get_mut(&partition) {
@@ -159,7 +149,7 @@ impl SimLog {
             Some(last) => last.offset + 1,
             None => from,
         };
-        SimFetchResult::Records { records, next, leader_epoch: log.leader_epoch }
+        SimFetchResult::Records { records, next }
     }
 }
 

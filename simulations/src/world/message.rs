@@ -1,12 +1,14 @@
 //! Messages between simulated nodes: the product's own, and substitutes for gossip and the read path.
 
-use featuregrid_actors::feed::CrossCheck;
-use featuregrid_actors::feed::messages::{ToReader, ToReceiver};
+use std::sync::Arc;
+
+use featuregrid_actors::feed::messages::{FeedMessage, ToReader, ToReceiver};
 use featuregrid_actors::ownership;
+use featuregrid_actors::replicas::ReplicaView;
 use featuregrid_actors::shard::ViewReading;
 use featuregrid_oracle::ReferenceAsOf;
-use featuregrid_protocol::ids::{Epoch, Incarnation, NodeId, Offset, PartitionId};
-use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
+use featuregrid_protocol::ids::{Epoch, Incarnation};
+use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
 
 use crate::environment::net::MessageClass;
@@ -15,27 +17,12 @@ use crate::environment::net::MessageClass;
 pub enum SimMessage {
     /// Protocols B and C, addressed to one incarnation.
     Ownership { from: Incarnation, to: Incarnation, message: ownership::OwnershipMessage },
-    /// Protocol A, to the node's reader of the partition.
-    ToReader(ToReader),
-    /// Protocol A, addressed to one incarnation.
-    ToReceiver { to: Incarnation, message: ToReceiver },
-    /// Liveness signal and ownership hint.
-    Heartbeat { from: Incarnation, owned: Vec<(RangeId, Epoch)> },
+    /// Protocol A.
+    Feed(FeedMessage),
+    /// Liveness signal, with the ranges that the node owns and serves.
+    Heartbeat { from: Incarnation, owned: Vec<(RangeId, Epoch)>, view: Arc<ReplicaView> },
     /// A forwarded read.
-    Read { from: NodeId, read: SimRead },
-    /// The reply to a forwarded read.
-    Answer { answer: SimReadReply },
-    /// Asks a second reader to cross-check a position.
-    AskSecondReader {
-        from: NodeId,
-        partition: PartitionId,
-        /// The requester's position.
-        at: PartitionPosition,
-        /// For the trace only.
-        frame_to: Offset,
-    },
-    /// The result of a cross-check.
-    SecondReader { partition: PartitionId, cross_check: CrossCheck },
+    Read(SimRead),
 }
 
 impl SimMessage {
@@ -49,14 +36,14 @@ impl SimMessage {
                 | ownership::OwnershipMessage::ReportAt { .. } => MessageClass::Report,
                 _ => MessageClass::Move,
             },
-            Self::ToReader(ToReader::Subscribe(_) | ToReader::Unsubscribe(_)) => MessageClass::Subscribe,
-            Self::ToReader(ToReader::Nack(_) | ToReader::Ack(_)) => MessageClass::Receipt,
-            Self::ToReceiver { message: ToReceiver::Frame(_), .. } => MessageClass::Frame,
-            Self::ToReceiver { .. } | Self::SecondReader { .. } | Self::AskSecondReader { .. } => {
-                MessageClass::Subscribed
-            }
+            Self::Feed(message) => match message {
+                FeedMessage::ToReader(ToReader::Subscribe(_) | ToReader::Unsubscribe(_)) => MessageClass::Subscribe,
+                FeedMessage::ToReader(ToReader::Nack(_) | ToReader::Ack(_)) => MessageClass::Receipt,
+                FeedMessage::ToReceiver { message: ToReceiver::Frame(_), .. } => MessageClass::Frame,
+                FeedMessage::ToReceiver { .. } => MessageClass::Subscribed,
+            },
             Self::Heartbeat { .. } => MessageClass::Heartbeat,
-            Self::Read { .. } | Self::Answer { .. } => MessageClass::Read,
+            Self::Read(_) => MessageClass::Read,
         }
     }
 }
@@ -67,6 +54,7 @@ pub struct SimRead {
     pub view: String,
     /// Canonical key bytes.
     pub key: Vec<u8>,
+    pub range: RangeId,
     pub as_of: ReferenceAsOf,
     /// The token that the state must cover.
     pub at_least: OffsetVector,

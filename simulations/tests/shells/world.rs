@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use featuregrid_actors::decode::RecordDecoder;
 use featuregrid_actors::host::{
-    ActorSupervisor, InstallRequest, ShardActor, ShardArguments, ShardHandle, ShardRead, ShardReadItem,
-    ShardReadOutcome, ShardStopped, SharedFrame, SupervisedChild,
+    ActorSupervisor, ShardActor, ShardArguments, ShardHandle, ShardRead, ShardReadItem, ShardReadOutcome, ShardStopped,
+    SharedFrame, SupervisedChild,
 };
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::ports::MonotonicTime;
+use featuregrid_actors::replicas::InstallRequest;
 use featuregrid_actors::shard::{MemoryBound, MemoryEvictionStore, ResultSelection, ScannedRange};
 use featuregrid_actors::{decode, window};
 use featuregrid_oracle::ReferenceAsOf;
@@ -269,7 +270,7 @@ impl ActorWorld {
             manifest: manifest.map(Arc::new),
             parts: parts.unwrap_or_default(),
             history: Arc::clone(&self.history),
-            positions: positions.clone(),
+            starts: positions.clone(),
         };
         // If the shard dies meanwhile, the next feed retries with its new incarnation.
         let Ok(result) = shard_handle.install(installed).await else { return };

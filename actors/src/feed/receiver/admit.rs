@@ -1,12 +1,12 @@
 //! Frame acceptance (PROTOCOLS A3).
 //!
-//! The checks run in this order: generation, topic and leader, offsets, control index, holds, maximum event time.
+//! The checks run in this order: generation, topic, offsets, control index, joins, maximum event time.
 
 use std::sync::Arc;
 
 use featuregrid_protocol::frame::Frame;
-use featuregrid_protocol::ids::{Generation, LeaderEpoch};
-use featuregrid_protocol::limits::{NACK_EVERY, REQUEST_RETRY_AFTER};
+use featuregrid_protocol::ids::Generation;
+use featuregrid_protocol::limits::{MISMATCH_EVERY, NACK_EVERY};
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::time::Timestamp;
@@ -44,10 +44,7 @@ impl FeedReceiver {
             return FrameVerdict::Dropped(DropReason::StaleGeneration);
         };
         if frame.topic != self.topic {
-            return self.mismatch(now, generation, frame, out);
-        }
-        if let Err(dropped) = self.check_leader(now, generation, frame.leader_epoch, out) {
-            return FrameVerdict::Dropped(dropped);
+            return self.mismatch(now, generation, out);
         }
         if let Some(group) = self.groups.get_mut(&generation) {
             group.last_received = now;
@@ -59,7 +56,6 @@ impl FeedReceiver {
                 return FrameVerdict::Dropped(DropReason::Duplicate);
             }
             FrameLocation::Idle => {
-                self.statistics.idle += 1;
                 self.acknowledge(generation, out);
                 self.reconcile(now, out);
                 return FrameVerdict::Dropped(DropReason::Idle);
@@ -67,22 +63,20 @@ impl FeedReceiver {
             FrameLocation::Gap => return self.gap(now, generation, out),
             FrameLocation::Next => {}
         }
-        if let Err(dropped) = self.check_index(now, generation, frame, indexes, out) {
+        if let Err(dropped) = self.check_index(generation, frame, indexes) {
             return FrameVerdict::Dropped(dropped);
         }
-        if self.hold.is_some_and(|at| frame.to > at) || self.waits_for_join(now, generation) {
+        if self.waits_for_join(now, generation) {
             return self.drop_held(generation, out);
         }
         let Some(group) = self.groups.get_mut(&generation) else {
             return FrameVerdict::Dropped(DropReason::StaleGeneration);
         };
-        if frame.max_before != group.position.max && !mutations::enabled(Mutation::MaxOffsetDedup) {
-            return self.mismatch(now, generation, frame, out);
+        if frame.chunk.max_before != group.position.max && !mutations::enabled(Mutation::MaxOffsetDedup) {
+            return self.mismatch(now, generation, out);
         }
         group.advance(frame);
         let ranges = Arc::clone(&group.set);
-        self.leader = Some(frame.leader_epoch);
-        self.statistics.applied += 1;
         self.acknowledge(generation, out);
         self.reconcile(now, out);
         FrameVerdict::Apply(ranges)
@@ -96,40 +90,34 @@ impl FeedReceiver {
         if mutations::enabled(Mutation::A3OldGeneration) { self.shared } else { None }
     }
 
-    fn check_leader(
-        &mut self,
-        now: Timestamp,
-        generation: Generation,
-        leader: LeaderEpoch,
-        out: &mut Vec<ReceiverEffect>,
-    ) -> Result<(), DropReason> {
-        let Some(since) = self.leader else { return Ok(()) };
-        if leader < since {
-            self.statistics.lower_leader_frames += 1;
-            return Err(DropReason::LowerLeaderEpoch);
+    /// One log reader cannot halt the partition: it may have started without the maximum event time (trace A5).
+    fn mismatch(&mut self, now: Timestamp, generation: Generation, out: &mut Vec<ReceiverEffect>) -> FrameVerdict {
+        if let Some(group) = self.groups.get(&generation)
+            && self.mismatch_throttle.due(now, MISMATCH_EVERY)
+        {
+            self.statistics.mismatches += 1;
+            out.push(ReceiverEffect::Mismatch { next: group.position.next });
         }
-        if leader > since {
-            self.skip(generation);
-            if self.leader_throttle.due(now, REQUEST_RETRY_AFTER) {
-                out.push(ReceiverEffect::CheckTruncation { leader, since });
-            }
-            return Err(DropReason::LeaderUnchecked);
-        }
-        Ok(())
+        FrameVerdict::Dropped(DropReason::Mismatch)
+    }
+
+    /// An activation became known: requests the frames again that were dropped for their control index.
+    pub fn on_control(&mut self, now: Timestamp, out: &mut Vec<ReceiverEffect>) {
+        self.reconcile(now, out);
     }
 
     fn locate(&mut self, generation: Generation, frame: &Frame) -> FrameLocation {
         let next = self.groups.get(&generation).map_or(0, |group| group.position.next);
-        if mutations::enabled(Mutation::MaxOffsetDedup) && frame.from < frame.to {
+        if mutations::enabled(Mutation::MaxOffsetDedup) && frame.chunk.from < frame.chunk.to {
             let seen = self.to_largest;
-            self.to_largest = seen.max(frame.to);
-            return if frame.to <= seen { FrameLocation::Behind } else { FrameLocation::Next };
+            self.to_largest = seen.max(frame.chunk.to);
+            return if frame.chunk.to <= seen { FrameLocation::Behind } else { FrameLocation::Next };
         }
-        if frame.from == frame.to && frame.to == next {
+        if frame.chunk.from == frame.chunk.to && frame.chunk.to == next {
             FrameLocation::Idle
-        } else if frame.to <= next {
+        } else if frame.chunk.to <= next {
             FrameLocation::Behind
-        } else if frame.from == next {
+        } else if frame.chunk.from == next {
             FrameLocation::Next
         } else {
             FrameLocation::Gap
@@ -156,25 +144,20 @@ impl FeedReceiver {
 
     fn check_index(
         &mut self,
-        now: Timestamp,
         generation: Generation,
         frame: &Frame,
         indexes: &impl ControlIndexLookup,
-        out: &mut Vec<ReceiverEffect>,
     ) -> Result<(), DropReason> {
         if mutations::enabled(Mutation::B3ZombieIndex) {
             return Ok(());
         }
-        if frame.index > indexes.newest() {
+        if frame.chunk.index > indexes.newest() {
             self.skip(generation);
-            if self.control_throttle.due(now, REQUEST_RETRY_AFTER) {
-                out.push(ReceiverEffect::FetchControl { index: frame.index });
-            }
             return Err(DropReason::NewerIndex);
         }
-        let in_force = |offset| indexes.index_at(self.partition, offset) == frame.index;
+        let in_force = |offset| indexes.index_at(self.partition, offset) == frame.chunk.index;
         // The index never decreases along a partition, so checking both ends is enough.
-        if !in_force(frame.from) || !in_force(frame.to - 1) {
+        if !in_force(frame.chunk.from) || !in_force(frame.chunk.to - 1) {
             self.statistics.other_index_frames += 1;
             return Err(DropReason::OtherIndex);
         }
@@ -183,7 +166,6 @@ impl FeedReceiver {
 
     /// Drops a frame of a waiting group. The acknowledgement keeps the subscription alive and returns credit.
     fn drop_held(&mut self, generation: Generation, out: &mut Vec<ReceiverEffect>) -> FrameVerdict {
-        self.statistics.held_frames += 1;
         self.skip(generation);
         self.acknowledge(generation, out);
         FrameVerdict::Dropped(DropReason::Held)

@@ -40,8 +40,8 @@ impl RangeGroup {
 
     /// Advances the position past `frame`.
     pub(super) fn advance(&mut self, frame: &Frame) {
-        self.position.next = frame.to;
-        self.position.max = frame.max_after;
-        self.position.counters += &frame.deltas;
+        self.position.next = frame.chunk.to;
+        self.position.max = frame.chunk.max_after;
+        self.position.counters += &frame.chunk.deltas;
     }
 }

@@ -65,13 +65,11 @@ impl FeedReceiver {
             (JoinState::Waiting(since), true) if now - since < JOIN_HOLD_MAX => JoinState::Waiting(since),
             (JoinState::Waiting(_), true) => JoinState::Backoff(now + JOIN_HOLD_BACKOFF),
             (JoinState::Apart | JoinState::Backoff(_), true) => {
-                self.statistics.holds += 1;
+                self.statistics.join_waits += 1;
                 JoinState::Waiting(now)
             }
         };
-        if self.hold.is_none() {
-            self.request_skipped(now, out);
-        }
+        self.request_skipped(now, out);
     }
 
     /// Merges the frontier with all groups at the same offset. Returns whether any were merged.

@@ -1,13 +1,12 @@
 //! Helpers for the receiver tests, which check verdicts, exact effects and group positions.
 
 mod frames;
-mod holds;
 mod joins;
 mod mismatches;
 mod ranges;
 
 use featuregrid_protocol::frame::Frame;
-use featuregrid_protocol::ids::{ControlIndex, Generation, LeaderEpoch, NodeId, Offset, PartitionId, TopicId};
+use featuregrid_protocol::ids::{ControlIndex, Generation, NodeId, Offset, PartitionId, TopicId};
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::time::Timestamp;
@@ -41,15 +40,8 @@ fn frame(counter: u64, from: Offset, to: Offset) -> Frame {
     Frame {
         topic: TOPIC,
         partition: PARTITION,
-        leader_epoch: LeaderEpoch(1),
-        index: ControlIndex(0),
         generation: Generation { incarnation: incarnation(1, 1), counter },
-        from,
-        to,
-        max_before: chunk.max_before,
-        max_after: chunk.max_after,
-        deltas: chunk.deltas,
-        rows: chunk.rows,
+        chunk,
     }
 }
 
@@ -92,9 +84,7 @@ fn summarize(effects: Vec<ReceiverEffect>) -> Vec<String> {
             }
             ToReader::Ack(m) => format!("{to} ack #{} {}", m.generation.counter, m.next),
         },
-        ReceiverEffect::FetchControl { index } => format!("fetch {index}"),
-        ReceiverEffect::CheckTruncation { leader, since } => format!("check {leader} after {since}"),
-        ReceiverEffect::RequestCrossCheck { at, first, .. } => format!("ask at {} not {first:?}", at.next),
+        ReceiverEffect::Mismatch { next } => format!("mismatch at {next}"),
         ReceiverEffect::Halt(reason) => format!("halt {reason}"),
     };
     effects.into_iter().map(text).collect()

@@ -1,5 +1,7 @@
 //! Tests of lookup, overflow and truncation of the ring buffer.
 
+use featuregrid_protocol::time::Timestamp;
+
 use super::*;
 use crate::feed::tests::{chunk, position_at};
 
@@ -14,20 +16,17 @@ fn filled(chunks: u64) -> ChunkRing {
 #[test]
 fn finds_chunks_by_start_and_inner_offset() {
     let ring = filled(3);
-    assert_eq!(ring.at(10).map(|chunk| chunk.to), Some(20));
-    assert_eq!(ring.at(11), None);
     let rest = |next: Offset| {
         ring.remainder(&position_at(next, next as i64 / 10 + 1)).map(|chunk| (chunk.from, chunk.to, chunk.rows.len()))
     };
     assert_eq!((rest(10), rest(11), rest(19)), (Some((10, 20, 10)), Some((11, 20, 9)), Some((19, 20, 1))));
     assert_eq!((rest(30), rest(31)), (None, None));
-    assert_eq!((ring.max_at(20), ring.max_at(30), ring.max_at(25)), (Some(Timestamp(2)), Some(Timestamp(3)), None));
 }
 
 #[test]
 fn overflow_drops_the_oldest_chunk_and_advances_the_tail() {
     let mut ring = filled(RING_CHUNKS_MAX as u64);
-    assert_eq!((ring.tail(), ring.tail_after_push()), (0, 10));
+    assert_eq!(ring.tail(), 0);
     ring.push(Arc::new(chunk(2560, 2570, 256, 257)));
     assert_eq!((ring.tail(), ring.tail.max, ring.tail.counters.records), (10, Timestamp(1), 10));
     assert_eq!((ring.head.next, ring.head.counters.records), (2570, 2570));

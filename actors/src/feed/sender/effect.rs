@@ -4,7 +4,6 @@ use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::{Incarnation, Offset};
 use featuregrid_protocol::position::PartitionPosition;
 
-use crate::feed::halt::HaltReason;
 use crate::feed::messages::{SubscriptionAccepted, SubscriptionRefused};
 
 /// Identifies a replay within one sender. Never reused, so late chunks are ignored.
@@ -52,6 +51,4 @@ pub enum SenderEffect {
         /// Equals [`FeedSender::head`](super::FeedSender::head).
         from: PartitionPosition,
     },
-    /// The partition is halted and needs an operator; no more frames are sent.
-    Halt(HaltReason),
 }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::Generation;
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
@@ -17,17 +16,11 @@ impl FeedSender {
     /// Handles the next live chunk. A chunk that does not begin at the head predates an [`SenderEffect::Reread`] and is
     /// ignored. A chunk decoded under an outdated index triggers a reread.
     pub fn on_chunk(&mut self, now: Timestamp, chunk: DecodedChunk, out: &mut Vec<SenderEffect>) {
-        if self.halted.is_some() || chunk.from != self.ring.head().next || chunk.to <= chunk.from {
+        if chunk.from != self.ring.head().next || chunk.to <= chunk.from {
             return;
         }
         if chunk.index < self.active.0 && chunk.to > self.active.1 {
-            let head = self.ring.head().clone();
-            self.reread(head, out);
-            return;
-        }
-        // The tail must not pass the hold offset: later chunks may have to be dropped and decoded again.
-        if self.hold.is_some_and(|at| self.ring.tail_after_push() > at) {
-            self.refused_chunks = true;
+            self.reread(out);
             return;
         }
         self.ring.push(Arc::new(chunk));
@@ -69,7 +62,7 @@ impl FeedSender {
                 }
             }
             SubscriptionStage::Replay { .. } => self.pull(generation, out),
-            SubscriptionStage::Queued | SubscriptionStage::Parked => {}
+            SubscriptionStage::Queued => {}
         }
     }
 
@@ -86,7 +79,7 @@ impl FeedSender {
                 self.update_stage(generation, out);
                 return;
             };
-            if !subscription.has_credit() || self.hold.is_some_and(|at| chunk.to > at) {
+            if !subscription.has_credit() {
                 return;
             }
             self.send(now, generation, &chunk, out);
@@ -113,19 +106,7 @@ impl FeedSender {
         subscription.outstanding.push_back(chunk.to);
         subscription.last_sent = now;
         self.statistics.frames += 1;
-        let frame = Frame {
-            topic: self.origin.topic,
-            partition: self.origin.partition,
-            leader_epoch: self.origin.leader,
-            index: chunk.index,
-            generation: tag,
-            from: chunk.from,
-            to: chunk.to,
-            max_before: chunk.max_before,
-            max_after: chunk.max_after,
-            deltas: chunk.deltas.clone(),
-            rows,
-        };
+        let frame = self.origin.frame(tag, DecodedChunk { deltas: chunk.deltas.clone(), rows, ..*chunk });
         out.push(SenderEffect::Send { to: subscription.subscriber, frame });
     }
 

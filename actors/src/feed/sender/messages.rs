@@ -8,14 +8,14 @@ use featuregrid_protocol::time::Timestamp;
 use super::subscription::FeedSubscription;
 use super::{FeedSender, SenderEffect};
 use crate::feed::messages::{
-    FrameAck, FrameNack, NackReason, SubscribeRequest, SubscriptionAccepted, SubscriptionRefusalReason,
-    SubscriptionRefused, ToReader, UnsubscribeRequest,
+    FrameAck, FrameNack, SubscribeRequest, SubscriptionAccepted, SubscriptionRefusalReason, SubscriptionRefused,
+    ToReader, UnsubscribeRequest,
 };
 
 impl FeedSender {
     /// Handles a message from a receiver; messages for other partitions are ignored.
     pub fn on_message(&mut self, now: Timestamp, message: ToReader, out: &mut Vec<SenderEffect>) {
-        if message.partition() != self.origin.partition || self.halted.is_some() {
+        if message.partition() != self.origin.partition {
             return;
         }
         match message {
@@ -47,7 +47,7 @@ impl FeedSender {
             self.reset_cursor(now, generation, position, out);
         } else {
             if self.subscriptions.len() >= SUBSCRIPTIONS_MAX {
-                self.statistics.refused += 1;
+                self.statistics.subscriptions_refused += 1;
                 let partition = self.origin.partition;
                 let answer = SubscriptionRefused { partition, generation, reason: SubscriptionRefusalReason::TooMany };
                 out.push(SenderEffect::Refused { to: subscriber, answer });
@@ -74,12 +74,6 @@ impl FeedSender {
         subscription.last_received = now;
         if message.position.next < subscription.acked {
             return;
-        }
-        self.statistics.nacks += 1;
-        let wrong = message.reason == NackReason::WrongPrefix
-            && self.ring.max_at(message.position.next).is_some_and(|max| max != message.position.max);
-        if wrong {
-            self.reread(message.position.clone(), out);
         }
         self.reset_cursor(now, message.generation, message.position, out);
         self.update_stage(message.generation, out);

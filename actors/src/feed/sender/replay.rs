@@ -23,11 +23,6 @@ impl FeedSender {
         let outdated = chunk.index < self.active.0 && chunk.to > self.active.1;
         if !fits || outdated {
             self.update_stage(generation, out);
-        } else if self.hold.is_some_and(|at| chunk.to > at) {
-            self.close_replay(generation, out);
-            if let Some(subscription) = self.subscriptions.get_mut(&generation) {
-                subscription.stage = SubscriptionStage::Parked;
-            }
         } else {
             self.send(now, generation, chunk, out);
             if chunk.to >= until {
@@ -42,7 +37,7 @@ impl FeedSender {
     pub fn on_replay_lost(&mut self, now: Timestamp, id: ReplayId, earliest: Offset, out: &mut Vec<SenderEffect>) {
         let Some(generation) = self.replays.get(&id).copied() else { return };
         if let Some(subscription) = self.subscriptions.get(&generation) {
-            self.statistics.refused += 1;
+            self.statistics.subscriptions_refused += 1;
             let partition = self.origin.partition;
             let answer = SubscriptionRefused {
                 partition,

@@ -27,8 +27,6 @@ pub(super) enum SubscriptionStage {
         /// A requested chunk is pending.
         pulled: bool,
     },
-    /// None until the hold ends.
-    Parked,
 }
 
 #[derive(Clone, Debug)]

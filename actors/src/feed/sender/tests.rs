@@ -6,7 +6,7 @@ mod subscriptions;
 mod switches;
 mod time;
 
-use featuregrid_protocol::ids::{ControlIndex, Generation, LeaderEpoch, Offset, PartitionId, TopicId};
+use featuregrid_protocol::ids::{ControlIndex, Generation, Offset, PartitionId, TopicId};
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::time::Timestamp;
@@ -28,7 +28,7 @@ fn sender() -> FeedSender {
 
 /// A sender that starts at `next`, a multiple of ten.
 fn sender_from(next: Offset) -> FeedSender {
-    let origin = FeedOrigin { topic: TopicId([7; 16]), partition: PARTITION, leader: LeaderEpoch(1) };
+    let origin = FeedOrigin { topic: TopicId([7; 16]), partition: PARTITION };
     FeedSender::new(incarnation(0, 1), origin, &boundary_position(next), ControlIndex(0), 0)
 }
 
@@ -83,7 +83,13 @@ fn push_chunk(sender: &mut FeedSender, chunk: DecodedChunk) -> Vec<String> {
 fn summarize(effects: Vec<SenderEffect>) -> Vec<String> {
     let text = |effect| match effect {
         SenderEffect::Send { frame, .. } => {
-            format!("frame #{} {}..{} {} rows", frame.generation.counter, frame.from, frame.to, frame.rows.len())
+            format!(
+                "frame #{} {}..{} {} rows",
+                frame.generation.counter,
+                frame.chunk.from,
+                frame.chunk.to,
+                frame.chunk.rows.len()
+            )
         }
         SenderEffect::Included { answer, .. } => {
             format!("included #{} {}", answer.generation.counter, answer.included_from)
@@ -96,7 +102,6 @@ fn summarize(effects: Vec<SenderEffect>) -> Vec<String> {
         SenderEffect::PullReplay { id } => format!("pull {}", id.0),
         SenderEffect::CloseReplay { id } => format!("close {}", id.0),
         SenderEffect::Reread { from } => format!("reread {}", from.next),
-        SenderEffect::Halt(reason) => format!("halt {reason}"),
     };
     effects.into_iter().map(text).collect()
 }

@@ -1,6 +1,6 @@
 //! Timers of a sender: idle frames and the expiry of subscriptions.
 
-use featuregrid_protocol::frame::Frame;
+use featuregrid_protocol::frame::DecodedChunk;
 use featuregrid_protocol::ids::Generation;
 use featuregrid_protocol::limits::{IDLE_FRAME_EVERY, SUBSCRIPTION_TIMEOUT};
 use featuregrid_protocol::position::PartitionCounters;
@@ -14,14 +14,11 @@ impl FeedSender {
     /// cursor, even without credit. The frame reveals a lost last frame as a gap, and its acknowledgement replaces lost
     /// ones.
     pub fn on_tick(&mut self, now: Timestamp, out: &mut Vec<SenderEffect>) {
-        if self.halted.is_some() {
-            return;
-        }
         let silent = |last_received| now - last_received >= SUBSCRIPTION_TIMEOUT;
         let gone: Vec<Generation> =
             self.subscriptions.iter().filter(|(_, who)| silent(who.last_received)).map(|(name, _)| *name).collect();
         for name in gone {
-            self.statistics.expired += 1;
+            self.statistics.subscriptions_expired += 1;
             self.remove_subscription(name, out);
         }
         for (name, subscription) in &mut self.subscriptions {
@@ -29,15 +26,10 @@ impl FeedSender {
                 continue;
             }
             subscription.last_sent = now;
-            self.statistics.idle_frames += 1;
             let next = subscription.cursor.next;
             let max = subscription.cursor.max;
-            let frame = Frame {
-                topic: self.origin.topic,
-                partition: self.origin.partition,
-                leader_epoch: self.origin.leader,
+            let chunk = DecodedChunk {
                 index: self.active.0,
-                generation: *name,
                 from: next,
                 to: next,
                 max_before: max,
@@ -45,7 +37,7 @@ impl FeedSender {
                 deltas: PartitionCounters::default(),
                 rows: RowBatch::default(),
             };
-            out.push(SenderEffect::Send { to: subscription.subscriber, frame });
+            out.push(SenderEffect::Send { to: subscription.subscriber, frame: self.origin.frame(*name, chunk) });
         }
         self.open_queued(now, out);
     }

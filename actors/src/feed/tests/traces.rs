@@ -67,7 +67,7 @@ fn a1_frame_for_an_earlier_incarnation_is_dropped() {
     follow(&mut world, 1, &new);
     arrive(&mut world, frames);
     assert_eq!(next(&world, 1, &new), 0);
-    assert_eq!(world.nodes[1].receiver.statistics().stale_generation_frames, 1);
+    assert_eq!(world.nodes[1].receiver.take_statistics().stale_generation_frames, 1);
     world.settle();
 }
 
@@ -88,7 +88,7 @@ fn a2_records_before_the_ring_are_replayed() {
     restart_reader(&mut world);
     follow(&mut world, 1, &quarters([0, 1]));
     quiesce(&mut world);
-    assert!(world.nodes[0].sender.statistics().replays > 0, "the ring has no rows of before");
+    assert!(world.nodes[0].sender.take_statistics().replays > 0, "the ring has no rows of before");
     world.settle();
 }
 
@@ -159,7 +159,7 @@ fn a5_restarted_reader_starts_from_a_full_position() {
     assert_eq!((start.next, start.counters.late > 0), (20, true));
     world.restart_sender(0, &start);
     world.settle();
-    assert_eq!(world.nodes[1].receiver.statistics().second_readers, 0, "no cross-check was needed");
+    assert_eq!(world.nodes[1].receiver.take_statistics().mismatches, 0);
 }
 
 #[test]

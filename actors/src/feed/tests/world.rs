@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use featuregrid_protocol::ids::{ControlIndex, LeaderEpoch, NodeId, Offset, PartitionId, TopicId};
+use featuregrid_protocol::ids::{ControlIndex, NodeId, Offset, PartitionId, TopicId};
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -11,7 +11,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use super::fixtures::{TestActivations, incarnation};
 use super::log::{FeedTestLog, ModelRows};
 use crate::feed::messages::{ToReader, ToReceiver};
-use crate::feed::receiver::{self, ControlIndexLookup, CrossCheck, FeedReceiver, FrameVerdict};
+use crate::feed::receiver::{self, ControlIndexLookup, FeedReceiver, FrameVerdict};
 use crate::feed::sender::{self, FeedOrigin, FeedSender, ReplayId};
 
 const PARTITION: PartitionId = PartitionId(0);
@@ -52,8 +52,12 @@ pub(super) struct FeedTestNode {
 impl FeedTestNode {
     /// The next offset after all it sent or applied; under a hold, that does not change.
     fn report(&self) -> Offset {
-        let sent = if self.zombie { 0 } else { self.sender.next_offset() };
-        self.receiver.next_offset().max(sent)
+        let sent = if self.zombie { 0 } else { self.sender.head().next };
+        self.receiver.groups().map(|(_, _, position)| position.next).fold(sent, Offset::max)
+    }
+
+    fn is_reading(&self) -> bool {
+        !self.held || self.zombie
     }
 }
 
@@ -103,7 +107,7 @@ impl FeedTestWorld {
             let mut out = Vec::new();
             self.nodes[node].receiver.add_range(self.now, range, state.position.clone(), &mut out);
             self.nodes[node].ranges.insert(range, state);
-            self.perform(node, out);
+            self.perform(out);
         }
     }
 
@@ -111,13 +115,13 @@ impl FeedTestWorld {
         let mut out = Vec::new();
         self.nodes[node].receiver.drop_range(self.now, range, &mut out);
         self.nodes[node].ranges.remove(&range);
-        self.perform(node, out);
+        self.perform(out);
     }
 
     pub(super) fn read_from(&mut self, node: usize, reader: usize) {
         let mut out = Vec::new();
         self.nodes[node].receiver.on_reader(self.now, NodeId(reader as u32), &mut out);
-        self.perform(node, out);
+        self.perform(out);
     }
 
     /// Restarts the receiver as a new incarnation; `state` supplies the state of each range.
@@ -155,18 +159,8 @@ impl FeedTestWorld {
     fn rehold(&mut self, number: usize) {
         self.read_control_log(number);
         if self.prepared {
-            self.hold(number);
+            self.nodes[number].held = true;
         }
-    }
-
-    fn hold(&mut self, number: usize) {
-        let at = self.nodes[number].report();
-        let node = &mut self.nodes[number];
-        if !node.zombie {
-            node.sender.hold(at);
-        }
-        node.receiver.hold(at);
-        node.held = true;
     }
 
     /// Makes every node report and hold, except the sender of `zombie`.
@@ -176,7 +170,7 @@ impl FeedTestWorld {
             for number in 0..self.nodes.len() {
                 self.read_control_log(number);
                 self.nodes[number].zombie = zombie == Some(number);
-                self.hold(number);
+                self.nodes[number].held = true;
             }
         }
     }
@@ -199,21 +193,19 @@ impl FeedTestWorld {
             node.known.0.push(*at);
             node.sender.activate(self.now, ControlIndex(index), *at, &mut to_sender);
         }
-        if node.held && !self.prepared {
-            node.held = false;
-            node.sender.release(self.now, &mut to_sender);
-            node.receiver.release(self.now, &mut to_receiver);
-        }
+        node.held &= self.prepared;
         node.receiver.on_control(self.now, &mut to_receiver);
         self.send(number, to_sender);
-        self.perform(number, to_receiver);
+        self.perform(to_receiver);
     }
 
     /// Decodes one live chunk on a node.
     pub(super) fn read(&mut self, number: usize, records: usize) {
         let node = &mut self.nodes[number];
         let mut out = Vec::new();
-        if let Some(chunk) = self.log.decode(node.sender.head(), records, Offset::MAX, &node.known) {
+        if node.is_reading()
+            && let Some(chunk) = self.log.decode(node.sender.head(), records, Offset::MAX, &node.known)
+        {
             node.sender.on_chunk(self.now, chunk, &mut out);
         }
         self.send(number, out);
@@ -223,7 +215,8 @@ impl FeedTestWorld {
     pub(super) fn replay(&mut self, number: usize, records: usize) {
         let node = &mut self.nodes[number];
         let mut out = Vec::new();
-        if let Some(id) = node.pulls.pop()
+        if node.is_reading()
+            && let Some(id) = node.pulls.pop()
             && let Some(cursor) = node.replays.get_mut(&id)
             && let Some(chunk) = self.log.decode(&cursor.position, records, cursor.until, &node.known)
         {
@@ -241,7 +234,7 @@ impl FeedTestWorld {
             self.nodes[number].sender.on_tick(self.now, &mut to_sender);
             self.nodes[number].receiver.on_tick(self.now, &mut to_receiver);
             self.send(number, to_sender);
-            self.perform(number, to_receiver);
+            self.perform(to_receiver);
         }
     }
 
@@ -253,6 +246,7 @@ impl FeedTestWorld {
                 self.nodes[number].sender.on_message(self.now, message, &mut out);
                 self.send(number, out);
             }
+            FeedTestMessage::ToReceiver(number, _) if self.nodes[number].held => {}
             FeedTestMessage::ToReceiver(number, message) => {
                 let mut out = Vec::new();
                 let node = &mut self.nodes[number];
@@ -260,17 +254,17 @@ impl FeedTestWorld {
                 if let (Some(FrameVerdict::Apply(ranges)), ToReceiver::Frame(frame)) = (verdict, &message) {
                     for range in ranges.iter() {
                         let state = node.ranges.get_mut(&range).expect("only ranges that are here are applied to");
-                        let mine = frame.rows.iter().filter(|row| range.contains(row.head.hash));
+                        let mine = frame.chunk.rows.iter().filter(|row| range.contains(row.head.hash));
                         state.rows.extend(mine.map(|row| (row.head.place.offset(), u64::from(row.head.view))));
-                        state.position.next = frame.to;
-                        state.position.max = frame.max_after;
-                        state.position.counters += &frame.deltas;
-                        let (position, rows) = self.log.expected_state(range, frame.to, &self.truth);
-                        assert_eq!(state.rows, rows, "rows of {range} on {number} at {}", frame.to);
+                        state.position.next = frame.chunk.to;
+                        state.position.max = frame.chunk.max_after;
+                        state.position.counters += &frame.chunk.deltas;
+                        let (position, rows) = self.log.expected_state(range, frame.chunk.to, &self.truth);
+                        assert_eq!(state.rows, rows, "rows of {range} on {number} at {}", frame.chunk.to);
                         assert_eq!(state.position, position, "position of {range} on {number}");
                     }
                 }
-                self.perform(number, out);
+                self.perform(out);
             }
         }
     }
@@ -298,28 +292,17 @@ impl FeedTestWorld {
                 }
                 // This host always decodes from the head.
                 sender::SenderEffect::Reread { from } => assert_eq!(&from, node.sender.head()),
-                sender::SenderEffect::Halt(reason) => panic!("false halt: {reason}"),
             }
         }
     }
 
-    fn perform(&mut self, number: usize, effects: Vec<receiver::ReceiverEffect>) {
+    fn perform(&mut self, effects: Vec<receiver::ReceiverEffect>) {
         for effect in effects {
             match effect {
                 receiver::ReceiverEffect::Send { to, message } => {
                     self.in_flight.push(FeedTestMessage::ToReader(to.0 as usize, message));
                 }
-                receiver::ReceiverEffect::FetchControl { .. } => self.read_control_log(number),
-                receiver::ReceiverEffect::RequestCrossCheck { at, .. } => {
-                    let position = self.log.expected_state(RangeId::WHOLE, at.next, &self.truth).0;
-                    let opinion = CrossCheck { topic: TOPIC, position };
-                    let mut out = Vec::new();
-                    self.nodes[number].receiver.on_cross_check(&opinion, &mut out);
-                    self.perform(number, out);
-                }
-                receiver::ReceiverEffect::CheckTruncation { leader, since } => {
-                    panic!("no leader changed: {leader} {since}")
-                }
+                receiver::ReceiverEffect::Mismatch { next } => panic!("false mismatch at {next}"),
                 receiver::ReceiverEffect::Halt(reason) => panic!("false halt: {reason}"),
             }
         }
@@ -357,7 +340,7 @@ impl FeedTestWorld {
 }
 
 fn sender(node: u32, boot: u64, start: &PartitionPosition, known: &TestActivations) -> FeedSender {
-    let origin = FeedOrigin { topic: TOPIC, partition: PARTITION, leader: LeaderEpoch(1) };
+    let origin = FeedOrigin { topic: TOPIC, partition: PARTITION };
     let from = known.0.last().copied().unwrap_or(0);
     FeedSender::new(incarnation(node, boot), origin, start, known.newest(), from)
 }

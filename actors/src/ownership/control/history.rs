@@ -103,15 +103,5 @@ impl ActivationHistory {
     }
 }
 
-impl crate::feed::ControlIndexLookup for ActivationHistory {
-    fn index_at(&self, partition: PartitionId, offset: Offset) -> ControlIndex {
-        self.index_at(partition, offset)
-    }
-
-    fn newest(&self) -> ControlIndex {
-        self.latest().index
-    }
-}
-
 #[cfg(test)]
 mod tests;

@@ -6,7 +6,7 @@
 use featuregrid_protocol::codec::{self, CodecError};
 use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlDecision, ControlEntry};
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::ids::{ControlIndex, Incarnation, Offset, PartitionId};
+use featuregrid_protocol::ids::{ControlIndex, Incarnation};
 use featuregrid_protocol::limits::{CONTROL_POLL_EVERY, HOLD_MAX, REPORT_EVERY};
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::position::OffsetVector;
@@ -118,22 +118,6 @@ impl ControlParticipant {
         match &self.state {
             ParticipantState::Holding(hold) if !hold.ignored => Some(hold.entry.index),
             _ => None,
-        }
-    }
-
-    /// How far this node may send and apply: the next offset it may reach, or `None` without a hold.
-    #[must_use]
-    pub fn limit(&self, partition: PartitionId) -> Option<Offset> {
-        let ParticipantState::Holding(hold) = &self.state else { return None };
-        if hold.ignored {
-            return None;
-        }
-        let Some(frontier) = &hold.frontier else { return Some(0) };
-        match frontier.0.get(&partition) {
-            Some(next) => Some(*next),
-            None if enabled(Mutation::B6NewPartition) => None,
-            // The partition was not reported, so A may be 0 for it.
-            None => Some(0),
         }
     }
 

@@ -82,7 +82,10 @@ impl OwnershipEngine {
         let index = self.index();
         let all = self.ownerships.len();
         let ownership = self.ownerships.get_mut(range.index()).filter(|_| all == 1 << range.bits)?;
-        Some(act(ownership, OwnershipContext { now, leased, fenced: &self.fenced, v0: &self.v0, index }))
+        Some(act(
+            ownership,
+            OwnershipContext { now, leased, fenced: &self.fenced, v0: &self.v0, index, may_cut: false },
+        ))
     }
 
     pub(super) fn commit_by(
@@ -141,7 +144,7 @@ impl OwnershipEngine {
         if (RANGE_MACHINE_IDS..OTHER_MACHINE_IDS).contains(&machine_id) {
             let leased = self.is_leased(now);
             let index = self.index();
-            let context = OwnershipContext { now, leased, fenced: &self.fenced, v0: &self.v0, index };
+            let context = OwnershipContext { now, leased, fenced: &self.fenced, v0: &self.v0, index, may_cut: false };
             if let Some(ownership) = self.ownerships.get_mut((machine_id - RANGE_MACHINE_IDS) as usize) {
                 ownership.reply(context, reply, out);
             }
@@ -349,8 +352,13 @@ impl OwnershipEngine {
     fn advance_ranges(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         let leased = self.is_leased(now);
         let index = self.index();
-        let context = OwnershipContext { now, leased, fenced: &self.fenced, v0: &self.v0, index };
-        self.ownerships.iter_mut().for_each(|ownership| ownership.advance(context, out));
+        let delays = |it: &RangeOwnership| it.outgoing_transfer().is_some_and(|source| source.delays_other_cuts(now));
+        let mut may_cut = !self.ownerships.iter().any(delays);
+        for ownership in &mut self.ownerships {
+            ownership
+                .advance(OwnershipContext { now, leased, fenced: &self.fenced, v0: &self.v0, index, may_cut }, out);
+            may_cut &= !delays(ownership);
+        }
         let Some(me) = self.incarnation() else { return };
         if leased {
             self.collect_garbage(now, me, out);

@@ -47,7 +47,7 @@ impl Script {
         let now = self.now;
         let leased = self.leased;
         let index = ControlIndex(0);
-        let context = OwnershipContext { now, leased, fenced: &self.fenced, v0: &self.v0, index };
+        let context = OwnershipContext { may_cut: true, now, leased, fenced: &self.fenced, v0: &self.v0, index };
         let mut out = Vec::new();
         (act(&mut self.ownership, context, &mut out), out)
     }
@@ -103,11 +103,12 @@ impl Script {
     fn cutting() -> Self {
         let mut script = Self::owned();
         script.ownership.set_desired(false);
-        script.ownership.applied(v(&[(0, 1_500)]));
         let (given, out) = script.act(|ownership, context, out| ownership.transfer(context, successor(), out));
         assert_eq!(given, Ok(()));
         let prepare = OwnershipMessage::Prepare { range: range(), epoch: Epoch(1) };
         assert_eq!(out, [OwnershipEffect::Send { to: successor(), message: prepare }]);
+        assert_eq!(script.catching_up(0), [], "the local offsets are not known yet");
+        script.ownership.applied(v(&[(0, 1_500)]));
         // Too far behind, then close enough.
         assert_eq!(script.catching_up(499), []);
         assert_eq!(script.catching_up(500), [OwnershipEffect::StopEffects { range: range() }]);
@@ -203,7 +204,8 @@ fn foreign_write_with_own_incarnation_reveals_a_duplicate_process() {
 #[test]
 fn an_index_in_force_is_written_without_state() {
     let mut script = Script::owned();
-    let context = |fenced, v0| OwnershipContext { now: ms(1), leased: true, fenced, v0, index: ControlIndex(4) };
+    let context =
+        |fenced, v0| OwnershipContext { may_cut: true, now: ms(1), leased: true, fenced, v0, index: ControlIndex(4) };
     let mut out = Vec::new();
     script.ownership.advance(context(&FencedNodes::new(), &v(&[])), &mut out);
     let written: Manifest = body(&request(&out));
@@ -224,7 +226,8 @@ fn c4_the_record_waits_for_the_manifest_and_the_manifest_repeats_the_record() {
     let mut out = Vec::new();
     let fenced = FencedNodes::new();
     let v0 = v(&[]);
-    let context = OwnershipContext { now: ms(1), leased: true, fenced: &fenced, v0: &v0, index: ControlIndex(1) };
+    let context =
+        OwnershipContext { may_cut: true, now: ms(1), leased: true, fenced: &fenced, v0: &v0, index: ControlIndex(1) };
     script.ownership.advance(context, &mut out);
     assert_eq!(body::<Manifest>(&request(&out)).positions, snapshot(40).positions);
     assert!(!script.ownership.may_advance_idle(), "its outcome is not certain");
@@ -331,9 +334,10 @@ fn target_catches_up_and_claims() {
     let report = OwnershipMessage::CatchingUp { range: range(), epoch: Epoch(1), v: v(&[(0, 30)]) };
     let report = OwnershipEffect::Send { to: incarnation(3, 1), message: report };
     let out = script.receive(incarnation(3, 1), prepare.clone());
-    assert_eq!(out, [OwnershipEffect::StandBy { range: range() }, report.clone()]);
+    assert_eq!(out, [OwnershipEffect::StandBy { range: range() }], "offsets from before the transfer are not reported");
     assert_eq!((script.ownership.role(), script.ownership.may_act()), (RangeRole::Standby, false));
     assert_eq!(script.receive(incarnation(3, 1), prepare), []);
+    script.ownership.applied(v(&[(0, 30)]));
     assert_eq!(script.later(MOVE_RESEND_EVERY), [report]);
     let released = Manifest { owner: None, released_to: Some(me()), ..owned };
     script.store.put(ObjectKey::Manifest(range()), &released);

@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::ids::{Epoch, Incarnation};
 use featuregrid_protocol::limits::{
-    MOVE_CATCH_UP_MAX, MOVE_CUT_MAX, MOVE_LAG_MAX, MOVE_RECLAIM_AFTER, MOVE_RESEND_EVERY, MOVED_HINT,
+    CUT_SPACING, MOVE_CATCH_UP_MAX, MOVE_CUT_MAX, MOVE_LAG_MAX, MOVE_RECLAIM_AFTER, MOVE_RESEND_EVERY, MOVED_HINT,
 };
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
@@ -91,6 +91,11 @@ impl TransferSource {
                 .sum();
             lag <= MOVE_LAG_MAX
         })
+    }
+
+    #[must_use]
+    pub fn delays_other_cuts(&self, now: MonotonicTime) -> bool {
+        self.phase == TransferPhase::Cutting && now - self.since < CUT_SPACING
     }
 
     /// Whether the current phase has passed its deadline.

@@ -1,7 +1,7 @@
 //! The target side of a transfer: progress reports, its deadline, and when to poll the manifest for the release.
 
 use featuregrid_protocol::ids::{Epoch, Incarnation};
-use featuregrid_protocol::limits::{MOVE_CATCH_UP_MAX, MOVE_RESEND_EVERY, RECONCILE_EVERY};
+use featuregrid_protocol::limits::{MOVE_CATCH_UP_MAX, RECONCILE_EVERY};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
 
@@ -17,13 +17,14 @@ pub struct TransferTarget {
     since: MonotonicTime,
     /// When the last message from the source arrived.
     contacted_at: MonotonicTime,
-    resend: MonotonicTime,
+    /// Whether that message has no reply yet.
+    is_report_due: bool,
 }
 
 impl TransferTarget {
     #[must_use]
     pub fn new(now: MonotonicTime, range: RangeId, from: Incarnation, epoch: Epoch) -> Self {
-        Self { range, from, epoch, since: now, contacted_at: now, resend: now }
+        Self { range, from, epoch, since: now, contacted_at: now, is_report_due: true }
     }
 
     #[must_use]
@@ -39,6 +40,7 @@ impl TransferTarget {
 
     pub fn contacted_at(&mut self, now: MonotonicTime) {
         self.contacted_at = now;
+        self.is_report_due = true;
     }
 
     /// Whether to read the manifest because the source is silent: it may have released the range and crashed.
@@ -52,11 +54,11 @@ impl TransferTarget {
         now - self.since >= MOVE_CATCH_UP_MAX
     }
 
-    /// Resends the progress report when due.
-    pub fn resend_if_due(&mut self, now: MonotonicTime, v: &OffsetVector, out: &mut Vec<OwnershipEffect>) {
-        if self.resend <= now {
-            self.resend = now + MOVE_RESEND_EVERY;
-            let message = OwnershipMessage::CatchingUp { range: self.range, epoch: self.epoch, v: v.clone() };
+    /// Replies to the last message of the source, once the offsets of the local replica are known.
+    pub fn report(&mut self, applied: &mut Option<OffsetVector>, out: &mut Vec<OwnershipEffect>) {
+        if let Some(v) = applied.take_if(|_| self.is_report_due) {
+            self.is_report_due = false;
+            let message = OwnershipMessage::CatchingUp { range: self.range, epoch: self.epoch, v };
             out.push(OwnershipEffect::Send { to: self.from, message });
         }
     }

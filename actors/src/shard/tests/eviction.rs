@@ -144,7 +144,7 @@ impl ShardPair {
     }
 
     fn apply(&mut self, frame: &Frame) {
-        let hashes = frame.rows.iter().map(|row| row.head.hash);
+        let hashes = frame.chunk.rows.iter().map(|row| row.head.hash);
         self.bounded.with_entities(hashes).unwrap().apply(frame, &self.set);
         self.reference.apply(frame, &self.set);
     }

@@ -17,11 +17,12 @@ use tokio::task::yield_now;
 
 use super::support::{SECOND, ShardTestLog, events, key_bytes, plans, schedules, shard, start};
 use crate::host::{
-    ActorSupervisor, InstallRequest, ShardActor, ShardArguments, ShardHandle, ShardRead, ShardReadItem,
-    ShardReadOutcome, ShardStopped, SharedFrame, SupervisedChild,
+    ActorSupervisor, ShardActor, ShardArguments, ShardHandle, ShardRead, ShardReadItem, ShardReadOutcome, ShardStopped,
+    SharedFrame, SupervisedChild,
 };
 use crate::ownership::control::ActivationHistory;
 use crate::ports::MonotonicTime;
+use crate::replicas::InstallRequest;
 use crate::shard::{RangeSnapshot, ResultSelection, Shard, ViewReading};
 use crate::window::AsOf;
 
@@ -88,7 +89,7 @@ impl World {
             let range = *range;
             let positions = start();
             handle
-                .install(InstallRequest { range, manifest: None, parts: Vec::new(), history, positions })
+                .install(InstallRequest { range, manifest: None, parts: Vec::new(), history, starts: positions })
                 .await?
                 .unwrap();
         }

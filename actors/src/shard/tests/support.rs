@@ -4,10 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use featuregrid_protocol::expression::Expression;
-use featuregrid_protocol::frame::Frame;
-use featuregrid_protocol::ids::{
-    ColumnId, ControlIndex, Generation, LeaderEpoch, Offset, PartitionId, SourceId, TopicId, ViewId,
-};
+use featuregrid_protocol::frame::{DecodedChunk, Frame};
+use featuregrid_protocol::ids::{ColumnId, ControlIndex, Offset, PartitionId, SourceId, ViewId};
 use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::limits::ID_OFFSETS_MAX;
 use featuregrid_protocol::number::NumericDomain;
@@ -458,12 +456,8 @@ impl ShardTestLog {
                 }
             }
         }
-        Frame {
-            topic: TopicId::default(),
-            partition: PartitionId(partition),
-            leader_epoch: LeaderEpoch(0),
+        DecodedChunk {
             index: plan.index,
-            generation: Generation::default(),
             from,
             to,
             max_before: self.max_before(partition, from),
@@ -471,6 +465,7 @@ impl ShardTestLog {
             deltas,
             rows,
         }
+        .into_local_frame(PartitionId(partition))
     }
 }
 

@@ -8,15 +8,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use featuregrid_actors::feed::{FeedAction, PartitionDecoder, PartitionFeed};
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, PartitionId, TopicId};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
-use featuregrid_protocol::range::{RangeId, RangeSet};
+use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_server::ingest::kafka::{KafkaCluster, KafkaLog, SourceTopics};
-use featuregrid_server::ingest::partition::{FeedAction, PartitionFeed};
-use featuregrid_server::ingest::partition_decoder::PartitionDecoder;
 use featuregrid_server::ingest::{EventLog, LogEvent};
 use rdkafka::Message;
 use rdkafka::consumer::{BaseConsumer, Consumer};
@@ -125,17 +124,14 @@ pub fn read(brokers: &str, topic: &str, stage: IngestBenchStage, format: BenchFo
     let (from, ends) = bounds(&log)?;
     let plan = definition::compile(&format.definitions(), "W1", None, ControlIndex(0))?;
     let history = Arc::new(ActivationHistory::new(Arc::new(plan)));
-    let all: RangeSet = RangeId::split_evenly(256).into_iter().collect();
+    let all = RangeId::split_evenly(256).into_iter().map(|range| (range, BTreeMap::new())).collect();
     let mut actions = Vec::new();
     let mut partitions: BTreeMap<PartitionId, BenchPartition> = BTreeMap::new();
     for (partition, next) in &from {
         let start = PartitionPosition::start(*next);
-        let decoder = PartitionDecoder::new(Arc::clone(&history), *partition, start.clone());
-        let groups = vec![(start, all.clone())];
-        let me = Incarnation::default();
-        let now = Timestamp(0);
-        let feed =
-            PartitionFeed::new(me, TopicId::default(), *partition, Arc::clone(&history), groups, now, &mut actions);
+        let decoder = PartitionDecoder::new(Arc::clone(&history), *partition, start);
+        let mut feed = PartitionFeed::new(Incarnation::default(), TopicId::default(), *partition, Arc::clone(&history));
+        feed.attach(Timestamp(0), &all, *next, &mut actions);
         partitions.insert(*partition, BenchPartition { decoder, feed, next: *next });
     }
     let meter = UsageMeter::start();
@@ -193,7 +189,7 @@ impl BenchPartition {
         let mut rows = 0;
         for action in actions.drain(..) {
             match action {
-                FeedAction::Apply(frame, _) => rows += frame.rows.len(),
+                FeedAction::Apply(frame, _) => rows += frame.chunk.rows.len(),
                 FeedAction::Halt(why) => bail!(why),
                 _ => {}
             }

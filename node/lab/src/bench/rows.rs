@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use featuregrid_actors::entity::PageFacts;
 use featuregrid_actors::shard::Shard;
-use featuregrid_protocol::frame::Frame;
-use featuregrid_protocol::ids::{Generation, LeaderEpoch, PartitionId, TopicId};
+use featuregrid_protocol::frame::{DecodedChunk, Frame};
+use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition, PartitionPositions};
@@ -72,12 +72,8 @@ impl FrameGenerator {
             self.next += 1;
             self.max = self.max.max(ts);
         }
-        Frame {
-            topic: TopicId::default(),
-            partition: PARTITION,
-            leader_epoch: LeaderEpoch(0),
+        DecodedChunk {
             index: self.index,
-            generation: Generation::default(),
             from,
             to: self.next,
             max_before,
@@ -85,6 +81,7 @@ impl FrameGenerator {
             deltas: PartitionCounters::default(),
             rows,
         }
+        .into_local_frame(PARTITION)
     }
 }
 

@@ -322,7 +322,7 @@ async fn partitions_halt_when_retention_deleted_their_start() {
     assert!(answers[0][0].0.readings.iter().all(|reading| reading.status == ValueStatus::NotFound));
     let refused = node.router.read(read_u1(fixture.log.ends(), Instant::now() + Duration::from_millis(50))).await;
     assert_eq!(refused.unwrap_err(), ReadError::Behind);
-    tokio::time::timeout(TIMEOUT, node.rebuilt(&fixture.log.ends())).await.unwrap();
+    tokio::time::timeout(TIMEOUT, node.rebuilt()).await.unwrap();
     node.stop().await;
 }
 

@@ -3,18 +3,15 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use featuregrid_actors::decode::RawRecord;
-use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::feed::sender::ReplayId;
+use featuregrid_actors::feed::{FeedAction, FeedMessage, PartitionDecoder, PartitionFeed};
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::ownership::placement::PlacementCandidate;
 use featuregrid_protocol::ids::{Incarnation, NodeId, Offset, PartitionId, TopicId};
 use featuregrid_protocol::position::PartitionPosition;
-use featuregrid_protocol::range::{RangeId, RangeSet};
+use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::row::RowBatch;
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_server::ingest::context::PositionGroups;
-use featuregrid_server::ingest::partition::*;
-use featuregrid_server::ingest::partition_decoder::PartitionDecoder;
 use featuregrid_simulations::workload::GeneratedRecord;
 use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 use proptest::prelude::*;
@@ -86,18 +83,13 @@ proptest! {
             read(&mut before, &records, *next);
             positions.insert(range, before.position().clone());
         }
-        let mut groups: PositionGroups = Vec::new();
-        for (range, position) in &positions {
-            match groups.iter_mut().find(|(known, _)| known == position) {
-                Some((_, set)) => set.insert(*range),
-                None => groups.push((position.clone(), RangeSet::from_iter([*range]))),
-            }
-        }
+        let ranges = positions.iter().map(|(range, at)| (*range, [(PARTITION, at.clone())].into())).collect();
         let mut actions = Vec::new();
         let now = Timestamp(0);
         let me = Incarnation::default();
         let topic = TopicId::default();
-        let mut feed = PartitionFeed::new(me, topic, PARTITION, Arc::clone(&history), groups, now, &mut actions);
+        let mut feed = PartitionFeed::new(me, topic, PARTITION, Arc::clone(&history));
+        feed.attach(now, &ranges, 0, &mut actions);
         prop_assert_eq!(feed.next(), positions.values().map(|position| position.next).min());
         prop_assert!(matches!(actions[..], [FeedAction::Read]));
         actions.clear();
@@ -111,8 +103,8 @@ proptest! {
             for action in actions.drain(..) {
                 let FeedAction::Apply(frame, ranges) = action else { panic!("nothing is read twice: {action:?}") };
                 for range in ranges.iter() {
-                    prop_assert_eq!(next.insert(range, frame.to), Some(frame.from));
-                    *rows.entry(range).or_default() += count(&frame.rows, range, 0);
+                    prop_assert_eq!(next.insert(range, frame.chunk.to), Some(frame.chunk.from));
+                    *rows.entry(range).or_default() += count(&frame.chunk.rows, range, 0);
                 }
             }
         }
@@ -139,9 +131,9 @@ impl TestNode {
     fn new(node: u32, history: &Arc<ActivationHistory>) -> Self {
         let mut actions = Vec::new();
         let me = Incarnation { node: NodeId(node), boot: 1 };
-        let groups = vec![(PartitionPosition::start(0), RangeId::split_evenly(4).into_iter().collect())];
-        let history = Arc::clone(history);
-        let feed = PartitionFeed::new(me, TopicId::default(), PARTITION, history, groups, Timestamp(0), &mut actions);
+        let ranges = RangeId::split_evenly(4).into_iter().map(|range| (range, BTreeMap::new())).collect();
+        let mut feed = PartitionFeed::new(me, TopicId::default(), PARTITION, Arc::clone(history));
+        feed.attach(Timestamp(0), &ranges, 0, &mut actions);
         Self { feed, actions, replays: BTreeMap::new(), next: 0, rows: 0, opened: 0 }
     }
 
@@ -152,8 +144,8 @@ impl TestNode {
         while let Some(action) = actions.pop_front() {
             match action {
                 FeedAction::Apply(frame, ranges) => {
-                    assert_eq!((frame.from, ranges.len()), (self.next, 4));
-                    (self.next, self.rows) = (frame.to, self.rows + frame.rows.len());
+                    assert_eq!((frame.chunk.from, ranges.len()), (self.next, 4));
+                    (self.next, self.rows) = (frame.chunk.to, self.rows + frame.chunk.rows.len());
                 }
                 FeedAction::Send(to, message) => messages.push((to, message)),
                 FeedAction::Read => self.opened += 1,
@@ -170,7 +162,7 @@ impl TestNode {
                     actions.extend(self.actions.drain(..));
                 }
                 FeedAction::CloseReplay(id) => drop(self.replays.remove(&id)),
-                FeedAction::Halt(why) => panic!("{why}"),
+                FeedAction::Halt(_) | FeedAction::Warn(_) => panic!("{action:?}"),
             }
         }
         messages

@@ -1,4 +1,4 @@
-//! The ownership task: a thread that runs the ownership engine (PROTOCOLS B and C) and performs its effects.
+//! The ownership task: a thread that runs the range controller (PROTOCOLS B, C and F) and performs its effects.
 //!
 //! Before any record is read, it acquires the lease, reads the control log and activates changed definitions. It then
 //! claims ranges once their previous owners can no longer act, renews the lease while readers, shards and disk make
@@ -6,16 +6,16 @@
 //! slow one delays no other.
 //!
 //! `event_loop` is the event loop and `cluster_view` its view of the cluster. `pending_apply` tracks a pending
-//! definitions change and `transfers` the transfers in progress. `start_file` decides whether a start applies its file.
+//! definitions change, `store_requests` runs requests, and `start_file` decides whether a start applies its file.
 
 mod pending_apply;
 mod cluster_view;
-mod transfers;
+mod store_requests;
 mod start_file;
 mod event_loop;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
@@ -26,6 +26,7 @@ use featuregrid_actors::ownership::engine::{IdleAdvanceError, ProposeError};
 use featuregrid_actors::ownership::placement::Placement;
 use featuregrid_actors::ownership::{CommitError, EncodedSnapshot, LeaseLoss, OwnershipMessage, TransferError};
 use featuregrid_actors::ports::StoreReply;
+use featuregrid_actors::replicas::{ReplicaCommand, ReplicaEvent};
 use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Incarnation, NodeId};
@@ -35,21 +36,22 @@ use featuregrid_protocol::position::{OffsetVector, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use parking_lot::RwLock;
 use thiserror::Error;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
 pub use self::cluster_view::{ClusterView, SingleNode};
 use self::event_loop::OwnershipEventLoop;
 use self::pending_apply::PendingApply;
 pub use self::pending_apply::{AppliedDefinitions, ApplyError, RequestedChange};
 pub use self::start_file::LastStart;
-pub use self::transfers::TransferTracker;
+use self::store_requests::StoreRequests;
 use crate::ingest::LogError;
 use crate::ingest::barrier::ReaderBarrier;
 use crate::object_store::object::ObjectStore;
 use crate::state::plans::PlanRegistry;
+use crate::state::replicas::PublishedReplicas;
 
 /// Capacity of the input queue: enough for the replies to all concurrent range requests. Senders block when it is full.
-const INPUTS_MAX: usize = 1 << 14;
+pub const INPUTS_MAX: usize = 1 << 14;
 /// Startup timeout. Waiting for the previous process's lease takes 3 s, and claims take well below 10 s.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -105,6 +107,8 @@ pub struct OwnershipSettings {
     /// Name of the definitions file in error messages.
     pub file: String,
     pub last_start: Option<LastStart>,
+    /// To the replica task.
+    pub replica_commands: mpsc::Sender<ReplicaCommand>,
 }
 
 /// The result of starting an incarnation.
@@ -117,9 +121,6 @@ pub struct StartedIncarnation {
     pub v0: OffsetVector,
     /// Number of ranges in the cluster.
     pub ranges: u32,
-    /// The ranges to replicate here. Their snapshots can be read immediately; ownership may follow seconds later, once
-    /// the previous owners can no longer act.
-    pub held: RangeSet,
 }
 
 /// Reports whether readers and shards make progress. Checked before the lease is renewed.
@@ -144,11 +145,20 @@ pub struct OwnedRanges {
     moves: Arc<[AtomicU64; 2]>,
 }
 
+#[derive(Debug, Default)]
+pub struct OwnershipCounters {
+    /// The longest time without effects in any outgoing transfer, in microseconds.
+    pub longest_pause: AtomicI64,
+    /// Writes that were not sent because the lease had ended since they were decided.
+    pub refused_effects: AtomicU64,
+}
+
 /// State that the ownership task publishes to other threads.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 struct PublishedState {
     owned: OwnedRanges,
-    transfers: Arc<TransferTracker>,
+    replicas: PublishedReplicas,
+    counters: Arc<OwnershipCounters>,
     placement: Arc<ArcSwap<Placement>>,
     ended: watch::Sender<Option<String>>,
 }
@@ -260,14 +270,9 @@ enum TaskInput {
         to: Incarnation,
         message: OwnershipMessage,
     },
-    Applied {
-        range: RangeId,
-        v: OffsetVector,
-    },
-    Cut {
-        range: RangeId,
-        snapshot: Box<EncodedSnapshot>,
-    },
+    Replica(ReplicaEvent),
+    /// Is dropped once the effects of all earlier inputs are performed.
+    Flush(oneshot::Sender<()>),
     Transfer {
         range: RangeId,
         to: Incarnation,
@@ -282,15 +287,14 @@ enum TaskInput {
 pub struct OwnershipHandle {
     inputs: SyncSender<TaskInput>,
     published: PublishedState,
-    leased: Arc<AtomicBool>,
     request_snapshots: Arc<AtomicBool>,
 }
 
 impl OwnershipHandle {
-    /// Whether the lease allowed writes at the last tick.
+    /// Whether the lease allows writes at this moment.
     #[must_use]
     pub fn is_leased(&self) -> bool {
-        self.leased.load(Ordering::Relaxed)
+        self.published.replicas.is_leased()
     }
 
     /// Requests an immediate snapshot of all owned ranges.
@@ -311,8 +315,13 @@ impl OwnershipHandle {
     }
 
     #[must_use]
-    pub fn transfers(&self) -> &TransferTracker {
-        &self.published.transfers
+    pub fn replicas(&self) -> &PublishedReplicas {
+        &self.published.replicas
+    }
+
+    #[must_use]
+    pub fn counters(&self) -> &OwnershipCounters {
+        &self.published.counters
     }
 
     /// Where ranges should be, as this node sees it.
@@ -334,15 +343,18 @@ impl OwnershipHandle {
         let _ = self.inputs.try_send(TaskInput::Received { from, to, message });
     }
 
-    /// Reports the offsets of the local replica of a range in transfer.
-    pub fn applied(&self, range: RangeId, v: OffsetVector) {
-        let _ = self.inputs.try_send(TaskInput::Applied { range, v });
+    /// Reports an event to the replica table.
+    pub fn report(&self, event: ReplicaEvent) {
+        // Fails only if the node has stopped.
+        let _ = self.inputs.send(TaskInput::Replica(event));
     }
 
-    /// Submits the final snapshot of a range in transfer, from which the new owner starts. It is requested again if
-    /// rejected.
-    pub fn cut(&self, range: RangeId, snapshot: EncodedSnapshot) {
-        let _ = self.inputs.try_send(TaskInput::Cut { range, snapshot: Box::new(snapshot) });
+    /// Returns once the published view no longer serves these ranges.
+    pub async fn report_shard_lost(&self, ranges: RangeSet) {
+        self.report(ReplicaEvent::ShardLost(ranges));
+        let (done, flushed) = oneshot::channel();
+        let _ = self.inputs.send(TaskInput::Flush(done));
+        let _ = flushed.await;
     }
 
     /// Starts transferring an owned range.
@@ -399,27 +411,17 @@ pub async fn start(
     store: Arc<dyn ObjectStore>,
     settings: OwnershipSettings,
 ) -> Result<(StartedIncarnation, OwnershipTask), OwnershipTaskError> {
-    let runtime = tokio::runtime::Handle::current();
     let liveness_check = Arc::new(OnceLock::new());
-    let leased = Arc::new(AtomicBool::new(true));
     let thread_check = Arc::clone(&liveness_check);
-    let thread_leased = Arc::clone(&leased);
     let (started_sender, started) = oneshot::channel();
     let (inputs, received) = sync_channel(INPUTS_MAX);
-    let owned = OwnedRanges::default();
-    let transfers = Arc::default();
-    let placement = Arc::default();
-    let ended = watch::Sender::new(None);
-    let published = PublishedState { owned, transfers, placement, ended };
-    let ownership = OwnershipHandle {
-        inputs: inputs.clone(),
-        published: published.clone(),
-        leased: Arc::clone(&leased),
-        request_snapshots: Arc::default(),
-    };
+    let published = PublishedState::default();
+    let ownership =
+        OwnershipHandle { inputs: inputs.clone(), published: published.clone(), request_snapshots: Arc::default() };
+    let store = StoreRequests::new(store, inputs, published.clone());
     settings.cluster_view.attach(ownership.clone());
     let thread = std::thread::Builder::new().name("lease".to_owned()).spawn(move || {
-        let began = OwnershipEventLoop::start(store, runtime, (inputs, received), published, &settings);
+        let began = OwnershipEventLoop::start(store, received, published, &settings);
         let mut event_loop = match began {
             Ok((event_loop, started)) => {
                 // A caller that gave up has dropped the task, which also sends `Stop`.
@@ -431,8 +433,7 @@ pub async fn start(
                 return;
             }
         };
-        event_loop.run(&thread_check, &thread_leased);
-        thread_leased.store(false, Ordering::Relaxed);
+        event_loop.run(&thread_check);
         event_loop.release_lease();
     })?;
     let ownership_task = OwnershipTask { ownership, liveness_check, thread: Some(thread) };
@@ -453,12 +454,6 @@ impl OwnershipTask {
     #[must_use]
     pub fn ownership(&self) -> &OwnershipHandle {
         &self.ownership
-    }
-
-    /// Whether the lease allows the node to act, as of the last tick.
-    #[must_use]
-    pub fn is_leased(&self) -> bool {
-        self.ownership.is_leased()
     }
 }
 

@@ -24,7 +24,7 @@ use featuregrid_protocol::client::UnresponsiveNodes;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::{RangeId, RangeSet};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -41,7 +41,8 @@ use super::ownership::{ClusterView, OwnershipHandle};
 use super::snapshots::offsets::durable;
 use crate::ingest::context::FeedPeers;
 use crate::listening::BoundPort;
-use crate::routing::{ReadRouter, RemoteFuture, RemoteReads, RemoteReply, RemoteRequest, ReplicaState};
+use crate::routing::{ReadRouter, RemoteFuture, RemoteReads, RemoteReply, RemoteRequest};
+use crate::state::replicas::PublishedReplicas;
 use crate::tls::{NodeDialer, TlsContext};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
@@ -223,6 +224,11 @@ impl ClusterMembers {
         self.membership.is_held_elsewhere(ranges)
     }
 
+    /// Waits for the next heartbeat of any node, including this one.
+    pub async fn next_heartbeat(&self) {
+        self.membership.heard.notified().await;
+    }
+
     /// All known members, including this node, sorted by name.
     #[must_use]
     pub fn all(&self) -> Vec<ClusterMember> {
@@ -298,10 +304,7 @@ impl ClusterMembers {
         let owned = self.ownership.get().map(|ownership| ownership.owned().all()).unwrap_or_default();
         let ServingState { serves, address } = own;
         let router = self.router.get().and_then(Weak::upgrade);
-        let held = router
-            .as_ref()
-            .map(|router| router.replica_table().ranges_where(|phase| phase == ReplicaState::Serving))
-            .unwrap_or_default();
+        let held = router.as_ref().map(|router| router.replicas().view().serving()).unwrap_or_default();
         let index = router.as_ref().map_or(ControlIndex(0), |router| router.plan().index);
         let durable = router.map(|router| durable(&owned, router.progress())).unwrap_or_default();
         Heartbeat {
@@ -376,6 +379,10 @@ impl ClusterView for ClusterMembers {
         self.advertised_claims()
     }
 
+    fn serving_peers(&self, range: RangeId) -> Vec<NodeId> {
+        self.membership.holders(range)
+    }
+
     fn has_serving_peer(&self) -> bool {
         let me = self.node();
         self.all().iter().any(|it| it.member.node() != me && it.serves && it.is_up())
@@ -401,8 +408,8 @@ impl RemoteReads for ClusterMembers {
         self.membership.holders(range)
     }
 
-    fn unresponsive_nodes(&self) -> MutexGuard<'_, UnresponsiveNodes<NodeId>> {
-        self.membership.unresponsive_nodes()
+    fn unresponsive_nodes(&self) -> &Mutex<UnresponsiveNodes<NodeId>> {
+        &self.membership.unresponsive_nodes
     }
 
     fn send_request(
@@ -416,13 +423,15 @@ impl RemoteReads for ClusterMembers {
     }
 }
 
-/// Sends heartbeats until the task is aborted.
-pub async fn send_heartbeats(cluster_members: Arc<ClusterMembers>) {
+/// Sends heartbeats periodically, and at once when the served ranges change, until the task is aborted.
+pub async fn send_heartbeats(cluster_members: Arc<ClusterMembers>, replicas: PublishedReplicas) {
     loop {
-        tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+        let advertised = replicas.view().serving();
         if let Some((me, _)) = cluster_members.joined.get() {
             cluster_members.broadcast_heartbeat(*me);
         }
+        let _ =
+            tokio::time::timeout(HEARTBEAT_INTERVAL, replicas.wait_until(|view| view.serving() != advertised)).await;
     }
 }
 

@@ -5,24 +5,21 @@
 //! changed range -> scan (in slices) -> encode (background) -> upload -> manifest by CAS -> offsets for lag tools
 //! idle ranges   -> offsets recorded in one batch, with the next lease renewal
 //! ```
-//! `pending_uploads` bounds pending uploads, `idle_ranges` advances idle ranges, `handover` supports transfers,
-//! `restore` loads snapshots, and `inventory` lists and verifies them.
+//! `pending_uploads` bounds pending uploads, `idle_ranges` advances idle ranges, and `inventory` lists and verifies
+//! snapshots.
 
 mod pending_uploads;
-mod handover;
 pub mod inventory;
 pub mod offsets;
 mod idle_ranges;
-pub mod restore;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use featuregrid_actors::ownership::{CommitError, EncodedSnapshot};
 use featuregrid_actors::ports::MonotonicTime;
-use featuregrid_actors::snapshot::compaction::base_is_due;
+use featuregrid_actors::snapshot::compaction::next_delta_start;
 use featuregrid_actors::snapshot::scheduler::SnapshotScheduler;
 use featuregrid_protocol::limits::{BLOCK_BYTES, ID_BYTES_MAX, PART_BYTES_MAX, SNAPSHOT_RECORDS};
 use featuregrid_protocol::range::RangeId;
@@ -33,7 +30,7 @@ use tokio::task::JoinSet;
 
 use self::pending_uploads::PendingUploads;
 use super::ownership::{OwnershipHandle, SnapshotCommitError};
-use crate::routing::{ReadRouter, ReplicaState};
+use crate::routing::ReadRouter;
 use crate::{background, clock};
 
 /// Scheduling interval, well below the shortest snapshot interval.
@@ -132,7 +129,7 @@ enum AttemptOutcome {
 pub struct SnapshotTasks {
     scheduler: Arc<Mutex<SnapshotScheduler>>,
     durability: Arc<SnapshotCounters>,
-    tasks: [tokio::task::JoinHandle<()>; 3],
+    tasks: [tokio::task::JoinHandle<()>; 2],
 }
 
 impl SnapshotTasks {
@@ -150,9 +147,8 @@ impl SnapshotTasks {
         let context =
             SnapshotContext { router, ownership, durability: Arc::clone(&durability), is_record_full: Arc::default() };
         let recording = tokio::spawn(idle_ranges::run(context.clone(), Arc::clone(&scheduler)));
-        let handing = tokio::spawn(handover::run(context.clone()));
         let task = tokio::spawn(run(context, Arc::clone(&scheduler), applied));
-        Self { scheduler, durability, tasks: [task, recording, handing] }
+        Self { scheduler, durability, tasks: [task, recording] }
     }
 
     #[must_use]
@@ -172,16 +168,17 @@ impl Drop for SnapshotTasks {
 }
 
 async fn run(context: SnapshotContext, scheduler: Arc<Mutex<SnapshotScheduler>>, applied: AppliedRecordsFn) {
-    if context.router.recovery().complete().await.is_err() {
-        return;
-    }
-    let mut known = BTreeSet::new();
+    let mut views = context.router.replicas().subscribe();
     let mut attempts: JoinSet<(RangeId, Result<AttemptOutcome, SnapshotAttemptError>)> = JoinSet::new();
     let mut last_warning = MonotonicTime::MIN;
     let mut ticks = tokio::time::interval(CHECK_INTERVAL);
     loop {
         tokio::select! {
             _ = ticks.tick() => {}
+            _ = views.changed() => {
+                let ranges = views.borrow_and_update().restored_owned();
+                scheduler.lock().set_ranges(clock::monotonic(), applied(), &ranges);
+            }
             Some(ended) = attempts.join_next() => {
                 let Ok((range, done)) = ended else { continue };
                 let now = clock::monotonic();
@@ -198,11 +195,6 @@ async fn run(context: SnapshotContext, scheduler: Arc<Mutex<SnapshotScheduler>>,
                     }
                 }
                 let mut scheduler = scheduler.lock();
-                if is_gone {
-                    // If it is already owned again, it is scheduled as a new range.
-                    known.remove(&range);
-                    scheduler.remove_range(range);
-                }
                 match done {
                     Ok(AttemptOutcome::Idle) => scheduler.finish_idle(now, range),
                     done => scheduler.finish(now, range, done.is_ok()),
@@ -214,14 +206,6 @@ async fn run(context: SnapshotContext, scheduler: Arc<Mutex<SnapshotScheduler>>,
         let mut scheduler = scheduler.lock();
         if context.ownership.take_snapshot_request() {
             scheduler.make_all_due(now);
-        }
-        // After a takeover, a range can be owned before it is restored.
-        let mut owned = context.ownership.owned().ranges();
-        owned.retain(|range| context.router.replica_table().state(*range) >= ReplicaState::CatchingUp);
-        if owned != known {
-            known.difference(&owned).for_each(|range| scheduler.remove_range(*range));
-            scheduler.add_ranges(now, applied, owned.difference(&known).copied().collect::<Vec<_>>().into_iter());
-            known = owned;
         }
         // Without a lease nothing can be committed, so do not encode.
         while context.ownership.is_leased()
@@ -249,11 +233,11 @@ impl SnapshotContext {
         };
         let shard = self.router.shard_of(range);
         let v = manifest.parts_offsets();
-        let changed = shard.changed(range, v.clone()).await.map_err(|_| SnapshotAttemptError::ShardRestarting)?;
+        let changed = shard.changed(range, v).await.map_err(|_| SnapshotAttemptError::ShardRestarting)?;
         if changed.is_some_and(|changed| !changed.has_rows) && !self.is_record_full.load(Ordering::Relaxed) {
             return Ok(AttemptOutcome::Idle);
         }
-        let since = (!base_is_due(&manifest.parts)).then_some(v);
+        let since = next_delta_start(&manifest);
         let scanned = shard
             .scan(range, since)
             .await

@@ -1,9 +1,9 @@
-//! A barrier that stops all reader threads of a node between two iterations and reports their offsets.
+//! Shares the [`ActivationBarrier`] between threads, and lets stopped ones sleep.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use featuregrid_actors::feed::{ActivationBarrier, BarrierSlot};
 use featuregrid_protocol::control::ActivationPoint;
 use parking_lot::{Condvar, Mutex};
 
@@ -12,57 +12,38 @@ const WAKE_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Default)]
 pub struct ReaderBarrier {
-    state: Mutex<State>,
+    state: Mutex<ActivationBarrier>,
     opened: Condvar,
-}
-
-#[derive(Debug, Default)]
-struct State {
-    is_closed: bool,
-    joined: u64,
-    /// Per thread, while it is stopped: the next offsets after everything it has read or its shards have applied.
-    threads: BTreeMap<u64, Option<ActivationPoint>>,
 }
 
 /// A thread's registration with the barrier. Deregisters on drop.
 #[derive(Debug)]
 pub struct BarrierParticipant {
     barrier: Arc<ReaderBarrier>,
-    thread: u64,
+    slot: BarrierSlot,
 }
 
 impl ReaderBarrier {
     /// Registers a thread.
     #[must_use]
     pub fn join(self: &Arc<Self>) -> BarrierParticipant {
-        let mut state = self.state.lock();
-        state.joined += 1;
-        let thread = state.joined;
-        state.threads.insert(thread, None);
-        BarrierParticipant { barrier: Arc::clone(self), thread }
+        BarrierParticipant { barrier: Arc::clone(self), slot: self.state.lock().join() }
     }
 
     /// Stops each thread before its next iteration.
     pub fn close(&self) {
-        self.state.lock().is_closed = true;
+        self.state.lock().close();
     }
 
     /// The highest next offsets that any thread has read or applied; `None` until all threads have stopped.
     #[must_use]
     pub fn reached(&self) -> Option<ActivationPoint> {
-        let state = self.state.lock();
-        let mut reached = ActivationPoint::default();
-        for thread in state.threads.values() {
-            reached.raise(thread.as_ref()?);
-        }
-        state.is_closed.then_some(reached)
+        self.state.lock().reached()
     }
 
     /// Resumes the threads.
     pub fn open(&self) {
-        let mut state = self.state.lock();
-        state.is_closed = false;
-        state.threads.values_mut().for_each(|reached| *reached = None);
+        self.state.lock().open();
         self.opened.notify_all();
     }
 }
@@ -72,10 +53,9 @@ impl BarrierParticipant {
     /// iteration.
     pub fn is_stopped(&self, reached: impl FnOnce() -> ActivationPoint) -> bool {
         let mut state = self.barrier.state.lock();
-        if !state.is_closed {
+        if !state.stops(self.slot, reached) {
             return false;
         }
-        state.threads.entry(self.thread).or_default().get_or_insert_with(reached);
         // The next iteration checks again, whatever ended the wait.
         self.barrier.opened.wait_for(&mut state, WAKE_INTERVAL);
         true
@@ -84,7 +64,7 @@ impl BarrierParticipant {
 
 impl Drop for BarrierParticipant {
     fn drop(&mut self) {
-        self.barrier.state.lock().threads.remove(&self.thread);
+        self.barrier.state.lock().leave(self.slot);
     }
 }
 

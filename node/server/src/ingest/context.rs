@@ -7,9 +7,10 @@ use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::host::ShardHandle;
 use featuregrid_actors::ownership::placement::PlacementCandidate;
 use featuregrid_protocol::ids::{Incarnation, NodeId, PartitionId};
-use featuregrid_protocol::position::{PartitionPosition, PartitionPositions};
-use featuregrid_protocol::range::{RangeId, RangeSet};
+use featuregrid_protocol::position::RangePositions;
+use featuregrid_protocol::range::RangeSet;
 use tokio::runtime::Handle;
+use tokio::sync::mpsc;
 
 use super::EventLog;
 use super::barrier::ReaderBarrier;
@@ -20,41 +21,15 @@ use crate::state::progress::IngestProgress;
 use crate::telemetry::NodeMetrics;
 use crate::telemetry::freshness::FreshnessTracker;
 
-/// Ranges with identical positions. Partitions without an entry are at their start offset.
-#[derive(Clone, Debug)]
-pub struct StartPosition {
-    pub ranges: RangeSet,
-    pub positions: PartitionPositions,
-}
-
-impl StartPosition {
-    /// Groups ranges by their positions.
-    #[must_use]
-    pub fn group(range_positions: impl IntoIterator<Item = (RangeId, PartitionPositions)>) -> Vec<Self> {
-        let mut start_positions: Vec<Self> = Vec::new();
-        for (range, positions) in range_positions {
-            match start_positions.iter_mut().find(|start| start.positions == positions) {
-                Some(start) => start.ranges.insert(range),
-                None => start_positions.push(Self { ranges: RangeSet::from_iter([range]), positions }),
-            }
-        }
-        start_positions
-    }
-}
-
 pub enum ReaderCommand {
-    /// Shard `at` was restarted as `handle`, with its ranges restored from snapshots.
-    Restarted { at: usize, handle: ShardHandle, start_positions: Vec<StartPosition> },
-    /// A partition was added to its topic. It is read from its start offset for all of `ranges`.
-    Discovered {
-        partition: PartitionId,
-        /// Every range that the node holds.
-        ranges: RangeSet,
-    },
-    /// Ranges have caught up and are close behind the readers.
-    Joined(Vec<StartPosition>),
-    /// Ranges are no longer held. A thread drops the token once it has stopped feeding them.
-    Left(RangeSet, Arc<()>),
+    /// Shard `at` was restarted as `handle`.
+    Restarted { at: usize, handle: ShardHandle },
+    /// A partition was added to its topic.
+    Discovered(PartitionId),
+    /// Feed these ranges from their positions.
+    Attach(RangePositions),
+    /// Stop feeding these ranges, then drop the sender.
+    Detach(RangeSet, mpsc::Sender<()>),
     /// A partition has halted, for a reason its reader cannot see.
     Halted(PartitionId),
 }
@@ -94,6 +69,3 @@ pub struct IngestContext {
     /// Reads one partition to its end before the next is begun.
     pub sequential_partitions: bool,
 }
-
-/// The ranges, grouped by their position in one partition.
-pub type PositionGroups = Vec<(PartitionPosition, RangeSet)>;

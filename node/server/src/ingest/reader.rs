@@ -11,17 +11,17 @@ use std::time::Duration;
 use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::host::ShardHandle;
 use featuregrid_protocol::ids::{Offset, PartitionId};
-use featuregrid_protocol::range::{RangeId, RangeSet};
+use featuregrid_protocol::position::{OffsetVector, PartitionPositions, RangePositions};
+use featuregrid_protocol::range::RangeSet;
 use parking_lot::Mutex;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr};
 
-use super::context::{IngestContext, PositionGroups, ReaderCommand, StartPosition};
+use super::context::{IngestContext, ReaderCommand};
 use super::worker::{Inbox, IngestWorker};
 use super::{EventLog, LogError};
 use crate::routing::ReadRouter;
-use crate::state::progress::IngestProgress;
 
-/// Capacity of a thread's command queue: more than the number of restarts a supervisor allows.
+/// Room in a thread's command queue for restarts and partitions. Each range has at most two further commands in it.
 const COMMANDS_MAX: usize = 256;
 /// Capacity of a thread's feed message queue, enough for a few iterations. Excess messages are dropped and resent.
 const FEED_MESSAGES_MAX: usize = 1024;
@@ -31,9 +31,6 @@ const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A reader that waited longer for the brokers would cost the node its lease. The consumer detects retention too.
 const RETENTION_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// The shards, and the positions of their ranges in each partition.
-pub type ShardPositions = (Vec<ShardHandle>, BTreeMap<PartitionId, PositionGroups>);
 
 /// The senders to all reader threads of a node.
 #[derive(Clone, Default)]
@@ -45,15 +42,11 @@ struct ReaderChannel {
 }
 
 impl ReaderChannels {
-    /// Notifies every thread of a shard restart.
-    pub fn notify_shard_restarted(&self, at: usize, handle: &ShardHandle, start_positions: &[StartPosition]) {
-        let reader_channels = self.0.lock();
-        for channel in reader_channels.values() {
-            let handle = handle.clone();
-            let start_positions = start_positions.to_vec();
-            // A restarted thread reads the shards' positions, so it misses nothing.
-            let _ = channel.commands.try_send(ReaderCommand::Restarted { at, handle, start_positions });
-        }
+    /// Resolves when no thread feeds these ranges. Only then may anything else change them.
+    pub fn detach(&self, ranges: &RangeSet) -> impl Future<Output = ()> + use<> {
+        let (token, mut confirmations) = tokio::sync::mpsc::channel(1);
+        self.broadcast(|| ReaderCommand::Detach(ranges.clone(), token.clone()));
+        async move { confirmations.recv().await.unwrap_or_default() }
     }
 
     pub fn send(&self, reader: usize, command: ReaderCommand) {
@@ -79,8 +72,8 @@ impl ReaderChannels {
         }
     }
 
-    fn register(&self, reader: usize) -> Inbox {
-        let (commands, command_receiver) = sync_channel(COMMANDS_MAX);
+    fn register(&self, reader: usize, ranges: u32) -> Inbox {
+        let (commands, command_receiver) = sync_channel(COMMANDS_MAX + 2 * ranges as usize);
         let (messages, message_receiver) = sync_channel(FEED_MESSAGES_MAX);
         self.0.lock().insert(reader, ReaderChannel { commands, messages });
         Inbox { commands: command_receiver, messages: message_receiver }
@@ -127,14 +120,14 @@ impl Actor for PartitionReader {
     ) -> Result<(), ActorProcessingErr> {
         let ReaderArguments { reader, readers, context, router, reader_channels } = arguments;
         // Register first, so that no shard restart or new partition is missed after the positions are read.
-        let inbox = reader_channels.register(reader);
+        let inbox = reader_channels.register(reader, router.ranges());
         let partitions = context.progress.of_reader(reader, readers);
         let reading = Arc::clone(&context.running_readers);
         let run = move || {
             reading.fetch_add(1, Ordering::Relaxed);
             let ended = catch_unwind(AssertUnwindSafe(|| {
-                if let Some((shards, groups)) = context.runtime.block_on(begin(&context, &router, &partitions)) {
-                    IngestWorker::new(context, shards, inbox, groups).run();
+                if let Some((shards, positions)) = context.runtime.block_on(begin(&context, &router, &partitions)) {
+                    IngestWorker::new(context, shards, inbox, &partitions, positions).run();
                 }
             }));
             reading.fetch_sub(1, Ordering::Relaxed);
@@ -155,18 +148,27 @@ impl Actor for PartitionReader {
 
 /// Waits until every range is restored; `None` if the node stops first. Halts partitions whose required records were
 /// deleted by retention.
-async fn begin(context: &IngestContext, router: &ReadRouter, partitions: &[PartitionId]) -> Option<ShardPositions> {
-    loop {
-        match tokio::time::timeout(STOP_CHECK_INTERVAL, router.recovery().complete()).await {
-            Ok(complete) => break complete.ok()?,
+async fn begin(
+    context: &IngestContext,
+    router: &ReadRouter,
+    partitions: &[PartitionId],
+) -> Option<(Vec<ShardHandle>, RangePositions)> {
+    let view = loop {
+        match tokio::time::timeout(STOP_CHECK_INTERVAL, router.replicas().wait_until(|view| view.has_started)).await {
+            Ok(view) => break view,
             Err(_) if context.stop.load(Ordering::Relaxed) => return None,
             Err(_) => {}
         }
-    }
-    // Ranges that are not fed yet catch up separately and join later.
-    let (shards, groups) = shard_positions(router, &context.progress, partitions, &router.replica_table().fed()).await;
-    let lowest = |groups: &PositionGroups| groups.iter().map(|(position, _)| position.next).min();
-    let wanted: Vec<_> = groups.iter().filter_map(|(partition, groups)| Some((*partition, lowest(groups)?))).collect();
+    };
+    // Later changes of the view or the shards arrive as commands.
+    let shards = router.handles();
+    let positions = router.positions(&view.fed(), &OffsetVector::default()).await;
+    let lowest = |partition: &PartitionId| {
+        let next =
+            |at: &PartitionPositions| at.get(partition).map_or(context.progress.start_offset(*partition), |it| it.next);
+        Some((*partition, positions.values().map(next).min()?))
+    };
+    let wanted: Vec<_> = partitions.iter().filter_map(lowest).collect();
     let log = Arc::clone(&context.log);
     let check = tokio::task::spawn_blocking(move || find_expired(&*log, &wanted));
     if let Ok(Ok(expired)) = tokio::time::timeout(RETENTION_CHECK_TIMEOUT, check).await {
@@ -174,7 +176,7 @@ async fn begin(context: &IngestContext, router: &ReadRouter, partitions: &[Parti
             context.progress.halt(partition, &error.to_string());
         }
     }
-    Some((shards, groups))
+    Some((shards, positions))
 }
 
 fn find_expired(log: &dyn EventLog, wanted: &[(PartitionId, Offset)]) -> Vec<(PartitionId, LogError)> {
@@ -187,44 +189,4 @@ fn find_expired(log: &dyn EventLog, wanted: &[(PartitionId, Offset)]) -> Vec<(Pa
         }
     }
     expired
-}
-
-/// The shards, and the positions of `ranges` in these partitions.
-pub async fn shard_positions(
-    router: &ReadRouter,
-    progress: &IngestProgress,
-    partitions: &[PartitionId],
-    ranges: &RangeSet,
-) -> ShardPositions {
-    loop {
-        let shards = router.handles();
-        let mut range_positions: Vec<(RangeId, _)> = Vec::new();
-        let mut complete = true;
-        for shard in &shards {
-            match shard.status().await {
-                Ok(status) => {
-                    range_positions.extend(status.ranges.into_iter().filter(|(range, _)| ranges.contains(*range)))
-                }
-                Err(_) => complete = false,
-            }
-        }
-        if !complete {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-            continue;
-        }
-        let mut groups: BTreeMap<PartitionId, PositionGroups> = BTreeMap::new();
-        for partition in partitions {
-            let begin = progress.start_position(*partition);
-            let of_partition = groups.entry(*partition).or_default();
-            for (range, positions) in &range_positions {
-                // A newly discovered partition is at its start offset until its first frame.
-                let position = positions.get(partition).unwrap_or(&begin).clone();
-                match of_partition.iter_mut().find(|(known, _)| *known == position) {
-                    Some((_, set)) => set.insert(*range),
-                    None => of_partition.push((position, RangeSet::from_iter([*range]))),
-                }
-            }
-        }
-        return (shards, groups);
-    }
 }

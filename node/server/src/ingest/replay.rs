@@ -7,12 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use featuregrid_actors::decode::DecodedChunk;
-use featuregrid_actors::feed::ReplayId;
+use featuregrid_actors::feed::{PartitionDecoder, ReplayId};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::position::PartitionPosition;
 
 use super::context::IngestContext;
-use super::partition_decoder::PartitionDecoder;
 use super::retrying_consumer::RetryingConsumer;
 use super::schema_wait::SchemaWait;
 use super::{LogError, LogEvent};

@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
+use featuregrid_actors::feed::PartitionDecoder;
 use featuregrid_actors::schemas::{LookupDelay, NeededSchema};
 use featuregrid_protocol::ids::PartitionId;
 
 use super::context::IngestContext;
-use super::partition_decoder::PartitionDecoder;
 use crate::telemetry::obstacles::{ObstacleCause, ObstacleReporter};
 
 /// A lookup that has not failed yet is an obstacle after this time.

@@ -21,7 +21,6 @@ use super::topics::KnownTopics;
 use super::{EventLog, LogError, TopicIdentity};
 use crate::clock;
 use crate::object_store::write_once::WriteOnceError;
-use crate::routing::ReplicaTable;
 use crate::state::progress::IngestProgress;
 use crate::telemetry::obstacles::{ObstacleCause, ObstacleReporter};
 
@@ -67,7 +66,6 @@ pub struct TopicWatcher {
     pub reader_channels: ReaderChannels,
     /// How many readers there are.
     pub readers: usize,
-    pub replica_table: Arc<ReplicaTable>,
 }
 
 /// Stops the watcher thread on drop.
@@ -96,8 +94,7 @@ impl TopicWatcher {
             let Some(place) = self.progress.add(partition, begin) else { continue };
             let topic = self.log.name(partition);
             tracing::info!(%partition, topic, begin, "found a new partition; reading it from its beginning");
-            let ranges = self.replica_table.fed();
-            self.reader_channels.send(place % self.readers, ReaderCommand::Discovered { partition, ranges });
+            self.reader_channels.send(place % self.readers, ReaderCommand::Discovered(partition));
         }
         let ends = ends?;
         // The sample is complete only if no partition was added meanwhile.

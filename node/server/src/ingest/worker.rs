@@ -12,22 +12,20 @@ use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::{DecodedChunk, RecordOutcome};
-use featuregrid_actors::feed::FeedMessage;
+use featuregrid_actors::feed::{FeedAction, FeedMessage, PartitionFeed};
 use featuregrid_actors::host::{ShardHandle, ShardStopped, SharedFrame};
 use featuregrid_actors::ownership::control::{ActivationHistory, PlanActivation};
 use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_protocol::control::ActivationPoint;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::IDLE_FRAME_EVERY;
-use featuregrid_protocol::position::PartitionPosition;
-use featuregrid_protocol::range::RangeSet;
+use featuregrid_protocol::position::RangePositions;
 use featuregrid_protocol::time::Timestamp;
 
 use super::LogEvent;
 use super::barrier::BarrierParticipant;
-use super::context::{IngestContext, PositionGroups, ReaderCommand, StartPosition};
+use super::context::{IngestContext, ReaderCommand};
 use super::dead_letters::writer::DeadLetterTicket;
-use super::partition::{FeedAction, PartitionFeed};
 use super::pause::{PAUSE_AFTER, PauseReason, PauseState, STOP_CHECK_INTERVAL};
 use super::rejection::dead_letter;
 use super::replay::ActiveReplays;
@@ -73,6 +71,9 @@ pub struct IngestWorker {
     /// The consumer's partitions or offsets are out of date.
     needs_assignment: bool,
     feeds: BTreeMap<PartitionId, PartitionState>,
+    /// The ranges to feed, with their positions when they were attached. A snapshot may be ahead in a partition that
+    /// this node discovers later.
+    attached: RangePositions,
     /// Partitions that are not read yet, with the end each shall reach before the next is begun.
     later: VecDeque<(PartitionId, Offset)>,
     replays: ActiveReplays,
@@ -101,25 +102,21 @@ struct PartitionState {
 }
 
 impl IngestWorker {
-    /// Creates a worker for these partitions, starting at the positions of their range groups.
+    /// Creates a worker for these partitions, starting at the positions of the ranges.
     #[must_use]
     pub fn new(
         context: IngestContext,
         shards: Vec<ShardHandle>,
         inbox: Inbox,
-        partitions: BTreeMap<PartitionId, PositionGroups>,
+        partitions: &[PartitionId],
+        positions: RangePositions,
     ) -> Self {
-        let now = now();
         let barrier = context.barrier.join();
         let plans = context.plans.history();
-        shards.iter().for_each(|shard| send_activations(shard, plans.iter()));
-        let mut feeds = BTreeMap::new();
-        let mut selected = Vec::new();
-        for (partition, groups) in partitions {
-            let mut actions = Vec::new();
-            feeds.insert(partition, PartitionState::new(&context, &plans, partition, groups, now, &mut actions));
-            selected.push((partition, actions));
-        }
+        let feeds: BTreeMap<_, _> = partitions
+            .iter()
+            .map(|partition| (*partition, PartitionState::new(&context, &plans, *partition)))
+            .collect();
         let mut later = VecDeque::new();
         if context.sequential_partitions {
             for partition in feeds.keys() {
@@ -136,14 +133,13 @@ impl IngestWorker {
             shards: shards.into_iter().map(Some).collect(),
             inbox,
             feeds,
+            attached: RangePositions::new(),
             later,
             replays: ActiveReplays::default(),
             ticked: Instant::now(),
             full_since: None,
         };
-        for (partition, actions) in selected {
-            worker.perform(partition, actions);
-        }
+        worker.attach(positions);
         worker
     }
 
@@ -192,8 +188,10 @@ impl IngestWorker {
             let end = self.context.progress.log_end(partition);
             let mut actions = Vec::new();
             if let Some(state) = self.feeds.get_mut(&partition).filter(|state| !state.halted) {
+                self.context.metrics.record_feed(state.feed.take_statistics());
                 state.feed.tick(now(), &candidates, end, &mut actions);
-                self.context.progress.set_fed_remotely(partition, state.feed.is_fed_remotely());
+                let feeds_others = state.feed.sender().is_some_and(|sender| sender.feeds_others());
+                self.context.progress.set_feed_roles(partition, state.feed.is_fed_remotely(), feeds_others);
             }
             self.perform(partition, actions);
         }
@@ -248,13 +246,7 @@ impl IngestWorker {
         let known = self.plans.latest().index;
         let new = || plans.iter().filter(|activation| activation.index > known);
         self.shards.iter().flatten().for_each(|shard| send_activations(shard, new()));
-        for partition in self.feeds.keys().copied().collect::<Vec<_>>() {
-            let mut actions = Vec::new();
-            if let Some(state) = self.feeds.get_mut(&partition) {
-                state.feed.activate(now(), &plans, &mut actions);
-            }
-            self.perform(partition, actions);
-        }
+        self.with_feeds(|feed, _, actions| feed.activate(now(), &plans, actions));
         self.plans = plans;
     }
 
@@ -401,7 +393,7 @@ impl IngestWorker {
         if let Err(error) = polled
             && let Some(partition) = error.halted()
         {
-            self.perform(partition, vec![FeedAction::Halt(error.to_string())]);
+            self.halt(partition, &error.to_string());
         }
     }
 
@@ -458,32 +450,29 @@ impl IngestWorker {
 
     fn handle_command(&mut self, command: ReaderCommand) {
         match command {
-            ReaderCommand::Restarted { at, handle, start_positions } => self.restarted(at, handle, &start_positions),
-            ReaderCommand::Discovered { partition, ranges } => self.discovered(partition, ranges),
-            ReaderCommand::Joined(start_positions) => self.feed_from(&start_positions, PartitionFeed::join),
-            ReaderCommand::Left(ranges, _token) => {
-                for partition in self.feeds.keys().copied().collect::<Vec<_>>() {
-                    let mut actions = Vec::new();
-                    if let Some(state) = self.feeds.get_mut(&partition) {
-                        state.feed.leave(now(), &ranges, &mut actions);
-                    }
-                    self.perform(partition, actions);
-                }
+            ReaderCommand::Restarted { at, handle } => {
+                send_activations(&handle, self.plans.iter());
+                self.shards[at] = Some(handle);
+            }
+            ReaderCommand::Discovered(partition) => self.discovered(partition),
+            ReaderCommand::Attach(positions) => self.attach(positions),
+            ReaderCommand::Detach(ranges, _token) => {
+                self.attached.retain(|range, _| !ranges.contains(*range));
+                self.with_feeds(|feed, _, actions| feed.detach(now(), &ranges, actions));
             }
             ReaderCommand::Halted(partition) => self.halted(partition),
         }
     }
 
-    fn discovered(&mut self, partition: PartitionId, ranges: RangeSet) {
+    fn discovered(&mut self, partition: PartitionId) {
         // A thread that began after the partition was found has it already.
         if self.feeds.contains_key(&partition) {
             return;
         }
-        let begin = self.context.progress.start_position(partition);
         let mut actions = Vec::new();
-        let groups = vec![(begin, ranges)];
-        self.feeds
-            .insert(partition, PartitionState::new(&self.context, &self.plans, partition, groups, now(), &mut actions));
+        let mut state = PartitionState::new(&self.context, &self.plans, partition);
+        state.feed.attach(now(), &self.attached, self.context.progress.start_offset(partition), &mut actions);
+        self.feeds.insert(partition, state);
         if !self.later.is_empty() {
             self.later.push_back((partition, 0)); // read together, after all initial partitions
         }
@@ -497,30 +486,26 @@ impl IngestWorker {
         self.needs_assignment = true;
     }
 
-    fn restarted(&mut self, at: usize, handle: ShardHandle, start_positions: &[StartPosition]) {
-        // If this thread started with the restarted shard, it already tracks those ranges.
-        if self.shards[at].as_ref().is_some_and(|known| known.is_same_instance(&handle)) {
-            return;
-        }
-        send_activations(&handle, self.plans.iter());
-        self.shards[at] = Some(handle);
-        self.feed_from(start_positions, PartitionFeed::restart);
+    /// Chunks that were decoded before are still released.
+    fn halt(&mut self, partition: PartitionId, why: &str) {
+        self.context.progress.halt(partition, why);
+        self.needs_assignment = true;
+        self.feeds.entry(partition).and_modify(|state| state.halted = true);
     }
 
-    /// Starts feeding ranges from their positions, in every partition.
-    fn feed_from(
-        &mut self,
-        start_positions: &[StartPosition],
-        feed: fn(&mut PartitionFeed, Timestamp, &RangeSet, PartitionPosition, &mut Vec<FeedAction>),
-    ) {
+    fn attach(&mut self, positions: RangePositions) {
+        // Definitions may have changed during the restore.
+        self.shards.iter().flatten().for_each(|shard| send_activations(shard, self.plans.iter()));
+        self.with_feeds(|feed, start, actions| feed.attach(now(), &positions, start, actions));
+        self.attached.extend(positions);
+    }
+
+    /// Calls `act` with each feed and the start offset of its partition, and performs the actions.
+    fn with_feeds(&mut self, act: impl Fn(&mut PartitionFeed, Offset, &mut Vec<FeedAction>)) {
         for partition in self.feeds.keys().copied().collect::<Vec<_>>() {
-            let begin = || self.context.progress.start_position(partition);
             let mut actions = Vec::new();
-            for StartPosition { ranges, positions } in start_positions {
-                let position = positions.get(&partition).cloned().unwrap_or_else(begin);
-                if let Some(state) = self.feeds.get_mut(&partition) {
-                    feed(&mut state.feed, now(), ranges, position, &mut actions);
-                }
+            if let Some(state) = self.feeds.get_mut(&partition) {
+                act(&mut state.feed, self.context.progress.start_offset(partition), &mut actions);
             }
             self.perform(partition, actions);
         }
@@ -550,13 +535,8 @@ impl IngestWorker {
                         state.start_counting(&self.context, partition);
                     }
                 }
-                FeedAction::Halt(why) => {
-                    self.context.progress.halt(partition, &why);
-                    self.needs_assignment = true;
-                    if let Some(state) = self.feeds.get_mut(&partition) {
-                        state.halted = true;
-                    }
-                }
+                FeedAction::Halt(why) => self.halt(partition, &why.to_string()),
+                FeedAction::Warn(fault) => tracing::warn!(%partition, "{fault}"),
             }
         }
     }
@@ -613,18 +593,11 @@ impl IngestWorker {
 }
 
 impl PartitionState {
-    fn new(
-        context: &IngestContext,
-        plans: &Arc<ActivationHistory>,
-        partition: PartitionId,
-        groups: PositionGroups,
-        now: Timestamp,
-        actions: &mut Vec<FeedAction>,
-    ) -> Self {
+    fn new(context: &IngestContext, plans: &Arc<ActivationHistory>, partition: PartitionId) -> Self {
         let history = Arc::clone(plans);
         let topic = context.log.topic(partition);
         Self {
-            feed: PartitionFeed::new(context.me, topic, partition, history, groups, now, actions),
+            feed: PartitionFeed::new(context.me, topic, partition, history),
             counted: Offset::MAX,
             meter: None,
             rebuild_end: context.progress.rebuild.until(partition),

@@ -1,11 +1,12 @@
-//! Starts the shards, then the readers that feed them, under one supervisor. The node already serves while shards are
-//! restored; readers wait for the last range.
+//! Starts the shards, then the readers that feed them, under one supervisor. Shards start empty; the replica task
+//! restores their ranges.
 
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 
 use featuregrid_actors::host::supervisor::SupervisorMessage;
 use featuregrid_actors::host::{ActorSupervisor, ShardActor, ShardArguments, ShardHandle, SupervisedChild};
+use featuregrid_actors::replicas::ReplicaEvent;
 use featuregrid_actors::shard::MemoryBound;
 use featuregrid_protocol::range::RangeId;
 use parking_lot::Mutex;
@@ -15,11 +16,10 @@ use tokio::sync::oneshot;
 use super::NodeStartError;
 use super::observer::{ShardObserver, fold_hook, slice_hook};
 use crate::cluster::ownership::OwnershipHandle;
-use crate::cluster::snapshots::restore::{RestoreError, restore};
 use crate::disk::eviction::EvictionFolder;
-use crate::ingest::context::{IngestContext, StartPosition};
+use crate::ingest::context::{IngestContext, ReaderCommand};
 use crate::ingest::reader::{PartitionReader, ReaderArguments, ReaderChannels};
-use crate::routing::{ReadRouter, RemoteReads, ReplicaTable, RouterDependencies};
+use crate::routing::{ReadRouter, RemoteReads, RouterDependencies};
 use crate::state::recovery::RecoveryTracker;
 
 /// Shards of a node: four for each core, so that batches fill and cores do not wait for one another.
@@ -44,7 +44,6 @@ pub(super) struct ActorDependencies {
     pub(super) ownership: OwnershipHandle,
     /// Number of ranges in the cluster.
     pub(super) ranges: u32,
-    pub(super) replica_table: Arc<ReplicaTable>,
     pub(super) remote_reads: Option<Arc<dyn RemoteReads>>,
     pub(super) observer: Arc<ShardObserver>,
     pub(super) listeners: ReaderChannels,
@@ -133,38 +132,13 @@ impl ActorDependencies {
         let cell = handle.cell();
         let Some(router) = initial.router.get() else {
             initial.handles.lock().push(handle.clone());
-            let dependencies = self.clone();
-            tokio::spawn(async move { dependencies.restore(&handle, &set).await.map(drop) });
             return Ok(cell);
         };
-        let start_positions = match self.restore(&handle, &set).await {
-            Ok(start_positions) => start_positions,
-            Err(error) => {
-                cell.stop(None);
-                return Err(SpawnErr::StartupFailed(error.into()));
-            }
-        };
-        router.replace_shard(at, handle.clone(), self.observer.visible_offsets());
-        self.listeners.notify_shard_restarted(at, &handle, &start_positions);
+        self.ownership.report_shard_lost(set.iter().copied().collect()).await;
+        router.replace_shard(at, handle.clone());
+        self.listeners.broadcast(|| ReaderCommand::Restarted { at, handle: handle.clone() });
+        self.ownership.report(ReplicaEvent::ShardBack(set.into_iter().collect()));
         Ok(cell)
-    }
-
-    /// Restores those of a shard's ranges that this node replicates, and returns their positions.
-    async fn restore(&self, handle: &ShardHandle, set: &[RangeId]) -> Result<Vec<StartPosition>, RestoreError> {
-        let progress = &self.context.progress;
-        let begins = progress
-            .partitions()
-            .into_iter()
-            .map(|partition| (partition, progress.start_position(partition)))
-            .collect();
-        let fed = self.replica_table.fed();
-        let set: Vec<RangeId> = set.iter().copied().filter(|range| fed.contains(*range)).collect();
-        let restored = restore(handle, &self.ownership, &self.context.plans, &begins, &set, &self.recovery).await;
-        // If the shard stopped instead, its restart restores the remaining ranges.
-        if let Err(error @ (RestoreError::Rebuild(_) | RestoreError::Stored(_))) = &restored {
-            self.recovery.fail(error.to_string());
-        }
-        restored
     }
 
     /// Starts or restarts a reader. The first reader starts after the last shard.
@@ -179,7 +153,7 @@ impl ActorDependencies {
             let handles = initial.handles.lock().clone();
             let parts = RouterDependencies {
                 plans: Arc::clone(&self.context.plans),
-                replica_table: Arc::clone(&self.replica_table),
+                replicas: self.ownership.replicas().clone(),
                 remote_reads: self.remote_reads.clone(),
                 progress: Arc::clone(&self.context.progress),
                 recovery: Arc::clone(&self.recovery),

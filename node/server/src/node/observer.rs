@@ -45,12 +45,12 @@ impl ShardObserver {
     /// Runs the fold and records its duration. Empty frames arrive ten times a second and are not measured.
     fn fold(&self, rows: &SharedFrame, fold: &mut dyn FnMut() -> bool) -> bool {
         let frame = &rows.frame;
-        if frame.rows.is_empty() {
+        if frame.chunk.rows.is_empty() {
             return fold();
         }
-        let from = frame.from;
-        let to = frame.to;
-        let count = frame.rows.len();
+        let from = frame.chunk.from;
+        let to = frame.chunk.to;
+        let count = frame.chunk.rows.len();
         let _span = tracing::debug_span!("apply", partition = %frame.partition, from, to, rows = count).entered();
         let begin = clock::monotonic();
         let everywhere = fold();
@@ -79,11 +79,11 @@ pub(super) fn fold_hook(observer: &Arc<ShardObserver>, router: &Arc<OnceLock<Arc
             let mut visible_offsets = observer.visible_offsets.lock();
             let next = visible_offsets.0.entry(rows.frame.partition).or_default();
             // Offsets that are replayed for lagging ranges are not counted again.
-            if rows.frame.to > *next {
-                *next = rows.frame.to;
+            if rows.frame.chunk.to > *next {
+                *next = rows.frame.chunk.to;
                 drop(visible_offsets);
-                observer.applied.fetch_add(rows.frame.to - rows.frame.from, Ordering::Relaxed);
-                observer.freshness.record_visible(&rows.frame.rows);
+                observer.applied.fetch_add(rows.frame.chunk.to - rows.frame.chunk.from, Ordering::Relaxed);
+                observer.freshness.record_visible(&rows.frame.chunk.rows);
             }
         }
         if let Some(router) = router.get() {
@@ -116,7 +116,7 @@ pub(super) fn liveness_check(
         let frames = observer.frames.load(Ordering::Relaxed);
         let moved = seen.swap(frames, Ordering::Relaxed) != frames;
         // Readers cannot make progress until every range is restored.
-        let reads = progress.take_iterated() || !router.recovery().is_complete();
+        let reads = progress.take_iterated() || !router.replicas().view().has_started;
         (reads, moved || router.handles().iter().all(ShardHandle::is_idle))
     })
 }

@@ -5,11 +5,13 @@ use std::sync::atomic::Ordering;
 
 use featuregrid_actors::decode::LogEndSample;
 use featuregrid_actors::ports::MonotonicTime;
+use featuregrid_actors::replicas::ReplicaCommand;
 use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Span;
 use parking_lot::Mutex;
+use tokio::sync::mpsc;
 
 use super::actors::{ActorDependencies, RunningActors};
 use super::observer::{ShardObserver, liveness_check};
@@ -20,9 +22,9 @@ use crate::cluster::ownership::{
     StartedIncarnation,
 };
 use crate::cluster::peers::ClusterMembers;
-use crate::cluster::replicas::ReplicaManager;
+use crate::cluster::replicas::{ReplicaContext, ReplicaTask};
 use crate::cluster::snapshots::SnapshotTasks;
-use crate::cluster::{ownership, peers, replicas};
+use crate::cluster::{ownership, peers};
 use crate::disk::eviction::EvictionFolder;
 use crate::history::{self, HistorySettings, HistoryWriter};
 use crate::ingest::backoff::OutagePolicy;
@@ -42,10 +44,9 @@ use crate::object_store::local::LocalStore;
 use crate::object_store::meter::MeteredStore;
 use crate::object_store::object::ObjectStore;
 use crate::object_store::write_once::WriteOnceError;
-use crate::routing::{ReadRouter, RemoteReads, ReplicaState, ReplicaTable};
+use crate::routing::{ReadRouter, RemoteReads};
 use crate::schemas::{SchemaAudit, SchemaCatalog};
 use crate::state::progress::IngestProgress;
-use crate::state::recovery::RecoveryTracker;
 use crate::telemetry::NodeMetrics;
 use crate::telemetry::freshness::FreshnessTracker;
 
@@ -56,17 +57,16 @@ impl Node {
         let started_at = clock::monotonic();
         let objects = object_store(&settings)?;
         let barrier = Arc::new(ReaderBarrier::default());
-        let (started, ownership_task) = acquire_lease(&settings, &objects, &barrier).await?;
-        let heartbeat_task = settings
-            .cluster_members
-            .clone()
-            .map(|cluster_members| tokio::spawn(peers::send_heartbeats(cluster_members)));
+        let (command_sender, replica_commands) = mpsc::channel(ownership::INPUTS_MAX);
+        let (started, ownership_task) = acquire_lease(&settings, &objects, &barrier, command_sender).await?;
+        let heartbeat_task = settings.cluster_members.clone().map(|cluster_members| {
+            tokio::spawn(peers::send_heartbeats(cluster_members, ownership_task.ownership().replicas().clone()))
+        });
 
         let plan = started.plans.latest();
         let opened =
             OpenedLog::inspect((settings.log)(&plan)?, settings.outage_policy, &objects, &started.v0, started_at)
                 .await?;
-        let ends = opened.ends.clone();
         let dead_letter_file = Arc::new(DeadLetterFile::open(&settings.data.dead_letters())?);
         let dead_letters = dead_letter_store(settings.dead_letters.as_ref(), &dead_letter_file, &plan)?;
         let context = ingest_context(&settings, &started, &plan, &opened, &dead_letters, barrier, &objects)?;
@@ -76,15 +76,13 @@ impl Node {
         let watch = opened.watch(&parts, readers)?;
         #[cfg(feature = "plants")]
         super::mutation::stall_a_shard(&router, &parts.observer);
-        // A previous process may have served everything that the log holds now, and reads must not go back.
-        router.raise_floors(&ends);
         ownership_task.set_liveness_check(liveness_check(&router, &context.progress, &parts.observer));
+        if let Some(cluster_members) = &settings.cluster_members {
+            accept_peers(cluster_members, &router, &parts);
+        }
 
         Ok(Self {
-            _replica_manager: settings
-                .cluster_members
-                .clone()
-                .map(|cluster_members| start_replication(cluster_members, &router, &parts, ends)),
+            _replica_task: start_replicas(&router, &parts, replica_commands),
             history_writer: settings.history.map(|history| start_history(history, &parts, &objects)).transpose()?,
             snapshots: start_snapshots(settings.snapshot_interval, &router, &parts),
             _log_end_writer: log_ends::LogEndWriter::start(Arc::clone(&objects), Arc::clone(&context.progress)),
@@ -131,6 +129,7 @@ async fn acquire_lease(
     settings: &NodeSettings,
     objects: &Arc<dyn ObjectStore>,
     barrier: &Arc<ReaderBarrier>,
+    replica_commands: mpsc::Sender<ReplicaCommand>,
 ) -> Result<(StartedIncarnation, OwnershipTask), OwnershipTaskError> {
     let cluster_members = settings.cluster_members.as_ref();
     let open_log = Arc::clone(&settings.log);
@@ -150,6 +149,7 @@ async fn acquire_lease(
         ranges: settings.ranges,
         definitions: settings.definitions.clone(),
         file: settings.file.clone(),
+        replica_commands,
         last_start: LastStart::load(&settings.data.definitions_hash()),
     };
     let (started, ownership_task) = ownership::start(Arc::clone(objects), arguments).await?;
@@ -167,8 +167,6 @@ async fn acquire_lease(
 struct OpenedLog {
     log: Arc<dyn EventLog>,
     progress: Arc<IngestProgress>,
-    /// The end offsets at the start.
-    ends: OffsetVector,
     start_offsets: StartOffsets,
     topics: KnownTopics,
 }
@@ -193,8 +191,8 @@ impl OpenedLog {
         let mut topics = KnownTopics::of(Arc::clone(objects));
         watch::check_topic_ids(&mut topics, identities, &progress).await?;
         progress.record_log_ends(LogEndSample { at: inspected_at, ends: ends.clone() });
-        progress.rebuild.begin(started_at, ends.clone());
-        Ok(Self { log, progress, ends, start_offsets, topics })
+        progress.rebuild.begin(started_at, ends);
+        Ok(Self { log, progress, start_offsets, topics })
     }
 
     fn watch(self, parts: &ActorDependencies, readers: usize) -> Result<TopicWatcherHandle, NodeStartError> {
@@ -205,7 +203,6 @@ impl OpenedLog {
             progress: self.progress,
             reader_channels: parts.listeners.clone(),
             readers,
-            replica_table: Arc::clone(&parts.replica_table),
         };
         watched.start().map_err(|error| NodeStartError::System("topics", error))
     }
@@ -276,49 +273,41 @@ fn actor_parts(
     context: &IngestContext,
     ownership: &OwnershipHandle,
 ) -> ActorDependencies {
-    // In a cluster, other replicas serve reads until this one has caught up.
-    let phase = if settings.cluster_members.is_some() { ReplicaState::CatchingUp } else { ReplicaState::Serving };
     let bytes = settings.eviction_disk_bytes;
     ActorDependencies {
         context: context.clone(),
         ownership: ownership.clone(),
         ranges: started.ranges,
-        replica_table: Arc::new(ReplicaTable::new(started.ranges, &started.held, phase)),
         remote_reads: settings.cluster_members.clone().map(|cluster_members| cluster_members as Arc<dyn RemoteReads>),
         observer: Arc::new(ShardObserver::new(Arc::clone(&context.freshness), Arc::clone(&context.metrics))),
         listeners: ReaderChannels::default(),
-        recovery: Arc::new(RecoveryTracker::of(started.held.iter())),
+        recovery: Arc::default(),
         eviction_folder: (bytes > 0).then(|| EvictionFolder { path: settings.data.folder().to_owned(), bytes }),
     }
 }
 
-/// Accepts reads and rows from other nodes, and starts to add and remove replicas.
-fn start_replication(
-    cluster_members: Arc<ClusterMembers>,
-    router: &Arc<ReadRouter>,
-    parts: &ActorDependencies,
-    ends: OffsetVector,
-) -> ReplicaManager {
-    let ActorDependencies { context, ownership, listeners, observer, .. } = parts.clone();
+/// Accepts reads and rows from other nodes.
+fn accept_peers(cluster_members: &ClusterMembers, router: &Arc<ReadRouter>, parts: &ActorDependencies) {
     cluster_members.set_router(router);
-    let readers = listeners.clone();
-    let progress = Arc::clone(&context.progress);
+    let readers = parts.listeners.clone();
+    let progress = Arc::clone(&parts.context.progress);
     cluster_members.set_feed_handler(Box::new(move |message| {
         if let Some(place) = progress.discovery_index(message.partition()) {
             readers.route_message(place, message);
         }
     }));
-    let visible_offsets = Arc::new(move || observer.visible_offsets());
-    ReplicaManager::start(
-        replicas::ReplicaContext {
-            router: Arc::clone(router),
-            ingest: context,
-            ownership,
-            listeners,
-            cluster_members,
-            visible_offsets,
-        },
-        ends,
+}
+
+fn start_replicas(
+    router: &Arc<ReadRouter>,
+    parts: &ActorDependencies,
+    commands: mpsc::Receiver<ReplicaCommand>,
+) -> ReplicaTask {
+    let ActorDependencies { context: ingest, ownership, listeners: readers, observer, .. } = parts.clone();
+    let visible_offsets = Box::new(move || observer.visible_offsets());
+    ReplicaTask::start(
+        ReplicaContext { router: Arc::clone(router), ingest, ownership, readers, visible_offsets },
+        commands,
     )
 }
 

@@ -91,6 +91,12 @@ impl ObjectStore for CrashingStore {
     }
 }
 
+pub(crate) fn before_rights_check(request: &StoreRequest) {
+    if matches!(request, StoreRequest::Put { key: ObjectKey::Manifest(_), body, .. } if is_release(body)) {
+        crash::at(CrashPoint::BeforeRelease);
+    }
+}
+
 /// Whether a manifest releases its range.
 fn is_release(manifest: &[u8]) -> bool {
     codec::decode::<Manifest>(manifest).is_ok_and(|manifest| manifest.released_to.is_some())

@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::host::RangePages;
 use featuregrid_actors::shard::{ActorFacts, HotKey};
-use featuregrid_protocol::client::UnresponsiveNodes;
+use featuregrid_protocol::client::{HEDGE_AFTER, UnresponsiveNodes, hedged};
 use featuregrid_protocol::ids::{ControlIndex, NodeId, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::range::RangeId;
-use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use parking_lot::MutexGuard;
+use futures_util::{FutureExt as _, StreamExt as _};
+use parking_lot::Mutex;
 
 use super::remote_request::RemoteQuery;
 use super::{
@@ -22,8 +22,6 @@ use super::{
     ViewAnswer,
 };
 
-/// After this long without a reply, the next node is queried too, and is preferred from then on.
-const HEDGE_AFTER: Duration = Duration::from_millis(50);
 /// Entities per request, so that the reply fits into a message and nodes share the work of a large read.
 const ENTITIES_MAX: usize = 256;
 /// Timeout of requests that have no deadline.
@@ -36,7 +34,7 @@ pub trait RemoteReads: Send + Sync {
     /// The other nodes that advertise a serving replica of the range, in order of preference.
     fn holders(&self, range: RangeId) -> Vec<NodeId>;
     /// Unresponsive nodes, which [`Self::holders`] puts last. [`Self::send_request`] records replies here.
-    fn unresponsive_nodes(&self) -> MutexGuard<'_, UnresponsiveNodes<NodeId>>;
+    fn unresponsive_nodes(&self) -> &Mutex<UnresponsiveNodes<NodeId>>;
     /// Sends a request; `None` if there is no reply by the deadline.
     fn send_request(
         &self,
@@ -53,30 +51,19 @@ async fn send_request(
     request: Arc<RemoteRequest>,
     deadline: Instant,
 ) -> Result<RemoteReply, ReadError> {
-    let mut in_flight = FuturesUnordered::new();
-    let mut left = holders.into_iter();
-    let mut refused = ReadError::NoReplica;
-    loop {
-        let next = left.next().map(|node| (node, remote_reads.unresponsive_nodes().replies(&node)));
-        match next {
-            Some((node, _)) => in_flight.push(remote_reads.send_request(node, Arc::clone(&request), deadline)),
-            None if in_flight.is_empty() => return Err(refused),
-            None => {}
-        }
-        let until = if left.len() > 0 { deadline.min(Instant::now() + HEDGE_AFTER) } else { deadline };
-        match tokio::time::timeout_at(until.into(), in_flight.next()).await {
-            Ok(Some(Some(RemoteReply::Refused(why)))) => refused = why,
-            Ok(Some(Some(reply))) => return Ok(reply),
-            // The node is unreachable; try the next one immediately.
-            Ok(_) => {}
-            Err(_) if Instant::now() >= deadline => return Err(refused),
-            Err(_) => {
-                if let Some((node, replies)) = next {
-                    remote_reads.unresponsive_nodes().record_timeout(&node, replies);
-                }
+    let refusal = Mutex::new(ReadError::NoReplica);
+    let send = |node| {
+        remote_reads.send_request(node, Arc::clone(&request), deadline).map(|reply| match reply? {
+            RemoteReply::Refused(why) => {
+                *refusal.lock() = why;
+                None
             }
-        }
-    }
+            reply => Some(reply),
+        })
+    };
+    let replied = hedged(holders, remote_reads.unresponsive_nodes(), HEDGE_AFTER, send, |_| true);
+    let reply = tokio::time::timeout_at(deadline.into(), replied).await.ok().flatten();
+    reply.ok_or(refusal.into_inner())
 }
 
 impl ReadConsistency {
@@ -125,7 +112,7 @@ fn batches(mut groups: BTreeMap<Vec<NodeId>, Vec<usize>>) -> Vec<(Vec<NodeId>, V
 impl ReadRouter {
     /// The nodes to query for a range; empty if it is served locally or by no node.
     fn holders(&self, remote_reads: &Arc<dyn RemoteReads>, range: RangeId) -> Vec<NodeId> {
-        if self.replica_table.serves_reads(range) { Vec::new() } else { remote_reads.holders(range) }
+        if self.replicas.view().serves_reads(range) { Vec::new() } else { remote_reads.holders(range) }
     }
 
     /// Reads local and remote keys concurrently. Ranges may be moving, so a missing replica is retried until the
@@ -171,7 +158,7 @@ impl ReadRouter {
             if local_rows.is_empty() {
                 Ok(Vec::new())
             } else {
-                self.read_local(read.subset(&local_rows), accepts).await
+                self.read_local(&read.subset(&local_rows), accepts).await
             }
         };
         let remote_read = async {

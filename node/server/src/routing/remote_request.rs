@@ -143,7 +143,7 @@ impl ReadRouter {
         let answered = match request {
             RemoteRequest::Read { index, query } => {
                 let (read, accepts) = query.read(index);
-                self.read_local(read, accepts).await.map(RemoteReply::readings)
+                self.read_local(&read, accepts).await.map(RemoteReply::readings)
             }
             RemoteRequest::Inspect { index, view, key } => {
                 self.inspect_local(index, view, key.into()).await.map(RemoteReply::Facts)

@@ -20,7 +20,7 @@ pub struct IngestProgress {
     ends: RwLock<LogEndHistory>,
     /// Progress of the initial replay.
     pub rebuild: RebuildProgress,
-    /// Whether any partition has halted. Checked by every read.
+    /// Whether any partition has halted.
     halted: AtomicBool,
     /// Reading threads that have paused consumption.
     paused: AtomicUsize,
@@ -48,6 +48,7 @@ struct PartitionProgress {
     uncommitted_end: AtomicU64,
     /// Another node reads it, and sends the rows.
     is_fed_remotely: AtomicBool,
+    feeds_others: AtomicBool,
     halted: Mutex<Option<String>>,
 }
 
@@ -163,9 +164,10 @@ impl IngestProgress {
         end.saturating_sub(self.log_end(partition))
     }
 
-    pub fn set_fed_remotely(&self, partition: PartitionId, is_fed_remotely: bool) {
+    pub fn set_feed_roles(&self, partition: PartitionId, is_fed_remotely: bool, feeds_others: bool) {
         if let Some(progress) = self.of(partition) {
             progress.is_fed_remotely.store(is_fed_remotely, Ordering::Relaxed);
+            progress.feeds_others.store(feeds_others, Ordering::Relaxed);
         }
     }
 
@@ -173,6 +175,28 @@ impl IngestProgress {
     #[must_use]
     pub fn is_fed_remotely(&self, partition: PartitionId) -> bool {
         self.of(partition).is_some_and(|progress| progress.is_fed_remotely.load(Ordering::Relaxed))
+    }
+
+    /// Whether this node reads some partition for other nodes.
+    #[must_use]
+    pub fn feeds_others(&self) -> bool {
+        let known = self.known.read();
+        known.partitions.values().any(|it| it.feeds_others.load(Ordering::Relaxed) && it.halted.lock().is_none())
+    }
+
+    /// The last known end offsets.
+    #[must_use]
+    pub fn log_ends(&self) -> OffsetVector {
+        OffsetVector(self.partitions().into_iter().map(|partition| (partition, self.log_end(partition))).collect())
+    }
+
+    /// `target` without partitions that are halted or unknown, or that need no frame to reach it.
+    #[must_use]
+    pub fn reachable(&self, mut target: OffsetVector) -> OffsetVector {
+        target.0.retain(|partition, next| {
+            self.of(*partition).is_some_and(|it| *next > it.start_offset && it.halted.lock().is_none())
+        });
+        target
     }
 
     /// Marks the partition as halted and logs the reason once.
@@ -183,6 +207,7 @@ impl IngestProgress {
             tracing::error!(%partition, error = why, "the partition is halted");
             *halted = Some(why.to_owned());
             self.halted.store(true, Ordering::Relaxed);
+            self.rebuild.stopped.notify_waiters();
         }
     }
 
@@ -192,6 +217,17 @@ impl IngestProgress {
         let progress = self.of(partition)?;
         let halted = progress.halted.lock();
         halted.clone()
+    }
+
+    /// Waits until some partition has halted.
+    pub async fn first_halt(&self) {
+        loop {
+            let stopped = self.rebuild.stopped.notified();
+            if self.any_halted().is_some() {
+                return;
+            }
+            stopped.await;
+        }
     }
 
     /// Why some partition has halted, if one has.

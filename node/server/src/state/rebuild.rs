@@ -8,6 +8,7 @@ use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Span;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 #[derive(Debug, Default)]
 pub struct RebuildProgress {
@@ -17,6 +18,8 @@ pub struct RebuildProgress {
     took: OnceLock<Span>,
     /// See [`Self::stop_at`].
     stops: Mutex<OffsetVector>,
+    /// Notified when a partition stops or halts, so that fewer offsets can be reached.
+    pub stopped: Notify,
 }
 
 /// A point-in-time copy of [`RebuildProgress`].
@@ -65,18 +68,17 @@ impl RebuildProgress {
     /// earlier process can have served more, so reads do not go back.
     pub fn stop_at(&self, partition: PartitionId, offset: Offset) {
         self.stops.lock().0.entry(partition).or_insert(offset);
+        self.stopped.notify_waiters();
     }
 
-    /// Lowers the target of the replay to those offsets, and returns whether it changed.
-    pub fn limit(&self, target: &mut OffsetVector) -> bool {
-        let mut has_changed = false;
+    /// The offsets that an earlier process may have served: the log ends at the start, lowered to those stops.
+    #[must_use]
+    pub fn target(&self) -> OffsetVector {
+        let mut target = self.ends();
         for (partition, stop) in &self.stops.lock().0 {
-            if let Some(offset) = target.0.get_mut(partition).filter(|offset| **offset > *stop) {
-                *offset = *stop;
-                has_changed = true;
-            }
+            target.0.entry(*partition).and_modify(|end| *end = (*end).min(*stop));
         }
-        has_changed
+        target
     }
 
     /// Marks the replay as complete.

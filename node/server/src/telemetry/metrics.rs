@@ -6,6 +6,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use featuregrid_actors::feed::FeedStatistics;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::PENDING_UPLOAD_BYTES_MAX;
 use featuregrid_protocol::plan::Plan;
@@ -104,6 +105,7 @@ pub struct NodeMetrics {
     pushes: [AtomicHistogram; REQUEST_OUTCOMES.len()],
     requests: [IntCounter; ClientLibrary::LABELS.len()],
     backpressure: [SecondsCounter; CAUSES.len()],
+    feed: BTreeMap<&'static str, IntCounter>,
     feature_status: FeatureStatusMeter,
     /// Records of sampled traces, if a trace collector is configured.
     pub(crate) traced: Option<TracedRecords>,
@@ -127,6 +129,7 @@ pub(crate) struct SampledMetrics {
     pub(crate) ranges: [IntGauge; 3],
     pub(crate) moves: [IntCounter; 2],
     pub(crate) move_pause: SecondsGauge,
+    pub(crate) refused_effects: IntCounter,
     pub(crate) epoch: IntGauge,
     pub(crate) lease: IntGauge,
     pub(crate) control_index: IntGauge,
@@ -185,6 +188,10 @@ impl NodeMetrics {
         register(to, &names::HISTORY_LAG, history_lag.clone());
         let staleness = Family::default();
         let recovery_time = SecondsGauge::default();
+        let refused_effects = IntCounter::default();
+        register(to, &names::EFFECTS_REFUSED, refused_effects.clone());
+        let feed_events = FeedStatistics::default().by_name().map(|(name, _)| name);
+        let feed = feed_events.into_iter().zip(series(to, &names::FEED_EVENTS, feed_events)).collect();
         let move_pause = SecondsGauge::default();
         register(to, &names::MOVE_PAUSE, move_pause.clone());
         register(to, &names::STALENESS, staleness.clone());
@@ -205,6 +212,7 @@ impl NodeMetrics {
             ranges: series(to, &names::RANGES, ["owned", "held", "coming"]),
             moves: series(to, &names::RANGE_MOVES, ["in", "out"]),
             move_pause,
+            refused_effects,
             epoch: gauge(to, &names::RANGE_EPOCH, &[]),
             lease: gauge(to, &names::LEASE_VALID, &[]),
             control_index: gauge(to, &names::CONTROL_INDEX, &[]),
@@ -244,6 +252,7 @@ impl NodeMetrics {
             requests,
             pushes: REQUEST_OUTCOMES.map(|ended| of(&pushes, &names::PUSH, &[ended])),
             backpressure: CAUSES.map(|cause| of(&backpressure, &names::BACKPRESSURE, &[cause])),
+            feed,
             feature_status,
             traced: TracedRecords::if_enabled(),
             sampled,
@@ -279,6 +288,12 @@ impl NodeMetrics {
     #[must_use]
     pub fn stage(&self, stage: PipelineStage) -> &AtomicHistogram {
         &self.stages[stage as usize]
+    }
+
+    pub fn record_feed(&self, counts: impl Iterator<Item = (&'static str, u64)>) {
+        for (event, count) in counts {
+            self.feed[event].inc_by(count);
+        }
     }
 
     /// Records a pause of ingest.

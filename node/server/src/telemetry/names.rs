@@ -232,6 +232,17 @@ pub const RANGE_MOVES: MetricDescriptor = counter(
     &["direction"],
     "Ranges whose ownership this node has gained (in) or lost (out)",
 );
+pub const EFFECTS_REFUSED: MetricDescriptor = counter(
+    "featuregrid_effects_refused_total",
+    &[],
+    "Writes of snapshots and manifests that were not sent because the lease had ended since they were decided",
+);
+pub const FEED_EVENTS: MetricDescriptor = counter(
+    "featuregrid_feed_events_total",
+    &["kind"],
+    "Events of the replication feed, such as frames sent, gaps, nacks, replays of the log, joins of new replicas, and \
+     mismatches with a log reader",
+);
 /// Pause during a transfer.
 pub const MOVE_PAUSE: MetricDescriptor = MetricDescriptor {
     unit: SECONDS,
@@ -406,6 +417,8 @@ pub const ALL: &[&MetricDescriptor] = &[
     &RANGES,
     &RANGE_MOVES,
     &MOVE_PAUSE,
+    &EFFECTS_REFUSED,
+    &FEED_EVENTS,
     &RANGE_EPOCH,
     &LEASE_VALID,
     &CONTROL_INDEX,

@@ -1,185 +1,83 @@
-//! Performs the effects of the ownership engine, in order.
+//! Performs the effects of the range controller, in order.
 
 use std::sync::Arc;
 
+use featuregrid_actors::ownership::OwnershipEffect;
 use featuregrid_actors::ownership::control::ActivationHistory;
-use featuregrid_actors::ownership::{LeaseLoss, OwnershipEffect, ProposalOutcome};
-use featuregrid_protocol::control::{ActivationPoint, ControlDecision, ControlEntry};
-use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_actors::replicas::{ControllerEffect, ReplicaEvent};
+use featuregrid_actors::shard::Shard;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::range::RangeSet;
 
-use super::{SimAction, SimNode, SimNodeContext};
-use crate::world::message::SimMessage;
+use super::{SimAction, SimMessage, SimNode, SimNodeContext};
 
 impl SimNode {
-    /// Performs effects and whatever follows from them.
-    pub(super) fn perform(&mut self, context: &mut SimNodeContext<'_>, effects: Vec<OwnershipEffect>) {
-        for effect in effects {
-            self.perform_one(context, effect);
+    /// Must follow every input.
+    pub(crate) fn perform_effects(&mut self, context: &mut SimNodeContext<'_>) {
+        while let Some(effect) = self.controller.next_effect() {
+            match effect {
+                ControllerEffect::Publish(view) => self.scheduler.set_ranges(context.mono, 0, &view.restored_owned()),
+                ControllerEffect::Ownership(effect) => self.perform(context, effect),
+                ControllerEffect::Replica(command) => self.perform_command(context, command),
+                ControllerEffect::TransferEnded { .. } => {}
+            }
         }
     }
 
-    fn perform_one(&mut self, context: &mut SimNodeContext<'_>, effect: OwnershipEffect) {
+    fn perform(&mut self, context: &mut SimNodeContext<'_>, effect: OwnershipEffect) {
         match effect {
-            OwnershipEffect::Store(request) => context.actions.push(SimAction::Store(request)),
+            OwnershipEffect::Store(request) => return context.actions.push(SimAction::Store(request)),
             OwnershipEffect::Send { to, message } => {
-                let from = self.engine.incarnation().unwrap_or(self.me);
-                context.actions.push(SimAction::Send(to.node, SimMessage::Ownership { from, to, message }));
-            }
-            OwnershipEffect::Damaged { key, error } => {
-                context.actions.push(SimAction::Halted(format!("{key}: {error}")))
-            }
-            OwnershipEffect::Leased(incarnation) => {
-                context.actions.push(SimAction::Note("leased", incarnation.to_string()));
-                self.me = incarnation;
-            }
-            OwnershipEffect::Restore => {
-                self.drop_everything();
-                let effects = self.engine.on_restored(context.mono);
-                self.perform(context, effects);
-            }
-            OwnershipEffect::Run => self.running = true,
-            OwnershipEffect::End(lease_loss) => {
-                let cause = match lease_loss {
-                    LeaseLoss::Fenced => "fenced",
-                    LeaseLoss::Foreign => "lease of another process",
-                    LeaseLoss::Left => "left",
-                    LeaseLoss::DuplicateProcess => "manifest of another process",
-                };
-                context.actions.push(SimAction::Note("ended", cause.to_owned()));
-                self.running = false;
-            }
-            OwnershipEffect::Hold { index } => self.hold(context, index),
-            OwnershipEffect::Activate { entry, at, level } => self.activate(context, &entry, level, at),
-            OwnershipEffect::Abort { index } => {
-                context.actions.push(SimAction::DecisionApplied(index, ControlDecision::Aborted));
-                self.release(context, index);
-            }
-            OwnershipEffect::Proposed { conclusion, .. } => {
-                let mark = match conclusion {
-                    ProposalOutcome::Decided(ControlDecision::Active(_) | ControlDecision::ActiveAt { .. }) => {
-                        "activated"
-                    }
-                    ProposalOutcome::Decided(ControlDecision::Aborted) => "aborted",
-                    ProposalOutcome::Superseded => "superseded",
-                    ProposalOutcome::NotReady(_) => "not_ready",
-                };
-                context.actions.push(SimAction::Mark(mark, 1));
-            }
-            OwnershipEffect::StandBy { range } => self.ensure_replica(context, range),
-            OwnershipEffect::Moved { .. } => context.actions.push(SimAction::Mark("moved", 1)),
-            OwnershipEffect::LeaveStandby { range } | OwnershipEffect::Forget { range } => {
-                if !self.is_placed(range) {
-                    self.drop_replica(context, range);
-                }
-            }
-            OwnershipEffect::Promote { range, manifest } => {
-                context.actions.push(SimAction::Note("promote", format!("{range} {}", manifest.epoch)));
-                self.ensure_replica(context, range);
-                self.end_cut(range);
-            }
-            OwnershipEffect::StopEffects { range } => {
-                context.actions.push(SimAction::Mark("moves", 1));
-                self.begin_cut(context, range);
-            }
-            OwnershipEffect::ResumeEffects { range } => {
-                context.actions.push(SimAction::Mark("moves_given_up", 1));
-                self.end_cut(range);
-            }
-            OwnershipEffect::Committed { .. } => context.actions.push(SimAction::Mark("committed", 1)),
-            OwnershipEffect::Recorded { ranges } => {
-                context.actions.push(SimAction::Mark("recorded", ranges.len() as u64))
-            }
-            OwnershipEffect::Demote { range, epoch, to } => {
-                let to = to.map_or_else(|| "unknown".to_owned(), |owner| owner.to_string());
-                context.actions.push(SimAction::Note("demote", format!("{range} {epoch} -> {to}")));
-                self.end_cut(range);
+                return context.send(to.node, SimMessage::Ownership { from: self.me, to, message });
             }
             OwnershipEffect::Restored { range, manifest, parts } => {
-                self.on_restored(context, range, manifest.as_deref(), &parts);
+                return self.tasks.loaded.push((range, manifest, parts));
             }
+            OwnershipEffect::Leased(incarnation) => self.me = incarnation,
+            OwnershipEffect::End(_) => context.actions.push(SimAction::Restart("lapses")),
+            OwnershipEffect::Hold { index } => {
+                self.barrier.close();
+                self.held = Some((index, context.now));
+            }
+            OwnershipEffect::Activate { ref entry, ref at, level } => {
+                let previous = self.history.as_ref().map(|history| &*history.latest().plan);
+                match context.plan_cache.plan(entry.change.definitions(), previous, entry.index) {
+                    Ok(plan) => self.activate(context, Plan::clone(&plan).activated_at(level, at).into(), &at.offsets),
+                    Err(why) => context.halt(why),
+                }
+            }
+            OwnershipEffect::Abort { .. } => self.open_barrier(context),
+            _ => {}
         }
+        context.actions.push(SimAction::Observed(effect));
     }
 
-    fn hold(&mut self, context: &mut SimNodeContext<'_>, index: ControlIndex) {
-        context.actions.push(SimAction::Mark("holds", 1));
-        self.held = Some((index, context.now));
-        let mut frontier = OffsetVector::default();
-        for (partition, receiver) in &self.receivers {
-            frontier.0.insert(*partition, receiver.next_offset());
+    fn activate(&mut self, context: &mut SimNodeContext<'_>, plan: Arc<Plan>, at: &OffsetVector) {
+        let history = self.history.get_or_insert_with(|| Arc::new(ActivationHistory::new(Arc::clone(&plan))));
+        Arc::make_mut(history).activate(plan.index, at.clone(), Arc::clone(&plan));
+        if let Some(range) = self.shard.get_or_insert_with(|| Shard::new(Arc::clone(&plan))).switch(plan, at).first() {
+            // A node that took part in the barrier was held at its reported offsets.
+            if self.controller.engine.is_leased(context.mono) {
+                context.halt(format!("range {range} is past an activation, in spite of the hold"));
+            }
+            context.mark("folded_past_activation");
+            self.restart_shard(context);
         }
-        for (partition, reader) in &self.readers {
-            let sent = frontier.0.entry(*partition).or_default();
-            *sent = (*sent).max(reader.sender.next_offset());
-        }
-        for (partition, receiver) in &mut self.receivers {
-            receiver.hold(frontier.get(*partition));
-        }
-        for (partition, reader) in &mut self.readers {
-            reader.sender.hold(frontier.get(*partition));
-        }
-        let offsets: Vec<String> = frontier.0.iter().map(|(partition, next)| format!("{partition}={next}")).collect();
-        context.actions.push(SimAction::Note("held", format!("{index} at {}", offsets.join(" "))));
-        let applied = self
-            .receivers
-            .iter()
-            .flat_map(|(partition, receiver)| receiver.groups().map(move |(_, _, position)| (partition, position)));
-        let sent = self.readers.iter().map(|(partition, reader)| (partition, reader.sender.head()));
-        let point = ActivationPoint { offsets: frontier, ..ActivationPoint::furthest(applied.chain(sent)) };
-        let effects = self.engine.on_held(context.mono, index, point);
-        self.perform(context, effects);
+        self.open_barrier(context);
     }
 
-    fn activate(
-        &mut self,
-        context: &mut SimNodeContext<'_>,
-        entry: &ControlEntry,
-        level: FormatLevel,
-        point: ActivationPoint,
-    ) {
-        let at = point.offsets.clone();
-        let text = entry.change.definitions();
-        let previous = self.history.as_ref().map(|history| Arc::clone(&history.latest().plan));
-        let plan = match context.plan_cache.plan(text, previous.as_deref(), entry.index) {
-            Ok(plan) => Arc::new(Plan::clone(&plan).activated_at(level, &point)),
-            Err(why) => {
-                context.actions.push(SimAction::Halted(format!("{}: {why}", entry.index)));
-                return;
-            }
-        };
-        context.actions.push(SimAction::DecisionApplied(entry.index, ControlDecision::active(level, point)));
-        match &mut self.history {
-            None => self.history = Some(ActivationHistory::new(Arc::clone(&plan))),
-            Some(history) => history.activate(entry.index, at.clone(), Arc::clone(&plan)),
-        }
-        let past = self.shard.as_mut().map(|shard| shard.switch(plan, &at)).unwrap_or_default();
-        for range in past {
-            // A node that took part in the barrier was held at its reported offsets, so it cannot be past them.
-            if self.engine.is_running() && self.engine.is_leased(context.mono) {
-                context.actions.push(SimAction::Halted(format!(
-                    "range {range} stands past {}, in spite of the hold",
-                    entry.index
-                )));
-            }
-            context.actions.push(SimAction::Mark("folded_past_activation", 1));
-            self.drop_replica(context, range);
-        }
-        self.activate_feed(context, entry.index, &at);
-        self.release(context, entry.index);
+    fn open_barrier(&mut self, context: &mut SimNodeContext<'_>) {
+        self.barrier.open();
+        context.actions.extend(self.held.take().map(|(index, since)| SimAction::Held(index, since)));
     }
 
-    /// Ends the hold for this entry, if there is one.
-    fn release(&mut self, context: &mut SimNodeContext<'_>, index: ControlIndex) {
-        if let Some((held, since)) = self.held
-            && held <= index
-        {
-            self.held = None;
-            context.actions.push(SimAction::Held(held, since));
-        }
-        if self.held.is_none() {
-            self.end_hold(context);
-        }
+    /// The shard fails, and its supervisor starts an empty one.
+    pub(crate) fn restart_shard(&mut self, context: &mut SimNodeContext<'_>) {
+        context.mark("shard_restarts");
+        let ranges: RangeSet = self.controller.engine.ranges().into_iter().collect();
+        self.controller.on_replica(context.mono, ReplicaEvent::ShardLost(ranges.clone()));
+        self.shard = self.history.as_ref().map(|history| Shard::new(Arc::clone(&history.latest().plan)));
+        self.controller.on_replica(context.mono, ReplicaEvent::ShardBack(ranges));
     }
 }

@@ -1,324 +1,110 @@
-//! Protocol A on a simulated node: connects receivers to readers, applies frames, and runs the local readers.
+//! One log reader per partition, each like a thread of the server.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_actors::feed::messages::{SubscriptionRefusalReason, SubscriptionRefused, ToReader, ToReceiver};
-use featuregrid_actors::feed::receiver::{ControlIndexLookup, FeedReceiver, FrameVerdict, ReceiverEffect};
-use featuregrid_actors::feed::{CrossCheck, HaltReason, start_of};
-use featuregrid_actors::ownership::control::ActivationHistory;
-use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Offset, PartitionId};
-use featuregrid_protocol::limits::{RING_CHUNKS_MAX, SUBSCRIPTIONS_MAX};
-use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
-use featuregrid_protocol::range::RangeId;
+use featuregrid_actors::feed::{BarrierSlot, FeedAction, HaltReason, PartitionDecoder, PartitionFeed, ReplayId};
+use featuregrid_actors::replicas::{ReplicaCommand, RestoreId};
+use featuregrid_protocol::control::ActivationPoint;
+use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::limits::IDLE_FRAME_EVERY;
+use featuregrid_protocol::time::Timestamp;
 
-use super::decoder::SimPartitionDecoder;
-use super::partition_reader::{ReaderOutbox, SimPartitionReader, SimReaderContext};
-use super::{SimAction, SimNode, SimNodeContext};
-use crate::world::log::SimPartition;
-use crate::world::message::SimMessage;
+use super::{SimAction, SimGossip, SimMessage, SimNode, SimNodeContext, SimSchemas};
 
-/// Gives receivers the control index in force at an offset.
-struct Indexes<'a>(&'a ActivationHistory);
+pub(crate) struct SimReader {
+    pub(crate) feed: PartitionFeed,
+    pub(super) commands: Vec<ReplicaCommand>,
+    slot: BarrierSlot,
+    /// The decoder and the end of each replay, and whether a chunk is requested.
+    replays: BTreeMap<ReplayId, (PartitionDecoder, Offset, bool)>,
+    ticked: Timestamp,
+}
 
-impl ControlIndexLookup for Indexes<'_> {
-    fn index_at(&self, partition: PartitionId, offset: Offset) -> ControlIndex {
-        self.0.index_at(partition, offset)
-    }
-
-    fn newest(&self) -> ControlIndex {
-        self.0.latest().index
+impl SimReader {
+    fn read(&mut self, context: &mut SimNodeContext<'_>, schemas: &SimSchemas, out: &mut Vec<FeedAction>) {
+        let now = context.feed;
+        for command in self.commands.drain(..) {
+            match command {
+                ReplicaCommand::Attach { positions, .. } => self.feed.attach(now, &positions, 0, out),
+                ReplicaCommand::Detach(ranges) => self.feed.detach(now, &ranges, out),
+                _ => {}
+            }
+        }
+        match self.feed.decoder().map_or(Ok(Vec::new()), |decoder| context.fetch(decoder, schemas, Offset::MAX)) {
+            Ok(chunks) => chunks.into_iter().for_each(|chunk| self.feed.chunk(now, chunk, out)),
+            Err(_) => context.actions.push(SimAction::Restart("retention_restarts")),
+        }
+        for (id, (decoder, until, is_pulled)) in self.replays.iter_mut().filter(|(_, replay)| replay.2) {
+            match context.fetch(decoder, schemas, *until).inspect(|chunks| *is_pulled = chunks.is_empty()) {
+                Ok(chunks) => chunks.iter().for_each(|chunk| self.feed.replayed(now, *id, chunk, out)),
+                Err(earliest) => self.feed.replay_lost(now, *id, earliest, out),
+            }
+        }
     }
 }
 
 impl SimNode {
-    /// Subscribes a replica from its current positions.
-    pub(super) fn follow(&mut self, context: &mut SimNodeContext<'_>, range: RangeId) {
-        self.discover(context);
-        let partitions: Vec<PartitionId> = self.receivers.keys().copied().collect();
-        for partition in partitions {
-            let current = self.shard.as_ref().and_then(|shard| shard.positions(range)?.get(&partition)).cloned();
-            let position = current.unwrap_or_else(|| PartitionPosition::start(0));
-            self.with_receiver(context, partition, |receiver, context, out| {
-                receiver.add_range(context.feed, range, position, out);
+    pub(super) fn read_log(&mut self, context: &mut SimNodeContext<'_>) {
+        let Some(history) = self.history.clone() else { return };
+        for (&partition, log) in context.log.partitions() {
+            self.readers.entry(partition).or_insert_with(|| SimReader {
+                feed: PartitionFeed::new(self.me, context.log.topic(), partition, history.clone()).with_settle_ticks(3),
+                commands: vec![ReplicaCommand::Attach { id: RestoreId(0), positions: self.tasks.attached.clone() }],
+                slot: self.barrier.join(),
+                replays: BTreeMap::new(),
+                ticked: context.feed,
+            });
+            self.with_reader(context, partition, |reader, context, (schemas, gossip), out| {
+                reader.read(context, schemas, out);
+                if context.feed - reader.ticked >= IDLE_FRAME_EVERY {
+                    reader.ticked = context.feed;
+                    reader.feed.tick(context.feed, &gossip.readers(context, partition), log.end(), out);
+                }
             });
         }
-    }
-
-    /// Unsubscribes a range.
-    pub(super) fn unfollow(&mut self, context: &mut SimNodeContext<'_>, range: RangeId) {
-        let partitions: Vec<PartitionId> = self.receivers.keys().copied().collect();
-        for partition in partitions {
-            self.with_receiver(context, partition, |receiver, context, out| {
-                receiver.drop_range(context.feed, range, out)
-            });
+        if let (Some((index, _)), Some(reached)) = (self.held, self.barrier.reached()) {
+            self.controller.drive(context.mono, |engine, now| engine.on_held(now, index, reached));
         }
     }
 
-    /// Creates receivers for new partitions.
-    fn discover(&mut self, context: &mut SimNodeContext<'_>) {
-        let known: Vec<PartitionId> = context.log.partitions().keys().copied().collect();
-        for partition in known {
-            if self.receivers.contains_key(&partition) {
-                continue;
-            }
-            let mut receiver = FeedReceiver::new(self.me, context.log.topic(), partition);
-            if let Some(limit) = self.engine.limit(partition) {
-                receiver.hold(limit);
-            }
-            self.receivers.insert(partition, receiver);
-            let ranges: Vec<RangeId> = self.shard.as_ref().map(|shard| shard.ranges().collect()).unwrap_or_default();
-            for range in ranges {
-                let current = self.shard.as_ref().and_then(|shard| shard.positions(range)?.get(&partition)).cloned();
-                let position = current.unwrap_or_else(|| PartitionPosition::start(0));
-                self.with_receiver(context, partition, |receiver, context, out| {
-                    receiver.add_range(context.feed, range, position, out);
-                });
-            }
-        }
-    }
-
-    /// Ticks receivers and readers.
-    pub(super) fn tick_feed(&mut self, context: &mut SimNodeContext<'_>) {
-        if self.shard.is_some() {
-            self.discover(context);
-        }
-        let partitions: Vec<PartitionId> = self.receivers.keys().copied().collect();
-        for partition in partitions {
-            if self.receivers.get(&partition).is_some_and(|receiver| receiver.reader().is_none()) {
-                let reader = self.reader_of(context, partition);
-                self.set_reader(context, partition, reader);
-            }
-            self.with_receiver(context, partition, |receiver, context, out| receiver.on_tick(context.feed, out));
-        }
-        if self.running {
-            self.tick_readers(context);
-        }
-    }
-
-    /// Sets the node from which a partition's frames are received.
-    pub(super) fn set_reader(&mut self, context: &mut SimNodeContext<'_>, partition: PartitionId, reader: NodeId) {
-        self.with_receiver(context, partition, |receiver, context, out| {
-            if receiver.reader() != Some(reader) {
-                receiver.on_reader(context.feed, reader, out);
-            }
-        });
-    }
-
-    /// Gives readers the possibly stale ownership map, for the mutation of trace A6.
-    #[cfg(feature = "plants")]
-    pub(super) fn set_stale_map(&mut self, context: &SimNodeContext<'_>) {
-        if !featuregrid_protocol::mutations::enabled(featuregrid_protocol::mutations::Mutation::A6StaleMap) {
+    /// One iteration of a reader's loop, unless the barrier stops it.
+    pub(super) fn with_reader(
+        &mut self,
+        context: &mut SimNodeContext<'_>,
+        partition: PartitionId,
+        act: impl FnOnce(&mut SimReader, &mut SimNodeContext<'_>, (&SimSchemas, &SimGossip), &mut Vec<FeedAction>),
+    ) {
+        let (Some(reader), Some(history)) = (self.readers.get_mut(&partition), &self.history) else { return };
+        let reached = || ActivationPoint::furthest(reader.feed.reached().into_iter().map(|at| (&partition, at)));
+        if self.barrier.stops(reader.slot, reached) {
             return;
         }
-        let map = self.map(context);
-        self.readers.values_mut().for_each(|reader| reader.sender.set_stale_map(&map));
-    }
-
-    fn tick_readers(&mut self, context: &mut SimNodeContext<'_>) {
-        let Some(history) = &self.history else { return };
-        self.readers.retain(|_, reader| !reader.is_idle(context.feed) && !reader.is_lost(context.log));
-        let records = context.cluster.fetch_records as usize;
-        let mut out = ReaderOutbox::new();
-        for (partition, reader) in &mut self.readers {
-            let reader_context =
-                SimReaderContext { now: context.feed, log: context.log, history, schemas: &self.schemas };
-            let reachable = !context.stalled.contains(partition);
-            reader.on_tick(reader_context, if reachable { records } else { 0 }, &mut out);
-            context.actions.extend(reader.take_counters().map(|(name, times)| SimAction::Mark(name, times)));
-            context.actions.push(SimAction::Queue("subscriptions", reader.sender.subscriptions(), SUBSCRIPTIONS_MAX));
-            context.actions.push(SimAction::Queue("ring", reader.sender.ring_chunks(), RING_CHUNKS_MAX));
+        let mut actions = Vec::new();
+        if !Arc::ptr_eq(history, &reader.feed.history) {
+            reader.feed.activate(context.feed, history, &mut actions);
         }
-        self.send_out(context, out);
-    }
-
-    fn send_out(&self, context: &mut SimNodeContext<'_>, out: ReaderOutbox) {
-        for (to, message) in out {
-            context.actions.push(SimAction::Send(to.node, SimMessage::ToReceiver { to, message }));
-        }
-    }
-
-    /// Handles a receiver's message. A subscription starts the partition's reader if necessary.
-    pub(super) fn on_to_reader(&mut self, context: &mut SimNodeContext<'_>, message: ToReader) {
-        let (Some(history), true) = (&self.history, self.running) else { return };
-        let partition = message.partition();
-        let Some(earliest) = context.log.partitions().get(&partition).map(SimPartition::earliest) else { return };
-        let reader_context = SimReaderContext { now: context.feed, log: context.log, history, schemas: &self.schemas };
-        if let (ToReader::Subscribe(subscribe), false) = (&message, self.readers.contains_key(&partition)) {
-            if subscribe.position.next < earliest {
-                let to = subscribe.subscriber;
-                let generation = subscribe.generation;
-                let answer = SubscriptionRefused {
-                    partition,
-                    generation,
-                    reason: SubscriptionRefusalReason::RetentionPassed { earliest },
-                };
-                return self.send_out(context, vec![(to, ToReceiver::Refused(answer))]);
-            }
-            let mut reader = SimPartitionReader::new(self.me, partition, &subscribe.position, reader_context);
-            if let Some(limit) = self.engine.limit(partition) {
-                reader.sender.hold(limit);
-            }
-            self.readers.insert(partition, reader);
-        }
-        let Some(reader) = self.readers.get_mut(&partition) else { return };
-        let mut out = ReaderOutbox::new();
-        reader.on_message(reader_context, message, &mut out);
-        self.send_out(context, out);
-    }
-
-    /// Handles a reader's message to a local receiver.
-    pub(super) fn on_to_receiver(&mut self, context: &mut SimNodeContext<'_>, to: Incarnation, message: &ToReceiver) {
-        let Some(history) = &self.history else { return };
-        let partition = message.partition();
-        let Some(receiver) = self.receivers.get_mut(&partition).filter(|_| to.node == self.id) else { return };
-        let before = *receiver.statistics();
-        let mut effects = Vec::new();
-        let verdict = receiver.on_message(context.feed, message, &Indexes(history), &mut effects);
-        let after = *receiver.statistics();
-        context.actions.push(SimAction::Mark("nacks", after.nacks - before.nacks));
-        let stale = after.stale_generation_frames - before.stale_generation_frames;
-        context.actions.push(SimAction::Mark("stale_generation_frames", stale));
-        context
-            .actions
-            .push(SimAction::Mark("other_index_frames", after.other_index_frames - before.other_index_frames));
-        context.actions.push(SimAction::Mark("joins", after.joins - before.joins));
-        context.actions.push(SimAction::Mark("duplicates", after.duplicates - before.duplicates));
-        if let (ToReceiver::Frame(frame), Some(FrameVerdict::Apply(ranges))) = (message, verdict)
-            && let Some(shard) = &mut self.shard
-        {
-            shard.apply(frame, &ranges);
-        }
-        self.perform_feed(context, partition, effects);
-    }
-
-    fn with_receiver(
-        &mut self,
-        context: &mut SimNodeContext<'_>,
-        partition: PartitionId,
-        act: impl FnOnce(&mut FeedReceiver, &SimNodeContext<'_>, &mut Vec<ReceiverEffect>),
-    ) {
-        let Some(receiver) = self.receivers.get_mut(&partition) else { return };
-        let mut effects = Vec::new();
-        act(receiver, context, &mut effects);
-        self.perform_feed(context, partition, effects);
-    }
-
-    fn perform_feed(&mut self, context: &mut SimNodeContext<'_>, partition: PartitionId, effects: Vec<ReceiverEffect>) {
-        for effect in effects {
-            match effect {
-                ReceiverEffect::Send { to, message } => {
-                    context.actions.push(SimAction::Send(to, SimMessage::ToReader(message)))
+        act(reader, context, (&self.schemas, &self.gossip), &mut actions);
+        for action in actions {
+            match action {
+                FeedAction::Apply(frame, ranges) => {
+                    self.visible.0.insert(partition, self.visible.get(partition).max(frame.chunk.to));
+                    self.shard.as_mut().map(|shard| shard.apply(&frame, &ranges));
                 }
-                ReceiverEffect::FetchControl { index } => {
-                    let effects = self.engine.on_unknown_index(context.mono, index);
-                    self.perform(context, effects);
+                FeedAction::Send(to, message) => context.send(to, SimMessage::Feed(message)),
+                FeedAction::Read | FeedAction::StopReading => {}
+                FeedAction::OpenReplay { id, from, until } => {
+                    reader.replays.insert(id, (PartitionDecoder::new(history.clone(), partition, from), until, false));
                 }
-                ReceiverEffect::CheckTruncation { leader, .. } => {
-                    let end = context.log.partitions().get(&partition).map_or(0, |log| log.end());
-                    self.with_receiver(context, partition, |receiver, context, out| {
-                        receiver.on_leader_checked(context.feed, leader, end, out);
-                    });
+                FeedAction::PullReplay(id) => _ = reader.replays.entry(id).and_modify(|replay| replay.2 = true),
+                FeedAction::CloseReplay(id) => _ = reader.replays.remove(&id),
+                // An operator restarts the node, which then restores newer snapshots.
+                FeedAction::Halt(HaltReason::RetentionPassed { .. }) => {
+                    context.actions.push(SimAction::Restart("retention_restarts"))
                 }
-                ReceiverEffect::RequestCrossCheck { at, first, frame_to } => {
-                    context.actions.push(SimAction::Mark("second_readers", 1));
-                    let living = self.living(context);
-                    let others: Vec<NodeId> = living.into_iter().filter(|node| Some(*node) != first).collect();
-                    if let Some(to) = self.random.pick(&others).copied() {
-                        let message = SimMessage::AskSecondReader { from: self.id, partition, at, frame_to };
-                        context.actions.push(SimAction::Send(to, message));
-                    }
-                }
-                ReceiverEffect::Halt(HaltReason::RetentionPassed { .. }) => context.actions.push(SimAction::Restart),
-                ReceiverEffect::Halt(reason) => context.actions.push(SimAction::Halted(reason.to_string())),
+                FeedAction::Halt(reason) => context.halt(reason),
+                FeedAction::Warn(fault) => context.halt(fault),
             }
         }
-    }
-
-    /// Handles a cross-check request by decoding the log up to the requested offset.
-    pub(super) fn on_cross_check_request(
-        &self,
-        context: &mut SimNodeContext<'_>,
-        from: NodeId,
-        partition: PartitionId,
-        at: &PartitionPosition,
-    ) {
-        let Some(history) = &self.history else { return };
-        // Start at the nearest local position that is not after the offset, or at the start of the log.
-        let here = self.receivers.get(&partition).into_iter().flat_map(|receiver| receiver.groups());
-        let known = here.map(|(_, _, position)| position).filter(|position| position.next <= at.next);
-        let earliest = context.log.partitions().get(&partition).map_or(0, |log| log.earliest());
-        let start = match known.max_by_key(|position| position.next) {
-            Some(position) => position.clone(),
-            None if earliest == 0 => PartitionPosition::start(0),
-            None => return,
-        };
-        let mut decoder = SimPartitionDecoder::new(history, partition, start_of(&start));
-        let mut chunks = Vec::new();
-        while decoder.position().next < at.next {
-            let before = decoder.position().next;
-            if decoder.step(context.log, history, &self.schemas, usize::MAX, at.next, &mut chunks).is_err()
-                || decoder.position().next == before
-            {
-                return;
-            }
-        }
-        let cross_check = CrossCheck { topic: context.log.topic(), position: decoder.position().clone() };
-        context.actions.push(SimAction::Send(from, SimMessage::SecondReader { partition, cross_check }));
-    }
-
-    /// Handles the result of a cross-check.
-    pub(super) fn on_cross_check(
-        &mut self,
-        context: &mut SimNodeContext<'_>,
-        partition: PartitionId,
-        cross_check: &CrossCheck,
-    ) {
-        self.with_receiver(context, partition, |receiver, _, out| receiver.on_cross_check(cross_check, out));
-    }
-
-    /// An entry is in force: readers switch at its offsets.
-    pub(super) fn activate_feed(&mut self, context: &mut SimNodeContext<'_>, index: ControlIndex, at: &OffsetVector) {
-        let Some(history) = &self.history else { return };
-        let reader_context = SimReaderContext { now: context.feed, log: context.log, history, schemas: &self.schemas };
-        let mut out = ReaderOutbox::new();
-        for (partition, reader) in &mut self.readers {
-            reader.notify(reader_context, &mut out, |sender, effects| {
-                sender.activate(context.feed, index, at.get(*partition), effects);
-            });
-        }
-        self.send_out(context, out);
-        let partitions: Vec<PartitionId> = self.receivers.keys().copied().collect();
-        for partition in partitions {
-            self.with_receiver(context, partition, |receiver, context, out| receiver.on_control(context.feed, out));
-        }
-    }
-
-    /// Releases held readers and receivers.
-    pub(super) fn end_hold(&mut self, context: &mut SimNodeContext<'_>) {
-        let mut out = ReaderOutbox::new();
-        if let Some(history) = &self.history {
-            let reader_context =
-                SimReaderContext { now: context.feed, log: context.log, history, schemas: &self.schemas };
-            for reader in self.readers.values_mut() {
-                reader.notify(reader_context, &mut out, |sender, effects| sender.release(context.feed, effects));
-            }
-        }
-        self.send_out(context, out);
-        let partitions: Vec<PartitionId> = self.receivers.keys().copied().collect();
-        for partition in partitions {
-            self.with_receiver(context, partition, |receiver, context, out| receiver.release(context.feed, out));
-        }
-    }
-
-    /// How far this node has applied a partition, for the trace.
-    #[must_use]
-    pub fn frontiers(&self) -> OffsetVector {
-        OffsetVector(self.receivers.iter().map(|(partition, receiver)| (*partition, receiver.next_offset())).collect())
-    }
-
-    /// The plan newest to this node.
-    #[must_use]
-    pub fn plan(&self) -> Option<&Arc<featuregrid_protocol::plan::Plan>> {
-        self.history.as_ref().map(|history| &history.latest().plan)
     }
 }

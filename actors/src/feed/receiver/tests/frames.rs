@@ -13,7 +13,6 @@ fn next_frame_advances_the_whole_position() {
     assert_eq!((verdict, &effects[..]), (apply(&quarters([0, 1])), &["n0 ack #1 20".to_owned()][..]));
     assert_eq!(receiver.frontier(), Some(&position(20)));
     assert_eq!(receiver.position(quarters([1]).iter().next().unwrap()), Some(&position(20)));
-    assert_eq!(receiver.next_offset(), 20, "a report is the next offset");
 }
 
 #[test]
@@ -26,7 +25,7 @@ fn duplicate_frame_is_dropped_and_acknowledged() {
             (FrameVerdict::Dropped(DropReason::Duplicate), &["n0 ack #1 10".to_owned()][..])
         );
     }
-    assert_eq!(receiver.statistics().duplicates, 2);
+    assert_eq!(receiver.statistics.duplicates, 2);
 }
 
 #[test]
@@ -40,7 +39,7 @@ fn nacks_for_the_same_gap_are_throttled() {
         );
         assert_eq!(receive(&mut receiver, 49, &wrong), (FrameVerdict::Dropped(DropReason::Gap), vec![]));
         assert_eq!(receive(&mut receiver, 50, &wrong).1, ["n0 nack #1 at 10 Gap"], "the first one may be lost");
-        assert_eq!(receiver.statistics().gaps, 3);
+        assert_eq!(receiver.statistics.gaps, 3);
     }
 }
 
@@ -68,7 +67,7 @@ fn unknown_generation_is_dropped_and_unsubscribed() {
     let mut earlier = frame(1, 10, 20);
     earlier.generation.incarnation = incarnation(1, 0);
     assert_eq!(receive(&mut receiver, 1, &earlier).0, FrameVerdict::Dropped(DropReason::StaleGeneration));
-    assert_eq!(receiver.statistics().stale_generation_frames, 2);
+    assert_eq!(receiver.statistics.stale_generation_frames, 2);
 }
 
 #[test]
@@ -91,53 +90,20 @@ fn only_the_index_in_force_over_the_whole_interval_is_applied() {
         "a zombie's"
     );
     let mut past = frame(1, 15, 20);
-    past.index = ControlIndex(1);
+    past.chunk.index = ControlIndex(1);
     assert_eq!(takes_under(&mut receiver, &past).0, apply(&quarters([0, 1])));
-    assert_eq!(receiver.statistics().other_index_frames, 2);
+    assert_eq!(receiver.statistics.other_index_frames, 2);
 }
 
 #[test]
-fn an_index_that_is_not_known_yet_is_fetched_and_the_frame_asked_for_again() {
+fn frame_of_an_unknown_index_is_requested_again_after_the_activation() {
     let mut receiver = one();
     let mut newer = frame(1, 10, 20);
-    newer.index = ControlIndex(1);
-    assert_eq!(
-        receive(&mut receiver, 1, &newer),
-        (FrameVerdict::Dropped(DropReason::NewerIndex), vec!["fetch k1".to_owned()])
-    );
-    assert_eq!(receive(&mut receiver, 2, &newer).1, [""; 0], "asked already");
+    newer.chunk.index = ControlIndex(1);
+    assert_eq!(receive(&mut receiver, 1, &newer), (FrameVerdict::Dropped(DropReason::NewerIndex), vec![]));
     let mut out = Vec::new();
     receiver.on_control(at(3), &mut out);
     assert_eq!(summarize(out), ["n0 nack #1 at 10 Resume"]);
-}
-
-#[test]
-fn older_leader_is_rejected_and_newer_leader_is_checked() {
-    let mut receiver = one();
-    receive(&mut receiver, 1, &frame(1, 10, 20));
-    let under = |leader| Frame { leader_epoch: LeaderEpoch(leader), ..frame(1, 20, 30) };
-    assert_eq!(receive(&mut receiver, 2, &under(0)), (FrameVerdict::Dropped(DropReason::LowerLeaderEpoch), vec![]));
-    let (verdict, effects) = receive(&mut receiver, 3, &under(2));
-    assert_eq!(
-        (verdict, &effects[..]),
-        (FrameVerdict::Dropped(DropReason::LeaderUnchecked), &["check l2 after l1".to_owned()][..])
-    );
-    let mut out = Vec::new();
-    receiver.on_leader_checked(at(4), LeaderEpoch(2), 20, &mut out);
-    assert_eq!(summarize(out), ["n0 nack #1 at 20 Resume"]);
-    assert_eq!(receive(&mut receiver, 5, &under(2)).0, apply(&quarters([0, 1])));
-    assert_eq!(receive(&mut receiver, 6, &frame(1, 30, 40)).0, FrameVerdict::Dropped(DropReason::LowerLeaderEpoch));
-}
-
-#[test]
-fn truncation_of_applied_records_halts() {
-    let mut receiver = one();
-    receive(&mut receiver, 1, &frame(1, 10, 20));
-    let mut out = Vec::new();
-    receiver.on_leader_checked(at(2), LeaderEpoch(2), 19, &mut out);
-    assert!(summarize(out)[0].starts_with("halt p0: the log of leader l2 ends at 19, but offsets up to"));
-    assert_eq!(receive(&mut receiver, 3, &frame(1, 20, 30)), (FrameVerdict::Dropped(DropReason::Halted), vec![]));
-    assert_eq!(ticks(&mut receiver, 10_000), [""; 0]);
 }
 
 #[test]

@@ -10,7 +10,7 @@ fn close() -> FeedReceiver {
 #[test]
 fn leading_group_waits_and_merges_under_a_new_generation() {
     let mut receiver = close();
-    assert_eq!(receiver.statistics().holds, 1);
+    assert_eq!(receiver.statistics.join_waits, 1);
     let ahead = receive(&mut receiver, 1, &frame(1, 100, 110));
     assert_eq!(ahead, (FrameVerdict::Dropped(DropReason::Held), vec!["n0 ack #1 100".to_owned()]));
     assert_eq!(receive(&mut receiver, 2, &frame(2, 80, 90)).0, apply(&quarters([1])));
@@ -21,7 +21,7 @@ fn leading_group_waits_and_merges_under_a_new_generation() {
     assert_eq!(groups(&receiver), [(3, 2, 100)]);
     assert_eq!(receive(&mut receiver, 4, &frame(3, 100, 110)).0, apply(&quarters([0, 1])));
     assert_eq!(receive(&mut receiver, 4, &frame(1, 110, 120)).0, FrameVerdict::Dropped(DropReason::StaleGeneration));
-    assert_eq!(receiver.statistics().joins, 1);
+    assert_eq!(receiver.statistics.joins, 1);
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn wait_for_a_merge_times_out() {
     assert_eq!(receive(&mut receiver, 1_499, &frame(1, 110, 120)).0, apply(&quarters([0])));
     ticks(&mut receiver, 1_500);
     assert_eq!(receive(&mut receiver, 1_501, &frame(1, 120, 130)).0, FrameVerdict::Dropped(DropReason::Held));
-    assert_eq!(receiver.statistics().holds, 2);
+    assert_eq!(receiver.statistics.join_waits, 2);
 }
 
 #[test]

@@ -1,64 +1,32 @@
-//! Tests of cross-checks: the partition halts only if two log readers disagree with the receiver.
+//! Frames that contradict the local position.
 
 use super::*;
-use crate::feed::receiver::CrossCheck;
 
-fn awaiting_cross_check() -> FeedReceiver {
+fn without_maximum(counter: u64) -> Frame {
+    let mut wrong = frame(counter, 10, 20);
+    wrong.chunk.max_before = Timestamp::MIN;
+    wrong
+}
+
+#[test]
+fn mismatch_is_reported_and_does_not_halt() {
+    for wrong in [without_maximum(1), Frame { topic: TopicId([8; 16]), ..frame(1, 0, 5) }] {
+        let mut receiver = receiver([(quarters([0]), 10)]);
+        let (verdict, effects) = receive(&mut receiver, 1, &wrong);
+        assert_eq!(verdict, FrameVerdict::Dropped(DropReason::Mismatch));
+        assert_eq!(effects, ["mismatch at 10"]);
+        assert_eq!(receive(&mut receiver, 2, &wrong).1, [""; 0], "frames of the previous reader may be in flight");
+        assert_eq!(receive(&mut receiver, 301, &wrong).1, effects);
+        assert_eq!(receive(&mut receiver, 302, &frame(1, 10, 20)).0, apply(&quarters([0])));
+    }
+}
+
+#[test]
+fn index_and_generation_are_checked_first() {
     let mut receiver = receiver([(quarters([0]), 10)]);
-    let wrong = Frame { max_before: Timestamp::MIN, ..frame(1, 10, 20) };
-    let (verdict, effects) = receive(&mut receiver, 1, &wrong);
-    assert_eq!(verdict, FrameVerdict::Dropped(DropReason::Mismatch));
-    assert_eq!(effects, ["ask at 10 not Some(NodeId(0))"]);
-    assert_eq!(receive(&mut receiver, 2, &wrong).1, [""; 0], "asked already");
-    assert_eq!(receive(&mut receiver, 301, &wrong).1.len(), 1, "no answer came");
-    receiver
-}
-
-fn deliver_cross_check(receiver: &mut FeedReceiver, topic: TopicId, position: PartitionPosition) -> Vec<String> {
-    let mut out = Vec::new();
-    receiver.on_cross_check(&CrossCheck { topic, position }, &mut out);
-    summarize(out)
-}
-
-#[test]
-fn confirming_cross_check_restarts_the_first_reader() {
-    let mut receiver = awaiting_cross_check();
-    assert_eq!(deliver_cross_check(&mut receiver, TOPIC, position(10)), ["n0 nack #1 at 10 WrongPrefix"]);
-    assert_eq!(receive(&mut receiver, 3, &frame(1, 10, 20)).0, apply(&quarters([0])));
-}
-
-#[test]
-fn contradicting_cross_check_halts_the_partition() {
-    let mut receiver = awaiting_cross_check();
-    let halted = deliver_cross_check(&mut receiver, TOPIC, position_at(10, 7));
-    assert!(halted[0].starts_with("halt p0: the maximum event time before offset 10 is"), "{halted:?}");
-}
-
-#[test]
-fn cross_check_of_another_offset_is_ignored() {
-    let mut receiver = awaiting_cross_check();
-    assert_eq!(deliver_cross_check(&mut receiver, TOPIC, position_at(9, 7)), [""; 0]);
-}
-
-#[test]
-fn a_recreated_topic_halts_when_two_readers_see_it() {
-    let mut receiver = receiver([(quarters([0]), 10)]);
-    let other = Frame { topic: TopicId([8; 16]), leader_epoch: LeaderEpoch(0), ..frame(1, 0, 5) };
-    assert_eq!(
-        receive(&mut receiver, 1, &other).0,
-        FrameVerdict::Dropped(DropReason::Mismatch),
-        "before its offsets are looked at"
-    );
-    let halted = deliver_cross_check(&mut receiver, TopicId([8; 16]), position(10));
-    assert!(halted[0].starts_with("halt p0: the topic was re-created"), "{halted:?}");
-}
-
-#[test]
-fn index_and_generation_are_checked_before_a_cross_check() {
-    let mut receiver = receiver([(quarters([0]), 10)]);
-    let wrong = Frame { max_before: Timestamp::MIN, ..frame(2, 10, 20) };
-    assert_eq!(receive(&mut receiver, 1, &wrong).0, FrameVerdict::Dropped(DropReason::StaleGeneration));
-    let newer = Frame { max_before: Timestamp::MIN, index: ControlIndex(1), ..frame(1, 10, 20) };
+    assert_eq!(receive(&mut receiver, 1, &without_maximum(2)).0, FrameVerdict::Dropped(DropReason::StaleGeneration));
+    let mut newer = without_maximum(1);
+    newer.chunk.index = ControlIndex(1);
     assert_eq!(receive(&mut receiver, 1, &newer).0, FrameVerdict::Dropped(DropReason::NewerIndex));
-    assert_eq!(receiver.statistics().second_readers, 0);
+    assert_eq!(receiver.statistics.mismatches, 0);
 }

@@ -35,7 +35,7 @@ fn dropping_a_range_creates_a_new_generation() {
     assert_eq!(receive(&mut receiver, 1, &frame(2, 10, 20)).0, apply(&quarters([0, 2])));
     receiver.drop_ranges(at(2), &quarters([0, 2]), &mut out);
     assert_eq!(summarize(out), ["n0 unsubscribe #2"]);
-    assert_eq!((receiver.frontier(), receiver.next_offset()), (None, 0));
+    assert_eq!(receiver.frontier(), None);
 }
 
 #[test]

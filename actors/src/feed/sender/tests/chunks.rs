@@ -18,10 +18,13 @@ fn frame_carries_all_fields_that_a_receiver_checks() {
     sender.on_chunk(at(5), nth_chunk(0), &mut out);
     let [SenderEffect::Send { to, frame }] = &out[..] else { panic!("{out:?}") };
     assert_eq!((*to, frame.topic, frame.partition), (incarnation(1, 1), TopicId([7; 16]), PARTITION));
-    assert_eq!((frame.leader_epoch, frame.index, frame.generation), (LeaderEpoch(1), ControlIndex(0), name(1)));
-    assert_eq!((frame.from, frame.to, frame.max_before, frame.max_after), (0, 10, Timestamp::MIN, Timestamp(10)));
-    assert_eq!(frame.deltas.records, 10, "the accounting is of all ranges");
-    assert_eq!(frame.rows.heads().iter().map(|head| head.place.offset()).collect::<Vec<_>>(), [0, 4, 8]);
+    assert_eq!((frame.chunk.index, frame.generation), (ControlIndex(0), name(1)));
+    assert_eq!(
+        (frame.chunk.from, frame.chunk.to, frame.chunk.max_before, frame.chunk.max_after),
+        (0, 10, Timestamp::MIN, Timestamp(10))
+    );
+    assert_eq!(frame.chunk.deltas.records, 10, "the accounting is of all ranges");
+    assert_eq!(frame.chunk.rows.heads().iter().map(|head| head.place.offset()).collect::<Vec<_>>(), [0, 4, 8]);
 }
 
 #[test]
@@ -54,7 +57,7 @@ fn slow_subscriber_gets_a_replay_without_delaying_the_fast_one() {
         deliver(&mut sender, 0, ack(2, n * 10 + 10));
     }
     assert_eq!(seen, RING_CHUNKS_MAX + FRAME_CREDITS + 1, "the quick one got everything at once");
-    assert_eq!((sender.statistics().fell_behind, sender.statistics().replays), (1, 1));
+    assert_eq!((sender.statistics.fell_behind, sender.statistics.replays), (1, 1));
     assert_eq!(deliver(&mut sender, 0, ack(1, 80)), ["pull 1"], "credit is what a replay waits for");
     let mut out = Vec::new();
     sender.on_replay_chunk(at(0), super::super::ReplayId(1), &nth_chunk(8), &mut out);
@@ -72,7 +75,6 @@ fn nack_resends_from_the_receivers_position() {
     assert_eq!(inside, ["frame #1 4..10 2 rows", "frame #1 10..20 2 rows"], "the reader re-cuts at v");
     let other = deliver(&mut sender, 0, nack(1, boundary_position(10), NackReason::Resume));
     assert_eq!(other, ["frame #1 10..20 2 rows"]);
-    assert_eq!(sender.statistics().nacks, 3);
 }
 
 #[test]
@@ -82,17 +84,4 @@ fn nack_older_than_an_ack_is_ignored() {
     deliver(&mut sender, 0, ack(1, 10));
     assert_eq!(deliver(&mut sender, 0, nack(1, position_at(0, 0), NackReason::Gap)), [""; 0]);
     assert_eq!(deliver(&mut sender, 0, nack(2, position_at(0, 0), NackReason::Gap)), [""; 0], "unknown generation");
-}
-
-#[test]
-fn wrong_maximum_event_time_rereads_from_the_confirmed_position() {
-    let mut sender = live();
-    push_chunk(&mut sender, chunk(0, 10, i64::MIN, 3));
-    deliver(&mut sender, 0, ack(1, 10));
-    let confirmed = deliver(&mut sender, 0, nack(1, boundary_position(10), NackReason::WrongPrefix));
-    assert_eq!(confirmed, ["reread 10"]);
-    assert_eq!(sender.head(), &boundary_position(10));
-    assert_eq!(push_chunk(&mut sender, nth_chunk(1)), ["frame #1 10..20 2 rows"]);
-    let agreed = deliver(&mut sender, 0, nack(1, boundary_position(20), NackReason::WrongPrefix));
-    assert_eq!(agreed, [""; 0], "it is right by now");
 }

@@ -40,13 +40,16 @@ fn inside_a_chunk_its_rest_is_sent() {
     let [SenderEffect::Included { .. }, SenderEffect::Send { frame, .. }, SenderEffect::Send { .. }] = &out[..] else {
         panic!("{out:?}")
     };
-    assert_eq!((frame.from, frame.to, frame.max_before, frame.max_after), (4, 10, Timestamp(4), Timestamp(10)));
     assert_eq!(
-        (frame.deltas.records, frame.deltas.routed),
+        (frame.chunk.from, frame.chunk.to, frame.chunk.max_before, frame.chunk.max_after),
+        (4, 10, Timestamp(4), Timestamp(10))
+    );
+    assert_eq!(
+        (frame.chunk.deltas.records, frame.chunk.deltas.routed),
         (6, 6),
         "what the subscriber has counted is not counted again"
     );
-    assert_eq!(frame.rows.heads().iter().map(|head| head.place.offset()).collect::<Vec<_>>(), [4, 8]);
+    assert_eq!(frame.chunk.rows.heads().iter().map(|head| head.place.offset()).collect::<Vec<_>>(), [4, 8]);
 }
 
 #[test]
@@ -120,7 +123,7 @@ fn subscription_over_the_limit_is_refused() {
         assert_eq!(deliver(&mut sender, 0, subscribe(counter, &quarters([0]), position_at(0, 0))).len(), 1);
     }
     assert_eq!(deliver(&mut sender, 0, subscribe(9_999, &quarters([0]), position_at(0, 0))), ["refused #9999 TooMany"]);
-    assert_eq!(sender.statistics().refused, 1);
+    assert_eq!(sender.statistics.subscriptions_refused, 1);
 }
 
 #[test]

@@ -18,7 +18,6 @@ fn idle_subscription_gets_empty_frames() {
     assert_eq!(ticks(&mut sender, 100), ["frame #1 10..10 0 rows"], "a lost last frame shows as a gap");
     assert_eq!(ticks(&mut sender, 150), [""; 0]);
     assert_eq!(ticks(&mut sender, 200), ["frame #1 10..10 0 rows"]);
-    assert_eq!(sender.statistics().idle_frames, 2);
 }
 
 #[test]
@@ -29,5 +28,5 @@ fn silent_subscription_expires() {
     push_chunk(&mut sender, nth_chunk(0));
     deliver(&mut sender, 2_000, ack(2, 10));
     ticks(&mut sender, 3_000);
-    assert_eq!((sender.subscriptions(), sender.statistics().expired), (1, 1));
+    assert_eq!((sender.subscriptions(), sender.statistics.subscriptions_expired), (1, 1));
 }

@@ -6,8 +6,6 @@ use super::*;
 use crate::ownership::script::*;
 use crate::ports::PutOutcome;
 
-const P: PartitionId = PartitionId(0);
-
 fn me() -> Incarnation {
     incarnation(1, 1)
 }
@@ -73,10 +71,10 @@ fn holding(frontier: &[(u32, u64)]) -> ControlParticipant {
     let out = answer(&mut participant, ms(300), &found(&read, &entry(1), 2));
     let read = request(&out);
     assert_eq!(read, StoreRequest::Get { id: read.id(), key: ObjectKey::Decision(ControlIndex(1)), bytes: None });
-    assert_eq!(participant.limit(P), None);
+    assert_eq!(participant.held_by(), None);
     let out = answer(&mut participant, ms(300), &absent(&read));
     assert_eq!(other_effects(&out), [OwnershipEffect::Hold { index: ControlIndex(1) }]);
-    assert_eq!((participant.limit(P), participant.held_by()), (Some(0), Some(ControlIndex(1))));
+    assert_eq!(participant.held_by(), Some(ControlIndex(1)));
     let out = held(&mut participant, ms(300), frontier);
     let message = OwnershipMessage::Report { index: ControlIndex(1), frontier: v(frontier) };
     assert_eq!(other_effects(&out), [OwnershipEffect::Send { to: coordinator(), message }]);
@@ -141,7 +139,7 @@ fn decided_entries_are_followed_without_a_hold() {
 #[test]
 fn a_held_node_repeats_its_report_and_passes_nothing_until_the_decision() {
     let mut participant = holding(&[(0, 40)]);
-    assert_eq!(participant.limit(P), Some(40));
+    assert_eq!(participant.held_by(), Some(ControlIndex(1)));
     assert_eq!(participant.free_index(), None);
     let out = at(&mut participant, ms(500));
     let message = OwnershipMessage::Report { index: ControlIndex(1), frontier: v(&[(0, 40)]) };
@@ -151,7 +149,7 @@ fn a_held_node_repeats_its_report_and_passes_nothing_until_the_decision() {
         other_effects(&out),
         [OwnershipEffect::Activate { entry: entry(1), at: v(&[(0, 44)]).into(), level: FormatLevel::ONE }]
     );
-    assert_eq!((participant.limit(P), participant.held_by()), (None, None));
+    assert_eq!(participant.held_by(), None);
 }
 
 #[test]
@@ -166,7 +164,7 @@ fn b1_only_the_decision_ends_a_hold() {
     answer(&mut participant, ms(2_400), &put(&abort, PutOutcome::Unknown));
     for later in [2_500, 5_000, 60_000] {
         at(&mut participant, ms(later));
-        assert_eq!(participant.limit(P), Some(40), "at {later} ms");
+        assert_eq!(participant.held_by(), Some(ControlIndex(1)), "at {later} ms");
     }
 }
 
@@ -187,7 +185,7 @@ fn b1_a_delayed_activation_wins_over_the_abort() {
 #[test]
 fn b2_the_next_offset_is_reported() {
     // `holding` asserts the report: with offset 39 applied, the next is 40.
-    assert_eq!(holding(&[(0, 40)]).limit(P), Some(40));
+    assert_eq!(holding(&[(0, 40)]).held_by(), Some(ControlIndex(1)));
 }
 
 #[test]
@@ -200,12 +198,7 @@ fn b4_a_joiner_is_held_by_a_prepared_entry() {
     let seen = store.serve(out, |reply, out| assert!(participant.reply(ms(0), reply, out)));
     assert_eq!(seen[1..], [OwnershipEffect::Hold { index: ControlIndex(1) }]);
     assert!(participant.is_caught_up(), "it may start, but goes nowhere");
-    assert_eq!(participant.limit(P), Some(0));
-}
-
-#[test]
-fn b6_a_partition_that_was_not_reported_is_held_at_its_first_offset() {
-    assert_eq!(holding(&[(0, 40)]).limit(PartitionId(7)), Some(0));
+    assert_eq!(participant.held_by(), Some(ControlIndex(1)));
 }
 
 #[test]
@@ -219,7 +212,7 @@ fn b8_every_node_aborts_after_two_seconds() {
     assert_eq!(condition(&abort), PutCondition::Absent);
     let out = answer(&mut participant, ms(2_400), &done(&abort, 3));
     assert_eq!(other_effects(&out), [OwnershipEffect::Abort { index: ControlIndex(1) }]);
-    assert_eq!(participant.limit(P), None);
+    assert_eq!(participant.held_by(), None);
     assert_eq!(
         requested_keys(&mut participant, ms(2_700)),
         Vec::<ObjectKey>::new(),

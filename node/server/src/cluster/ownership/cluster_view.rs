@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use featuregrid_actors::ownership::OwnershipMessage;
 use featuregrid_actors::ownership::placement::{AnnouncedClaims, MemberIntent, MemberLiveness, PlacementMember};
-use featuregrid_protocol::ids::{Incarnation, Nonce};
+use featuregrid_protocol::ids::{Incarnation, NodeId, Nonce};
+use featuregrid_protocol::range::RangeId;
 use parking_lot::Mutex;
 
 use super::OwnershipHandle;
@@ -23,6 +24,8 @@ pub trait ClusterView: Send + Sync {
     fn members(&self) -> Vec<PlacementMember>;
     /// Range ownership as advertised in heartbeats.
     fn claims(&self) -> AnnouncedClaims;
+    /// The other nodes that advertise a replica of the range.
+    fn serving_peers(&self, range: RangeId) -> Vec<NodeId>;
     /// Whether another node already serves reads. If so, a starting node keeps the cluster's definitions.
     fn has_serving_peer(&self) -> bool;
     /// Sends a message, best effort.
@@ -59,6 +62,10 @@ impl ClusterView for SingleNode {
 
     fn claims(&self) -> AnnouncedClaims {
         AnnouncedClaims::default()
+    }
+
+    fn serving_peers(&self, _: RangeId) -> Vec<NodeId> {
+        Vec::new()
     }
 
     fn has_serving_peer(&self) -> bool {

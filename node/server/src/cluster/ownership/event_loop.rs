@@ -1,37 +1,35 @@
-//! The event loop of the ownership task: feeds inputs to the engine, performs its effects and replies to callers.
+//! The event loop of the ownership task: feeds inputs to the controller, performs its effects and replies to callers.
 //! `definitions` has the part that concerns the control log.
 
 mod definitions;
 
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender};
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::Receiver;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::ownership::engine::OwnershipEngine;
-use featuregrid_actors::ownership::placement::Rebalancer;
-use featuregrid_actors::ownership::transfer::TransferPhase;
-use featuregrid_actors::ownership::{LeaseLoss, OwnershipEffect, ProgressSource, RangeRole};
-use featuregrid_actors::ports::{MonotonicTime, ObjectKey, StoreRequest};
+use featuregrid_actors::ownership::{LeaseLoss, OwnershipEffect, ProgressSource};
+use featuregrid_actors::ports::{MonotonicTime, ObjectKey};
+use featuregrid_actors::replicas::{ControllerEffect, RangeController, ReplicaCommand};
 use featuregrid_protocol::codec::CodecError;
 use featuregrid_protocol::control::{ActivationPoint, ControlChange};
 use featuregrid_protocol::definition;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, Nonce};
 use featuregrid_protocol::position::OffsetVector;
-use featuregrid_protocol::range::{RangeId, RangeSet};
+use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
-use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{mpsc, oneshot};
 
 use super::pending_apply::PendingApply;
+use super::store_requests::StoreRequests;
 use super::{
     ClusterView, LivenessCheck, OwnershipSettings, OwnershipTaskError, PublishedState, START_TIMEOUT,
     SnapshotCommitError, SnapshotLoadError, StartedIncarnation, StoredSnapshot, TaskInput,
 };
 use crate::ingest::barrier::ReaderBarrier;
-use crate::object_store::object::ObjectStore;
 use crate::state::plans::PlanRegistry;
 use crate::telemetry::obstacles::ObstacleCause;
 use crate::telemetry::watchdog::WatchedLoop;
@@ -41,22 +39,12 @@ use crate::{clock, entropy};
 const TICK: Duration = Duration::from_millis(20);
 /// Timeout for releasing the lease. Releasing is optional: it saves the next incarnation 3 s.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Concurrent requests for small objects: enough to claim all ranges of a large node within a second without
-/// overloading the store.
-const SMALL_MAX: usize = 64;
-/// Concurrent part transfers: enough to fill the network with bounded memory. A separate limit, so that parts never
-/// delay the lease.
-const LARGE_MAX: usize = 8;
 
 pub(super) struct OwnershipEventLoop {
-    engine: OwnershipEngine,
-    store: Arc<dyn ObjectStore>,
-    runtime: Handle,
-    small: Arc<Semaphore>,
-    large: Arc<Semaphore>,
-    inputs: SyncSender<TaskInput>,
+    controller: RangeController,
+    store: Arc<StoreRequests>,
+    replica_commands: mpsc::Sender<ReplicaCommand>,
     received: Receiver<TaskInput>,
-    effects: VecDeque<OwnershipEffect>,
     file: String,
     me: Option<Incarnation>,
     plans: Option<Arc<PlanRegistry>>,
@@ -70,11 +58,8 @@ pub(super) struct OwnershipEventLoop {
     /// The genesis nonce, which identifies the cluster.
     cluster: Nonce,
     cluster_view: Arc<dyn ClusterView>,
-    rebalancer: Rebalancer,
     /// Whether peer discovery has finished, so that the rebalancer may run.
     has_joined: bool,
-    /// Whether readers and shards have begun.
-    is_reading: bool,
     published: PublishedState,
     commits: BTreeMap<RangeId, oneshot::Sender<Result<(), SnapshotCommitError>>>,
     /// The caller waiting for idle ranges to be recorded in the lease.
@@ -87,9 +72,8 @@ pub(super) struct OwnershipEventLoop {
 impl OwnershipEventLoop {
     /// Starts an incarnation.
     pub(super) fn start(
-        store: Arc<dyn ObjectStore>,
-        runtime: Handle,
-        (inputs, received): (SyncSender<TaskInput>, Receiver<TaskInput>),
+        store: StoreRequests,
+        received: Receiver<TaskInput>,
         published: PublishedState,
         settings: &OwnershipSettings,
     ) -> Result<(Self, StartedIncarnation), OwnershipTaskError> {
@@ -97,15 +81,12 @@ impl OwnershipEventLoop {
         let plan = definition::compile(&settings.definitions, &settings.file, None, ControlIndex(0))?;
         let v0 = (settings.earliest)(&plan)?;
         let genesis = ControlChange::genesis(FormatLevel::NEWEST, settings.ranges, v0, settings.definitions.clone());
+        let engine = OwnershipEngine::new(settings.node, entropy::number(), Some(genesis));
         let mut event_loop = Self {
-            engine: OwnershipEngine::new(settings.node, entropy::number(), Some(genesis)),
-            store,
-            runtime,
-            small: Arc::new(Semaphore::new(SMALL_MAX)),
-            large: Arc::new(Semaphore::new(LARGE_MAX)),
-            inputs,
+            controller: RangeController::new(settings.node, engine, settings.replicas),
+            store: Arc::new(store),
+            replica_commands: settings.replica_commands.clone(),
             received,
-            effects: VecDeque::new(),
             file: settings.file.clone(),
             me: None,
             plans: None,
@@ -116,9 +97,7 @@ impl OwnershipEventLoop {
             v0: OffsetVector::default(),
             cluster: Nonce::default(),
             cluster_view: Arc::clone(&settings.cluster_view),
-            rebalancer: Rebalancer::new(settings.node, settings.replicas),
             has_joined: false,
-            is_reading: false,
             published,
             commits: BTreeMap::new(),
             recording: None,
@@ -127,61 +106,56 @@ impl OwnershipEventLoop {
             stopped: false,
         };
         let deadline = Instant::now() + START_TIMEOUT;
-        event_loop.run_until(deadline, "reading the control log", |event_loop| event_loop.engine.is_running())?;
+        event_loop
+            .run_until(deadline, "reading the control log", |event_loop| event_loop.controller.engine.is_running())?;
         let Some(me) = event_loop.me else { return Err(OwnershipTaskError::Timeout("no lease".to_owned())) };
         event_loop.cluster_view.join(me, event_loop.cluster)?;
         event_loop
             .run_until(deadline, "discovering other nodes", |event_loop| event_loop.cluster_view.is_discovery_done())?;
         event_loop.has_joined = true;
         event_loop.reconcile_file(deadline, settings, &plan)?;
-        event_loop
-            .run_until(deadline, "computing the ranges of this node", |event_loop| event_loop.held(me).is_some())?;
-        let ranges = event_loop.engine.ranges().len() as u32;
-        let held = event_loop.held(me).unwrap_or_default();
+        event_loop.run_until(deadline, "computing the ranges of this node", |event_loop| {
+            event_loop.controller.may_start_replicas()
+        })?;
+        event_loop.controller.start_replicas(clock::monotonic());
+        event_loop.perform_all()?;
+        let ranges = event_loop.controller.engine.ranges().len() as u32;
         let Some(plans) = event_loop.plans.clone() else {
             return Err(OwnershipTaskError::Timeout("the control log is empty".to_owned()));
         };
         let v0 = event_loop.v0.clone();
-        Ok((event_loop, StartedIncarnation { me, plans, v0, ranges, held }))
+        Ok((event_loop, StartedIncarnation { me, plans, v0, ranges }))
     }
 
-    /// Runs until a stop is requested or the lease is lost.
-    pub(super) fn run(&mut self, liveness_check: &OnceLock<LivenessCheck>, leased: &AtomicBool) {
-        self.is_reading = true;
+    /// Runs until a stop is requested. Without a lease, only the replica table continues.
+    pub(super) fn run(&mut self, liveness_check: &OnceLock<LivenessCheck>) {
         let watched = WatchedLoop::of_this_thread(&[ObstacleCause::Log]);
-        while !self.stopped && self.ended.is_none() {
+        while !self.stopped {
             watched.mark_iteration();
             // Until a liveness check is set, assume progress.
             let (reads, folds) = liveness_check.get().map_or((true, true), |liveness_check| liveness_check());
             if reads {
-                self.engine.report_progress(ProgressSource::Reader);
+                self.controller.engine.report_progress(ProgressSource::Reader);
             }
             if folds {
-                self.engine.report_progress(ProgressSource::Fold);
+                self.controller.engine.report_progress(ProgressSource::Fold);
             }
             if let Err(error) = self.step(TICK) {
                 tracing::error!(%error, "error in the lease thread; it continues");
             }
-            leased.store(self.engine.is_leased(clock::monotonic()), Ordering::Relaxed);
         }
-        // The lease is lost, so no activation decision will arrive. Open the barrier so that readers continue.
         self.barrier.open();
     }
 
     pub(super) fn release_lease(&mut self) {
         let deadline = Instant::now() + RELEASE_TIMEOUT;
-        self.push(|event_loop, now| event_loop.engine.leave(now));
+        self.controller.drive(clock::monotonic(), OwnershipEngine::leave);
         while self.ended.is_none() && Instant::now() < deadline {
             if let Err(error) = self.step(Duration::from_millis(1)) {
                 tracing::warn!(%error, "the lease was not released; the next start waits until it has expired");
                 return;
             }
         }
-    }
-
-    fn push(&mut self, input: impl FnOnce(&mut Self, MonotonicTime) -> Vec<OwnershipEffect>) {
-        let effects = input(self, clock::monotonic());
-        self.effects.extend(effects);
     }
 
     /// Handles queued inputs, waiting up to `wait` for the first, then ticks the engine and performs its effects.
@@ -193,29 +167,24 @@ impl OwnershipEventLoop {
             self.perform_all()?;
             input = self.received.try_recv().ok();
         }
-        self.push(|event_loop, now| event_loop.engine.tick(now));
+        self.controller.tick(clock::monotonic());
         self.report_offsets();
         if let Some(expired) = self.pending_apply.take_if(|pending_apply| pending_apply.is_expired()) {
-            self.engine.withdraw();
+            self.controller.engine.withdraw();
             expired.time_out();
         }
         self.rebalance();
         self.perform_all()
     }
 
-    /// Runs the rebalancer when it is due, and publishes the placement and the ranges in transfer.
+    /// Runs the rebalancer when it is due, and publishes the placement.
     fn rebalance(&mut self) {
         let now = clock::monotonic();
-        if self.has_joined && self.rebalancer.is_due(now) {
+        if self.has_joined && self.controller.rebalancer().is_due(now) {
             let members = self.cluster_view.members();
             let claims = self.cluster_view.claims();
-            let effects = self.rebalancer.rebalance(now, &members, &claims, &mut self.engine);
-            self.effects.extend(effects);
-            self.published.set_placement(self.rebalancer.placement());
-        }
-        if self.is_reading {
-            let moves = self.engine.ranges().into_iter().filter(|range| self.is_transferring(*range));
-            self.published.transfers.follow(moves.collect());
+            self.controller.rebalance(now, &members, &claims, |range| self.cluster_view.serving_peers(range));
+            self.published.set_placement(self.controller.rebalancer().placement());
         }
     }
 
@@ -227,7 +196,7 @@ impl OwnershipEventLoop {
             // For partitions not read yet, the manifests supply any higher offsets.
             let mut frontier = ActivationPoint::start(self.v0.clone());
             frontier.raise(&reached);
-            self.push(|event_loop, now| event_loop.engine.on_held(now, index, frontier));
+            self.controller.drive(clock::monotonic(), |engine, now| engine.on_held(now, index, frontier));
         }
     }
 
@@ -237,16 +206,27 @@ impl OwnershipEventLoop {
         self.held.take().map_or(Span(0), |(_, since)| clock::monotonic() - since)
     }
 
-    /// Whether the range is in a transfer that needs the offsets of the local replica.
-    fn is_transferring(&self, range: RangeId) -> bool {
-        let outgoing = self.engine.ownership(range).and_then(|ownership| ownership.outgoing_transfer());
-        outgoing.is_some_and(|source| source.phase() == TransferPhase::Preparing)
-            || self.engine.role(range) == RangeRole::Standby
-    }
-
     fn perform_all(&mut self) -> Result<(), OwnershipTaskError> {
-        while let Some(effect) = self.effects.pop_front() {
-            self.perform(effect)?;
+        while let Some(effect) = self.controller.next_effect() {
+            match effect {
+                ControllerEffect::Publish(view) => {
+                    // A task that sees a range as owned must find its manifest.
+                    view.owned
+                        .iter()
+                        .filter(|range| self.published.owned.of(*range).is_none())
+                        .for_each(|range| self.publish_manifest(range));
+                    self.published.replicas.publish(view);
+                }
+                ControllerEffect::Ownership(effect) => self.perform(effect)?,
+                // The queue has room for several commands per range. It is closed only when the node stops.
+                ControllerEffect::Replica(command) => _ = self.replica_commands.blocking_send(command),
+                ControllerEffect::TransferEnded { range, to, paused } => {
+                    self.published.counters.longest_pause.fetch_max(paused.0, Ordering::Relaxed);
+                    if let Some(to) = to {
+                        tracing::info!(%range, %to, paused_ms = paused.0 / 1000, "the range has moved");
+                    }
+                }
+            }
         }
         Ok(())
     }
@@ -259,8 +239,8 @@ impl OwnershipEventLoop {
     ) -> Result<(), OwnershipTaskError> {
         // Readers and shards have not started yet, so assume progress.
         while !done(self) {
-            self.engine.report_progress(ProgressSource::Reader);
-            self.engine.report_progress(ProgressSource::Fold);
+            self.controller.engine.report_progress(ProgressSource::Reader);
+            self.controller.engine.report_progress(ProgressSource::Fold);
             self.step(Duration::from_millis(1))?;
             if let Some(lapse) = self.ended {
                 return Err(OwnershipTaskError::Ended(lapse));
@@ -272,82 +252,53 @@ impl OwnershipEventLoop {
         Ok(())
     }
 
-    /// The ranges to replicate, once all are placed. A node without any takes the first, because a reader needs a range
-    /// to derive its start position.
-    fn held(&self, me: Incarnation) -> Option<RangeSet> {
-        let ranges = self.engine.ranges();
-        let placement = self.rebalancer.placement();
-        ranges.iter().all(|range| placement.owner(*range).is_some()).then(|| {
-            let held: RangeSet =
-                ranges.iter().copied().filter(|range| placement.replicas(*range).contains(&me.node)).collect();
-            if held.is_empty() { ranges.into_iter().take(1).collect() } else { held }
-        })
-    }
-
     /// Whether every range that is placed here is owned here.
     fn owns_placed_ranges(&self) -> bool {
         let me = self.me.map(|me| me.node);
-        let placement = self.rebalancer.placement();
-        let ranges = self.engine.ranges();
+        let placement = self.controller.rebalancer().placement();
+        let ranges = self.controller.engine.ranges();
         let is_placed = ranges.iter().all(|range| placement.owner(*range).is_some());
         is_placed
             && ranges.iter().all(|range| placement.owner(*range) != me || self.published.owned.of(*range).is_some())
     }
 
     fn handle_input(&mut self, input: TaskInput) {
+        let now = clock::monotonic();
         match input {
+            TaskInput::Stop => self.stopped = true,
+            TaskInput::Replica(event) => self.controller.on_replica(now, event),
+            TaskInput::Flush(done) => drop(done),
+            _ if self.ended.is_some() => {}
             TaskInput::Reply(reply) => {
-                self.engine.report_progress(ProgressSource::Disk);
-                self.push(|event_loop, now| event_loop.engine.reply(now, &reply));
+                self.controller.engine.report_progress(ProgressSource::Disk);
+                self.controller.drive(now, |engine, now| engine.reply(now, &reply));
             }
             // Send errors are ignored here and below: the caller may have gone.
             TaskInput::Commit { range, snapshot, done } => {
-                match self.engine.commit(clock::monotonic(), range, *snapshot) {
-                    Ok(effects) => {
-                        self.effects.extend(effects);
-                        self.commits.insert(range, done);
-                    }
+                match self.controller.try_drive(now, |engine, now| engine.commit(now, range, *snapshot)) {
+                    Ok(()) => drop(self.commits.insert(range, done)),
                     Err(error) => drop(done.send(Err(error.into()))),
                 }
             }
-            TaskInput::AdvanceIdle { positions, done } => {
-                match self.engine.advance_idle(clock::monotonic(), &positions) {
-                    Ok(()) => self.recording = Some(done),
-                    Err(error) => drop(done.send(Err(error.into()))),
-                }
-            }
+            TaskInput::AdvanceIdle { positions, done } => match self.controller.engine.advance_idle(now, &positions) {
+                Ok(()) => self.recording = Some(done),
+                Err(error) => drop(done.send(Err(error.into()))),
+            },
             TaskInput::Restore { range, done } => {
                 self.restores.entry(range).or_default().push(done);
-                self.push(|event_loop, now| event_loop.engine.restore(now, range));
+                self.controller.drive(now, |engine, now| engine.restore(now, range));
             }
-            TaskInput::Received { from, to, message } => {
-                if self.me == Some(to) {
-                    self.push(|event_loop, now| event_loop.engine.receive(now, from, &message));
-                }
-            }
-            TaskInput::Applied { range, v } => self.engine.set_applied(range, v),
-            TaskInput::Cut { range, snapshot } => {
-                match self.engine.commit_and_release(clock::monotonic(), range, *snapshot) {
-                    Ok(effects) => {
-                        self.published.transfers.end_cut(range);
-                        self.effects.extend(effects);
-                    }
-                    Err(error) => tracing::debug!(%range, %error, "the snapshot of a moving range is repeated"),
-                }
-            }
+            TaskInput::Received { from, to, message } => self.controller.receive(now, from, to, &message),
             TaskInput::Transfer { range, to, done } => {
-                let result =
-                    self.engine.transfer(clock::monotonic(), range, to).map(|effects| self.effects.extend(effects));
-                let _ = done.send(result);
+                let _ = done.send(self.controller.try_drive(now, |engine, now| engine.transfer(now, range, to)));
             }
             TaskInput::Apply(pending) => self.begin_apply(pending),
-            TaskInput::Stop => self.stopped = true,
         }
     }
 
     fn perform(&mut self, effect: OwnershipEffect) -> Result<(), OwnershipTaskError> {
         match effect {
-            OwnershipEffect::Store(request) => self.spawn_request(request),
+            OwnershipEffect::Store(request) => self.store.spawn(request),
             OwnershipEffect::Send { to, message } => self.cluster_view.send(to, message),
             OwnershipEffect::Damaged {
                 key: ObjectKey::Control(_) | ObjectKey::Decision(_),
@@ -368,7 +319,6 @@ impl OwnershipEventLoop {
                 return Err(OwnershipTaskError::Damaged(key.to_string(), error));
             }
             OwnershipEffect::Leased(me) => self.me = Some(me),
-            OwnershipEffect::Restore => self.push(|event_loop, now| event_loop.engine.on_restored(now)),
             OwnershipEffect::Hold { index } => {
                 tracing::info!(%index, "definitions are about to change; log readers are paused");
                 self.barrier.close();
@@ -380,10 +330,7 @@ impl OwnershipEventLoop {
                 tracing::info!(%index, stood_ms, "the change of definitions was aborted; log readers continue");
             }
             OwnershipEffect::Proposed { index, conclusion } => self.proposed(index, &conclusion),
-            OwnershipEffect::Promote { range, manifest } => {
-                self.published.transfers.resume(clock::monotonic(), range);
-                self.published.owned.set(manifest);
-            }
+            OwnershipEffect::Promote { manifest, .. } => self.published.owned.set(manifest),
             OwnershipEffect::Committed { range, .. } => {
                 self.publish_manifest(range);
                 if let Some(done) = self.commits.remove(&range) {
@@ -407,30 +354,26 @@ impl OwnershipEventLoop {
                     self.published.end(format!("the lease is lost ({lapse:?}); restart this node"));
                 }
                 self.ended = Some(lapse);
+                // No decision or reply will arrive any more: let readers continue, and callers fail.
+                self.resume_readers();
+                self.commits.clear();
+                self.restores.clear();
+                self.recording = None;
+                self.pending_apply = None;
             }
             OwnershipEffect::Demote { range, epoch, to } => {
                 tracing::debug!(%range, %epoch, ?to, "the range is owned by another node");
-                self.published.transfers.end_cut(range);
-                if self.engine.ownership(range).is_none_or(|ownership| ownership.outgoing_transfer().is_none()) {
-                    // Ownership was lost during a transfer, so no `Moved` effect will follow.
-                    self.published.transfers.resume(clock::monotonic(), range);
-                }
                 self.published.owned.remove(range);
                 if let Some(done) = self.commits.remove(&range) {
                     let _ = done.send(Err(SnapshotCommitError::Lost(range)));
                 }
             }
-            OwnershipEffect::StopEffects { range } => self.published.transfers.stop(clock::monotonic(), range),
-            OwnershipEffect::ResumeEffects { range } => {
-                self.published.transfers.resume(clock::monotonic(), range);
-            }
-            OwnershipEffect::Moved { range, to } => {
-                let paused_ms =
-                    self.published.transfers.resume(clock::monotonic(), range).map(|paused| paused.0 / 1000);
-                tracing::info!(%range, %to, paused_ms, "the range has moved");
-            }
-            // The replica manager follows placement and transfers, not these effects.
-            OwnershipEffect::Run
+            // The controller has acted on these.
+            OwnershipEffect::Restore
+            | OwnershipEffect::StopEffects { .. }
+            | OwnershipEffect::ResumeEffects { .. }
+            | OwnershipEffect::Moved { .. }
+            | OwnershipEffect::Run
             | OwnershipEffect::StandBy { .. }
             | OwnershipEffect::LeaveStandby { .. }
             | OwnershipEffect::Forget { .. } => {}
@@ -440,31 +383,8 @@ impl OwnershipEventLoop {
 
     /// Publishes the current manifest of a range.
     fn publish_manifest(&self, range: RangeId) {
-        if let Some(manifest) = self.engine.manifest(range) {
+        if let Some(manifest) = self.controller.engine.manifest(range) {
             self.published.owned.set(Arc::new(manifest.clone()));
         }
-    }
-
-    /// Runs a store request on the runtime. The reply arrives as an input.
-    fn spawn_request(&self, request: StoreRequest) {
-        let is_large = matches!(
-            &request,
-            StoreRequest::Get { key: ObjectKey::Part(..), .. } | StoreRequest::Put { key: ObjectKey::Part(..), .. }
-        );
-        let permits = Arc::clone(if is_large { &self.large } else { &self.small });
-        let store = Arc::clone(&self.store);
-        let inputs = self.inputs.clone();
-        self.runtime.spawn(async move {
-            let deadline = Duration::from_micros(request.deadline().0.unsigned_abs());
-            let nothing = request.unanswered();
-            let performed = async {
-                // The semaphore is never closed.
-                let _permit = permits.acquire().await;
-                store.perform(request).await
-            };
-            let reply = tokio::time::timeout(deadline, performed).await.unwrap_or(nothing);
-            // Fails only if the task has stopped.
-            let _ = inputs.send(TaskInput::Reply(reply));
-        });
     }
 }

@@ -11,6 +11,7 @@ use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use tokio::sync::Notify;
 
 use super::message::Heartbeat;
 use crate::cluster::gossip::MemberId;
@@ -137,7 +138,9 @@ impl MembershipState {
 pub(super) struct Membership {
     state: RwLock<MembershipState>,
     /// Nodes that have stopped replying. Gossip detects them half a second later.
-    unresponsive_nodes: Mutex<UnresponsiveNodes<NodeId>>,
+    pub(super) unresponsive_nodes: Mutex<UnresponsiveNodes<NodeId>>,
+    /// Notified of each heartbeat.
+    pub(super) heard: Notify,
 }
 
 impl Membership {
@@ -186,6 +189,7 @@ impl Membership {
         if !is_old {
             state.claims.update(heartbeat.from, heartbeat.owned.iter().copied());
             state.heartbeats.insert(heartbeat.from.node, heartbeat);
+            self.heard.notify_waiters();
         }
     }
 

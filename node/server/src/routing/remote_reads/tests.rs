@@ -16,8 +16,8 @@ impl RemoteReads for FakeNodes {
         Vec::new()
     }
 
-    fn unresponsive_nodes(&self) -> MutexGuard<'_, UnresponsiveNodes<NodeId>> {
-        self.unresponsive.lock()
+    fn unresponsive_nodes(&self) -> &Mutex<UnresponsiveNodes<NodeId>> {
+        &self.unresponsive
     }
 
     fn send_request(&self, node: NodeId, _: Arc<RemoteRequest>, _: Instant) -> RemoteFuture<Option<RemoteReply>> {
@@ -61,7 +61,7 @@ async fn slow_node_is_queried_last() {
     let fake = Arc::default();
     let order = |fake: &Arc<FakeNodes>| {
         let mut nodes = [0, 1, 2, 3].map(NodeId);
-        fake.unresponsive_nodes().order(&mut nodes);
+        fake.unresponsive.lock().order(&mut nodes);
         nodes.map(|node| node.0)
     };
     assert!(asked_of(&fake, &[1, 3, 0]).await.0);

@@ -1,11 +1,13 @@
 //! Samples metrics at scrape time from the same data as `featuregrid status`, so that the two agree.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use featuregrid_actors::replicas::ReplicaState;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::position::{PartitionPositions, offsets, t_max};
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::time::{Span, Timestamp};
 
 use crate::clock;
 use crate::cluster::peers::ClusterMember;
@@ -14,7 +16,6 @@ use crate::ingest::LogError;
 use crate::node::Node;
 use crate::node::status::{NodeStatus, status};
 use crate::object_store::snapshot_cache::SnapshotCacheStats;
-use crate::routing::ReplicaState;
 use crate::telemetry::metrics::{ROW_OUTCOMES, SampledMetrics, labels, of, raise, seconds};
 use crate::telemetry::names;
 use crate::telemetry::names::MEMBER_STATES;
@@ -94,7 +95,7 @@ impl SampledMetrics {
         for (gauge, partitions) in self.partitions.iter().zip([state.partitions.len() - fed, fed]) {
             gauge.set(partitions as u64);
         }
-        let copies = |is: fn(ReplicaState) -> bool| node.router.replica_table().ranges_where(is).len();
+        let copies = |is: fn(ReplicaState) -> bool| node.router.replicas().view().ranges_where(is).len();
         let held = copies(|it| it >= ReplicaState::Serving);
         let coming = copies(|it| matches!(it, ReplicaState::Restoring | ReplicaState::CatchingUp));
         for (gauge, ranges) in self.ranges.iter().zip([owned.len(), held, coming]) {
@@ -103,7 +104,9 @@ impl SampledMetrics {
         for (counter, ranges) in self.moves.iter().zip(node.ownership.owned().moves()) {
             raise(counter, ranges);
         }
-        self.move_pause.set(seconds(node.ownership.transfers().longest_pause()));
+        let counters = node.ownership.counters();
+        self.move_pause.set(seconds(Span(counters.longest_pause.load(Ordering::Relaxed))));
+        raise(&self.refused_effects, counters.refused_effects.load(Ordering::Relaxed));
         self.epoch.set(owned.values().map(|manifest| manifest.epoch.0).max().unwrap_or(0));
         self.lease.set(u64::from(node.is_leased()));
         self.control_index.set(state.index.0);

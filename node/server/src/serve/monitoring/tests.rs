@@ -244,7 +244,7 @@ async fn running_node_exports_every_metric() {
             || [names::HISTORY_LAG.name, names::HISTORY_MISSING.name].contains(&name.name)
             || [names::STORE_BILLED.name, names::PARTS_READ.name, names::PARTS_KEPT.name].contains(&name.name)
             || [names::SNAPSHOT_ALARM.name, names::SCHEMAS.name].contains(&name.name)
-            || [names::RECOVERY_RECORDS.name, names::MOVE_PAUSE.name].contains(&name.name);
+            || [names::RECOVERY_RECORDS.name, names::MOVE_PAUSE.name, names::EFFECTS_REFUSED.name].contains(&name.name);
         if (sum(&samples, &family, &[]) > 0.0) == quiet {
             unexpected.push(name.name);
         }

@@ -92,11 +92,11 @@ impl OwnershipEventLoop {
         let has_changed = |event_loop: &Self| event_loop.plans.as_ref().is_some_and(|it| it.latest().index >= next);
         // Nodes that start together all propose. One that loses tries again, in case the winner's entry is aborted.
         while !has_changed(self) {
-            let effects = self.engine.propose(clock::monotonic(), change.clone(), false)?;
-            self.effects.extend(effects);
-            let waited =
-                self.run_until(deadline, "activating definitions", |event_loop| !event_loop.engine.is_proposing());
-            self.engine.withdraw();
+            self.controller.try_drive(clock::monotonic(), |engine, now| engine.propose(now, change.clone(), false))?;
+            let waited = self.run_until(deadline, "activating definitions", |event_loop| {
+                !event_loop.controller.engine.is_proposing()
+            });
+            self.controller.engine.withdraw();
             waited?;
             // Gives this node time to read the decision, or the winner's entry.
             let retry = Instant::now() + RETRY_DELAY;
@@ -121,15 +121,14 @@ impl OwnershipEventLoop {
             }
             RequestedChange::Definitions { text, .. } => {
                 let change = ControlChange::Definitions { definitions: text, start_offsets: OffsetVector::default() };
-                self.engine.propose(now, change, false)
+                self.controller.try_drive(now, |engine, now| engine.propose(now, change, false))
             }
-            RequestedChange::Level(upgrade) => self.engine.propose_upgrade(now, self.definitions.clone(), upgrade),
+            RequestedChange::Level(upgrade) => self
+                .controller
+                .try_drive(now, |engine, now| engine.propose_upgrade(now, self.definitions.clone(), upgrade)),
         };
         match proposed {
-            Ok(effects) => {
-                self.effects.extend(effects);
-                self.pending_apply = Some(pending);
-            }
+            Ok(()) => self.pending_apply = Some(pending),
             Err(error) => pending.end(Err(error.into())),
         }
     }

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use featuregrid_actors::decode::{DecodedChunk, RawRecord, RecordDecoder, RecordOutcome};
-use featuregrid_actors::ownership::control::ActivationHistory;
-use featuregrid_actors::schemas::NeededSchema;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::LatePolicy;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::schema::ParsedSchema;
+
+use crate::decode::{DecodedChunk, RawRecord, RecordDecoder, RecordOutcome};
+use crate::ownership::control::ActivationHistory;
+use crate::schemas::NeededSchema;
 
 /// Switches plans at the activation offsets of the control log.
 #[derive(Debug)]
@@ -135,6 +136,11 @@ impl PartitionDecoder {
     /// The chunks that ended, in order.
     pub fn take(&mut self) -> Vec<DecodedChunk> {
         std::mem::take(&mut self.ready)
+    }
+
+    #[must_use]
+    pub fn partition(&self) -> PartitionId {
+        self.partition
     }
 
     /// Next offset.

@@ -12,24 +12,26 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use featuregrid_actors::decode::DecodedChunk;
-use featuregrid_actors::feed::reader_selection::{ReaderSelection, SelectionInput};
-use featuregrid_actors::feed::receiver::ReceiverEffect;
-use featuregrid_actors::feed::sender::{FeedOrigin, ReplayId, SenderEffect};
-use featuregrid_actors::feed::{
-    FeedMessage, FeedReceiver, FeedSender, FrameVerdict, HaltReason, SubscribeRequest, ToReader, ToReceiver,
-};
-use featuregrid_actors::ownership::control::ActivationHistory;
-use featuregrid_actors::ownership::placement::{PlacementCandidate, reader_of};
 use featuregrid_protocol::frame::Frame;
-use featuregrid_protocol::ids::{Incarnation, LeaderEpoch, NodeId, Offset, PartitionId, TopicId};
-use featuregrid_protocol::position::PartitionPosition;
+use featuregrid_protocol::ids::{Incarnation, NodeId, Offset, PartitionId, TopicId};
+use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::position::{PartitionPosition, RangePositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::Timestamp;
 
 use super::partition_decoder::PartitionDecoder;
+use crate::decode::DecodedChunk;
+use crate::feed::reader_selection::{ReaderSelection, SETTLE_TICKS, SelectionInput};
+use crate::feed::receiver::ReceiverEffect;
+use crate::feed::sender::{FeedOrigin, ReplayId, SenderEffect};
+use crate::feed::{
+    FeedMessage, FeedReceiver, FeedSender, FeedStatistics, FrameVerdict, HaltReason, SubscribeRequest, ToReader,
+    ToReceiver,
+};
+use crate::ownership::control::ActivationHistory;
+use crate::ownership::placement::{PlacementCandidate, reader_of};
 
-/// An action for the worker. Actions must be performed in order.
+/// An action for the caller. Actions must be performed in order.
 #[derive(Debug)]
 pub enum FeedAction {
     /// Apply the frame to these ranges, before the next frame of this partition.
@@ -51,7 +53,9 @@ pub enum FeedAction {
     PullReplay(ReplayId),
     CloseReplay(ReplayId),
     /// Halt the partition; an operator must intervene.
-    Halt(String),
+    Halt(HaltReason),
+    /// Log a fault from which the feed recovers.
+    Warn(&'static str),
 }
 
 /// Exists while this node reads the partition.
@@ -75,45 +79,44 @@ pub struct PartitionFeed {
 }
 
 impl PartitionFeed {
-    /// Creates a feed for ranges at the given positions. Snapshot offsets differ between ranges, so it reads the log
-    /// once from the lowest position and adds the other ranges as it reaches them.
+    /// Creates a feed without ranges, whose reader is this node.
     #[must_use]
-    pub fn new(
-        me: Incarnation,
-        topic: TopicId,
-        partition: PartitionId,
-        history: Arc<ActivationHistory>,
-        mut groups: Vec<(PartitionPosition, RangeSet)>,
-        now: Timestamp,
-        actions: &mut Vec<FeedAction>,
-    ) -> Self {
-        // The receiver's frontier is the group that comes first.
-        groups.sort_by_key(|(position, _)| position.next);
-        let origin = FeedOrigin { topic, partition, leader: LeaderEpoch(0) };
+    pub fn new(me: Incarnation, topic: TopicId, partition: PartitionId, history: Arc<ActivationHistory>) -> Self {
         let mut receiver = FeedReceiver::new(me, topic, partition);
-        let mut out = Vec::new();
-        for (position, set) in groups {
-            receiver.add_ranges(now, &set, position, &mut out);
-        }
-        receiver.on_reader(now, me.node, &mut out);
-        let selection = ReaderSelection::new(me.node, partition);
-        let from_sender = VecDeque::new();
-        let local_reader = None;
-        let is_switching_to_local = false;
-        let from_receiver = out.into();
-        let mut feed = Self {
+        receiver.on_reader(Timestamp(0), me.node, &mut Vec::new());
+        Self {
             me,
-            origin,
+            origin: FeedOrigin { topic, partition },
             history,
-            local_reader,
+            local_reader: None,
             receiver,
-            selection,
-            is_switching_to_local,
-            from_sender,
-            from_receiver,
-        };
-        feed.drain_effects(now, actions);
-        feed
+            selection: ReaderSelection::new(me.node, partition, SETTLE_TICKS),
+            is_switching_to_local: false,
+            from_sender: VecDeque::new(),
+            from_receiver: VecDeque::new(),
+        }
+    }
+
+    /// Changes to other log readers after this many ticks, for simulated runs that last only seconds.
+    #[must_use]
+    pub fn with_settle_ticks(self, ticks: u32) -> Self {
+        Self { selection: ReaderSelection::new(self.me.node, self.origin.partition, ticks), ..self }
+    }
+
+    /// The sender, if this node reads the partition.
+    pub fn sender(&mut self) -> Option<&mut FeedSender> {
+        self.local_reader.as_mut().map(|local_reader| &mut local_reader.sender)
+    }
+
+    /// The counts since the last call, by name. Call it before each tick, which may end the sender.
+    pub fn take_statistics(&mut self) -> impl Iterator<Item = (&'static str, u64)> + use<> {
+        let both = self.sender().map(FeedSender::take_statistics).into_iter().chain([self.receiver.take_statistics()]);
+        both.flat_map(FeedStatistics::by_name).filter(|(_, count)| *count > 0)
+    }
+
+    #[must_use]
+    pub fn is_attached(&self, range: RangeId) -> bool {
+        self.receiver.position(range).is_some()
     }
 
     /// The decoder's next offset, if this node reads the partition.
@@ -180,13 +183,15 @@ impl PartitionFeed {
     }
 
     /// Handles a feed message from another node.
-    pub fn on_message(&mut self, now: Timestamp, said: FeedMessage, actions: &mut Vec<FeedAction>) {
-        match said {
+    pub fn on_message(&mut self, now: Timestamp, message: FeedMessage, actions: &mut Vec<FeedAction>) {
+        match message {
             FeedMessage::ToReader(message) => self.on_to_reader(now, message, actions),
-            FeedMessage::ToReceiver { message: ToReceiver::Frame(frame), .. } if !frame.rows.is_consistent() => {
-                tracing::warn!(partition = %self.origin.partition, "received a damaged frame from another node");
+            FeedMessage::ToReceiver { message: ToReceiver::Frame(frame), .. } if !frame.chunk.rows.is_consistent() => {
+                actions.push(FeedAction::Warn("received a damaged frame from another node"));
             }
-            FeedMessage::ToReceiver { to, message } if to == self.me => self.on_to_receiver(now, message, actions),
+            FeedMessage::ToReceiver { to, message } if to == self.me || enabled(Mutation::A1GenerationRestarts) => {
+                self.on_to_receiver(now, message, actions)
+            }
             // Addressed to an earlier incarnation, whose subscription ids do not apply to this one.
             FeedMessage::ToReceiver { .. } => {}
         }
@@ -227,11 +232,6 @@ impl PartitionFeed {
 
     /// Subscribes to frames from `reader`.
     fn subscribe_to(&mut self, now: Timestamp, reader: NodeId, actions: &mut Vec<FeedAction>) {
-        let partition = self.origin.partition;
-        let was = self.receiver.reader().unwrap_or(self.me.node);
-        if was != reader {
-            tracing::debug!(%partition, %was, now = %reader, "the partition is read by another node");
-        }
         self.with_receiver(now, actions, |receiver, out| receiver.on_reader(now, reader, out));
     }
 
@@ -246,26 +246,29 @@ impl PartitionFeed {
         local_reader.sender.ring_chunks() > 0 || frontier >= end
     }
 
-    /// Restarts `set` at `position` after its state was lost.
-    pub fn restart(
-        &mut self,
-        now: Timestamp,
-        set: &RangeSet,
-        position: PartitionPosition,
-        actions: &mut Vec<FeedAction>,
-    ) {
-        self.with_receiver(now, actions, |receiver, out| receiver.add_ranges(now, set, position, out));
-    }
-
-    /// Adds the ranges of `set` at `position`, except those already followed.
-    pub fn join(&mut self, now: Timestamp, set: &RangeSet, position: PartitionPosition, actions: &mut Vec<FeedAction>) {
-        let is_followed = |range: &RangeId| self.receiver.groups().any(|(_, set, _)| set.contains(*range));
-        let new: RangeSet = set.iter().filter(|range| !is_followed(range)).collect();
-        self.restart(now, &new, position, actions);
+    /// Feeds ranges from their positions, or from `start` if they have none in this partition. Ranges that are attached
+    /// already stay where they are. A new reader begins at the lowest position and adds ranges as it reaches them.
+    pub fn attach(&mut self, now: Timestamp, ranges: &RangePositions, start: Offset, actions: &mut Vec<FeedAction>) {
+        let start = PartitionPosition::start(start);
+        let mut groups: Vec<(&PartitionPosition, RangeSet)> = Vec::new();
+        for (range, positions) in ranges.iter().filter(|(range, _)| !self.is_attached(**range)) {
+            let position = positions.get(&self.origin.partition).unwrap_or(&start);
+            match groups.iter_mut().find(|(known, _)| *known == position) {
+                Some((_, set)) => set.insert(*range),
+                None => groups.push((position, RangeSet::from_iter([*range]))),
+            }
+        }
+        // The receiver's frontier is the group that comes first.
+        groups.sort_by_key(|(position, _)| position.next);
+        self.with_receiver(now, actions, |receiver, out| {
+            for (position, set) in groups {
+                receiver.add_ranges(now, &set, position.clone(), out);
+            }
+        });
     }
 
     /// Stops following these ranges.
-    pub fn leave(&mut self, now: Timestamp, set: &RangeSet, actions: &mut Vec<FeedAction>) {
+    pub fn detach(&mut self, now: Timestamp, set: &RangeSet, actions: &mut Vec<FeedAction>) {
         self.with_receiver(now, actions, |receiver, out| receiver.drop_ranges(now, set, out));
     }
 
@@ -322,7 +325,6 @@ impl PartitionFeed {
                     actions.push(FeedAction::Read);
                 }
             }
-            SenderEffect::Halt(reason) => actions.push(halt(&reason)),
         }
     }
 
@@ -337,14 +339,8 @@ impl PartitionFeed {
     fn on_to_receiver(&mut self, now: Timestamp, message: ToReceiver, actions: &mut Vec<FeedAction>) {
         let mut out = Vec::new();
         let verdict = self.receiver.on_message(now, &message, &*self.history, &mut out);
-        match (message, verdict) {
-            (ToReceiver::Frame(frame), Some(FrameVerdict::Apply(ranges))) => {
-                actions.push(FeedAction::Apply(frame, ranges))
-            }
-            (_, Some(FrameVerdict::Dropped(why))) => {
-                tracing::trace!(partition = %self.origin.partition, ?why, "frame dropped");
-            }
-            _ => {}
+        if let (ToReceiver::Frame(frame), Some(FrameVerdict::Apply(ranges))) = (message, verdict) {
+            actions.push(FeedAction::Apply(frame, ranges));
         }
         self.from_receiver.extend(out);
     }
@@ -354,28 +350,20 @@ impl PartitionFeed {
         match effect {
             ReceiverEffect::Send { to, message } if to == self.me.node => self.on_to_reader(now, message, actions),
             ReceiverEffect::Send { to, message } => actions.push(FeedAction::Send(to, FeedMessage::ToReader(message))),
-            // Every node follows the control log anyway; `activate` is called when the entry arrives.
-            ReceiverEffect::FetchControl { .. } => {}
-            // All readers use leader epoch 0, so a newer one is unexpected.
-            ReceiverEffect::CheckTruncation { leader, .. } => {
-                actions.push(FeedAction::Halt(format!("{partition}: unknown leader epoch {leader}")));
-            }
-            // The second reader is this node.
-            ReceiverEffect::RequestCrossCheck { at, first, .. } if first != Some(self.me.node) => {
-                tracing::warn!(%partition, next = at.next, "the reader of this partition has a different history; this node reads the partition itself");
+            // This node's own reader decides who is right.
+            ReceiverEffect::Mismatch { .. } if self.is_fed_remotely() => {
+                actions.push(FeedAction::Warn(
+                    "the reader of this partition has a different history; this node reads the partition itself",
+                ));
                 self.selection.back_off();
                 let mut out = Vec::new();
                 self.receiver.on_reader(now, self.me.node, &mut out);
                 self.from_receiver.extend(out);
             }
-            ReceiverEffect::RequestCrossCheck { at, .. } => {
-                let why = format!(
-                    "{partition}: the log and the state differ before offset {}; restart the node, and report this as a bug",
-                    at.next
-                );
-                actions.push(FeedAction::Halt(why));
+            ReceiverEffect::Mismatch { next } => {
+                actions.push(FeedAction::Halt(HaltReason::PrefixDiffers { partition, next }))
             }
-            ReceiverEffect::Halt(reason) => actions.push(halt(&reason)),
+            ReceiverEffect::Halt(reason) => actions.push(FeedAction::Halt(reason)),
         }
     }
 
@@ -399,12 +387,8 @@ impl PartitionFeed {
         let latest = self.history.latest();
         let FeedOrigin { partition, .. } = self.origin;
         let sender = FeedSender::new(self.me, self.origin, &start, latest.index, latest.at.get(partition));
-        let decoder = PartitionDecoder::new(Arc::clone(&self.history), partition, start)
+        let decoder = PartitionDecoder::new(Arc::clone(&self.history), partition, sender.head().clone())
             .ending_at(own().map(|position| position.next));
         Some(LocalReader { decoder, sender })
     }
-}
-
-fn halt(reason: &HaltReason) -> FeedAction {
-    FeedAction::Halt(reason.to_string())
 }

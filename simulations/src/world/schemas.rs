@@ -8,7 +8,7 @@ use featuregrid_actors::ports::{RequestId, RequestIdAllocator, StoreReply};
 use featuregrid_actors::schemas::{LookupRequest, NeededSchema, SchemaLookup};
 use featuregrid_protocol::schema::{ParsedSchema, SchemaId};
 
-use super::{SimAction, SimNodeContext};
+use super::ports::{SimAction, SimNodeContext};
 
 #[derive(Debug)]
 pub(super) struct SimSchemas {

@@ -1,0 +1,64 @@
+//! The activation barrier (PROTOCOLS B2): stops all log readers of a node between two iterations of their loops, and
+//! collects their offsets. A stopped reader does not call its feeds.
+
+use std::collections::BTreeMap;
+
+use featuregrid_protocol::control::ActivationPoint;
+use featuregrid_protocol::mutations::{Mutation, enabled};
+
+/// Identifies a reader at the barrier.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct BarrierSlot(u64);
+
+#[derive(Debug, Default)]
+pub struct ActivationBarrier {
+    /// While closed: the last reader that had joined before.
+    closed_after: Option<BarrierSlot>,
+    last: BarrierSlot,
+    /// Per reader, while it is stopped: the next offsets after everything that it has read or applied.
+    readers: BTreeMap<BarrierSlot, Option<ActivationPoint>>,
+}
+
+impl ActivationBarrier {
+    pub fn join(&mut self) -> BarrierSlot {
+        self.last.0 += 1;
+        self.readers.insert(self.last, None);
+        self.last
+    }
+
+    pub fn leave(&mut self, reader: BarrierSlot) {
+        self.readers.remove(&reader);
+    }
+
+    pub fn close(&mut self) {
+        self.closed_after = Some(self.last);
+    }
+
+    pub fn open(&mut self) {
+        self.closed_after = None;
+        self.readers.values_mut().for_each(|reached| *reached = None);
+    }
+
+    /// Whether the reader must skip this iteration. If so, `reached` is recorded.
+    pub fn stops(&mut self, reader: BarrierSlot, reached: impl FnOnce() -> ActivationPoint) -> bool {
+        let stops = self.closed_after.is_some_and(|last| reader <= last || !enabled(Mutation::B6NewPartition));
+        if stops {
+            self.readers.entry(reader).or_default().get_or_insert_with(reached);
+        }
+        stops
+    }
+
+    /// The highest next offsets of any reader; `None` until all have stopped.
+    #[must_use]
+    pub fn reached(&self) -> Option<ActivationPoint> {
+        self.closed_after?;
+        let mut reached = ActivationPoint::default();
+        for reader in self.readers.values() {
+            reached.raise(reader.as_ref()?);
+        }
+        if enabled(Mutation::B2ReportsLargest) {
+            reached.offsets.0.values_mut().for_each(|next| *next = next.saturating_sub(1));
+        }
+        Some(reached)
+    }
+}

@@ -1,0 +1,24 @@
+//! Protocol F: which ranges a node restores, serves and drops, and for which it may have effects.
+//!
+//! ```text
+//! Absent --wanted--> Restoring --restored--> CatchingUp --caught up--> Serving --unwanted--> Draining --detached--> Absent
+//!                        ^-------------------------+------shard lost------+
+//! ```
+//!
+//! The [`ReplicaTable`] decides. It takes [`ReplicaEvent`]s, returns [`ReplicaCommand`]s, and is published as a
+//! [`ReplicaView`] with its [`EffectRights`]. The [`RangeController`] connects it to ownership and placement; server and
+//! simulator drive that.
+
+mod command;
+mod controller;
+mod entry;
+mod install;
+mod table;
+mod view;
+
+pub use command::{ReplicaCommand, ReplicaEvent, RestoreCause, RestoreId};
+pub use controller::{ControllerEffect, RangeController};
+pub use entry::{ReplicaDemand, ReplicaRole};
+pub use install::InstallRequest;
+pub use table::ReplicaTable;
+pub use view::{EffectRights, ReplicaState, ReplicaView};

@@ -1,0 +1,214 @@
+//! All decisions of a node about its ranges: the ownership engine, the rebalancer and the replica table, connected.
+//!
+//! After each input, the caller performs [`RangeController::next_effect`] until there is none. A new view precedes the
+//! effects that depend on it. `handover` has the part of the local replica in a transfer.
+
+mod handover;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use featuregrid_protocol::ids::{Incarnation, NodeId};
+use featuregrid_protocol::range::{RangeId, RangeSet};
+use featuregrid_protocol::time::Span;
+
+use self::handover::RangeHandover;
+use super::{ReplicaCommand, ReplicaDemand, ReplicaEvent, ReplicaRole, ReplicaState, ReplicaTable, ReplicaView};
+use crate::ownership::engine::OwnershipEngine;
+use crate::ownership::placement::{AnnouncedClaims, MemberIntent, PlacementMember, Rebalancer};
+use crate::ownership::{OwnershipEffect, OwnershipMessage, RangeOwnership, RangeRole};
+use crate::ports::MonotonicTime;
+
+#[derive(Clone, Debug)]
+pub enum ControllerEffect {
+    /// Replace the view that other threads see.
+    Publish(Arc<ReplicaView>),
+    /// The controller has already responded to `Restore`, and has applied changes of role to the table.
+    Ownership(OwnershipEffect),
+    Replica(ReplicaCommand),
+    /// A transfer has ended, after the range had no effects for `paused`. Without `to`, it has failed.
+    TransferEnded {
+        range: RangeId,
+        to: Option<Incarnation>,
+        paused: Span,
+    },
+}
+
+#[derive(Debug)]
+pub struct RangeController {
+    me: NodeId,
+    /// Inputs that return effects go through [`Self::drive`].
+    pub engine: OwnershipEngine,
+    rebalancer: Rebalancer,
+    /// Empty until [`Self::start_replicas`] succeeds.
+    table: ReplicaTable,
+    view: Arc<ReplicaView>,
+    handovers: BTreeMap<RangeId, RangeHandover>,
+    effects: VecDeque<ControllerEffect>,
+}
+
+impl RangeController {
+    /// `replicas` is the number of replicas per range.
+    #[must_use]
+    pub fn new(me: NodeId, engine: OwnershipEngine, replicas: usize) -> Self {
+        Self {
+            me,
+            engine,
+            rebalancer: Rebalancer::new(me, replicas),
+            table: ReplicaTable::new(&[], &RangeSet::default()),
+            view: Arc::default(),
+            handovers: BTreeMap::new(),
+            effects: VecDeque::new(),
+        }
+    }
+
+    /// The view that was published last.
+    #[must_use]
+    pub fn view(&self) -> &Arc<ReplicaView> {
+        &self.view
+    }
+
+    #[must_use]
+    pub fn rebalancer(&self) -> &Rebalancer {
+        &self.rebalancer
+    }
+
+    pub fn next_effect(&mut self) -> Option<ControllerEffect> {
+        let leased_until = self.engine.leased_until();
+        if self.table.take_change() || leased_until != self.view.rights.until {
+            self.view = Arc::new(self.table.view(leased_until));
+            return Some(ControllerEffect::Publish(Arc::clone(&self.view)));
+        }
+        self.effects.pop_front().or_else(|| self.table.next_command().map(ControllerEffect::Replica))
+    }
+
+    /// Whether every range has a place, and [`Self::start_replicas`] is still to be called.
+    #[must_use]
+    pub fn may_start_replicas(&self) -> bool {
+        let is_placed = |range| self.rebalancer.placement().owner(range).is_some();
+        self.view.states.is_empty() && self.engine.is_running() && self.engine.ranges().into_iter().all(is_placed)
+    }
+
+    /// Restores the ranges that are placed here. A node without any takes the first, because a log reader derives its
+    /// position from a range.
+    pub fn start_replicas(&mut self, now: MonotonicTime) {
+        let ranges = self.engine.ranges();
+        let is_here = |range: &RangeId| self.rebalancer.placement().replicas(*range).contains(&self.me);
+        let placed: RangeSet = ranges.iter().copied().filter(is_here).collect();
+        let initial = if placed.is_empty() { ranges.iter().copied().take(1).collect() } else { placed };
+        self.table = ReplicaTable::new(&ranges, &initial);
+        ranges.into_iter().for_each(|range| self.update_role(now, range));
+        self.table.advance(now);
+    }
+
+    /// Call it at least every 50 ms.
+    pub fn tick(&mut self, now: MonotonicTime) {
+        self.drive(now, OwnershipEngine::tick);
+        self.table.advance(now);
+        self.request_cuts(now);
+    }
+
+    /// Gives the engine an input and follows its effects.
+    pub fn drive(
+        &mut self,
+        now: MonotonicTime,
+        input: impl FnOnce(&mut OwnershipEngine, MonotonicTime) -> Vec<OwnershipEffect>,
+    ) {
+        let effects = input(&mut self.engine, now);
+        self.follow(now, effects);
+    }
+
+    /// Like [`Self::drive`], for an input that the engine may refuse.
+    pub fn try_drive<E>(
+        &mut self,
+        now: MonotonicTime,
+        input: impl FnOnce(&mut OwnershipEngine, MonotonicTime) -> Result<Vec<OwnershipEffect>, E>,
+    ) -> Result<(), E> {
+        let result = input(&mut self.engine, now).map(|effects| self.follow(now, effects));
+        // A refused input defers the effects of timers, which may change roles.
+        result.inspect_err(|_| self.drive(now, OwnershipEngine::tick))
+    }
+
+    /// Handles a message from another node.
+    pub fn receive(&mut self, now: MonotonicTime, from: Incarnation, to: Incarnation, message: &OwnershipMessage) {
+        if self.engine.incarnation() == Some(to) {
+            self.drive(now, |engine, now| engine.receive(now, from, message));
+            self.request_offsets(message, ReplicaState::Serving);
+        }
+    }
+
+    /// Call it when the rebalancer is due. `holders` returns the other nodes that advertise a range.
+    pub fn rebalance(
+        &mut self,
+        now: MonotonicTime,
+        members: &[PlacementMember],
+        claims: &AnnouncedClaims,
+        holders: impl Fn(RangeId) -> Vec<NodeId>,
+    ) {
+        let effects = self.rebalancer.rebalance(now, members, claims, &mut self.engine);
+        self.follow(now, effects);
+        // A leaving node serves as long as it can.
+        let stays = members.iter().any(|member| member.node() == self.me && member.intent == MemberIntent::Stay);
+        self.table.set_demands(now, |range| {
+            let placed = self.rebalancer.placement().replicas(range);
+            let is_served =
+                |holders: Vec<NodeId>| !placed.is_empty() && placed.iter().all(|node| holders.contains(node));
+            if placed.contains(&self.me) {
+                ReplicaDemand::Hold
+            } else if stays && self.view.serves_reads(range) && is_served(holders(range)) {
+                ReplicaDemand::Release
+            } else {
+                ReplicaDemand::Retain
+            }
+        });
+    }
+
+    pub fn on_replica(&mut self, now: MonotonicTime, event: ReplicaEvent) {
+        match event {
+            ReplicaEvent::Restored { id, positions } => self.table.on_restored(now, id, positions),
+            ReplicaEvent::CaughtUp { id, ranges } => self.table.on_caught_up(id, &ranges),
+            ReplicaEvent::Detached(ranges) => self.table.on_detached(&ranges),
+            ReplicaEvent::ShardLost(ranges) => self.table.on_shard_lost(&ranges),
+            ReplicaEvent::ShardBack(ranges) => self.table.on_shard_back(&ranges),
+            ReplicaEvent::Offsets(range, v) => self.engine.set_applied(range, v),
+            ReplicaEvent::Cut(range, snapshot) => self.on_cut(now, range, snapshot),
+        }
+    }
+
+    /// Queues effects of the engine, and applies them to the table.
+    fn follow(&mut self, now: MonotonicTime, effects: Vec<OwnershipEffect>) {
+        let mut is_booting = false;
+        for effect in effects {
+            match &effect {
+                OwnershipEffect::Restore => is_booting = true,
+                OwnershipEffect::Send { message, .. } => self.request_offsets(message, ReplicaState::CatchingUp),
+                OwnershipEffect::StandBy { range }
+                | OwnershipEffect::LeaveStandby { range }
+                | OwnershipEffect::Promote { range, .. }
+                | OwnershipEffect::StopEffects { range }
+                | OwnershipEffect::ResumeEffects { range }
+                | OwnershipEffect::Demote { range, .. }
+                | OwnershipEffect::Moved { range, .. }
+                | OwnershipEffect::Forget { range } => self.update_role(now, *range),
+                _ => {}
+            }
+            self.effects.push_back(ControllerEffect::Ownership(effect));
+        }
+        // A controller has one incarnation, so there is no earlier state to drop.
+        if is_booting {
+            self.drive(now, OwnershipEngine::on_restored);
+        }
+    }
+
+    fn update_role(&mut self, now: MonotonicTime, range: RangeId) {
+        let acting = self.engine.ownership(range).filter(|it| it.may_act()).and_then(RangeOwnership::manifest);
+        let role = match (self.engine.role(range), acting) {
+            (RangeRole::Owner, Some(manifest)) => ReplicaRole::Owner(manifest.epoch),
+            (RangeRole::Owner, None) => ReplicaRole::Releasing,
+            (RangeRole::Standby, _) => ReplicaRole::Standby,
+            (RangeRole::None, _) => ReplicaRole::None,
+        };
+        self.table.set_role(range, role);
+        self.update_handover(now, range);
+    }
+}

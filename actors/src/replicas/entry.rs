@@ -1,0 +1,96 @@
+//! The entry of one range in the replica table.
+
+use featuregrid_protocol::ids::Epoch;
+use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::range::RangeId;
+
+use super::{ReplicaState, RestoreId};
+
+/// What the ownership protocol requires of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplicaRole {
+    None,
+    /// The range is being transferred to this node, or has just left it.
+    Standby,
+    Owner(Epoch),
+    /// Still the owner, but effects are stopped for a transfer.
+    Releasing,
+}
+
+/// What placement requires of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplicaDemand {
+    Hold,
+    /// The range is placed elsewhere, but an existing replica is still useful.
+    Retain,
+    /// All nodes on which the range is placed serve it.
+    Release,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ReplicaStage {
+    Absent,
+    Restoring(RestoreId),
+    CatchingUp(RestoreId),
+    Serving,
+    Draining,
+    /// Must be restored again, once the log readers have stopped feeding it.
+    Detaching,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct ReplicaEntry {
+    pub(super) range: RangeId,
+    pub(super) stage: ReplicaStage,
+    pub(super) role: ReplicaRole,
+    pub(super) demand: ReplicaDemand,
+    pub(super) has_shard: bool,
+    /// See [`ReplicaView::recovering`](super::ReplicaView::recovering).
+    pub(super) is_recovering: bool,
+}
+
+impl ReplicaEntry {
+    pub(super) fn new(range: RangeId) -> Self {
+        Self {
+            range,
+            stage: ReplicaStage::Absent,
+            role: ReplicaRole::None,
+            demand: ReplicaDemand::Retain,
+            has_shard: true,
+            is_recovering: false,
+        }
+    }
+
+    pub(super) fn state(&self) -> ReplicaState {
+        match self.stage {
+            ReplicaStage::Absent if !self.is_recovering => ReplicaState::Absent,
+            ReplicaStage::Absent | ReplicaStage::Restoring(_) | ReplicaStage::Detaching => ReplicaState::Restoring,
+            ReplicaStage::CatchingUp(_) => ReplicaState::CatchingUp,
+            ReplicaStage::Serving => ReplicaState::Serving,
+            ReplicaStage::Draining => ReplicaState::Draining,
+        }
+    }
+
+    pub(super) fn is_fed(&self) -> bool {
+        matches!(self.stage, ReplicaStage::CatchingUp(_) | ReplicaStage::Serving)
+    }
+
+    pub(super) fn is_owned(&self) -> bool {
+        matches!(self.role, ReplicaRole::Owner(_) | ReplicaRole::Releasing)
+    }
+
+    pub(super) fn may_restore(&self) -> bool {
+        self.stage == ReplicaStage::Absent && self.has_shard
+    }
+
+    pub(super) fn may_drain(&self) -> bool {
+        let is_free = self.role == ReplicaRole::None || enabled(Mutation::OwnedRangeDrains);
+        is_free && self.stage == ReplicaStage::Serving && self.demand == ReplicaDemand::Release
+    }
+
+    /// The epoch in which effects are on.
+    pub(super) fn effects(&self) -> Option<Epoch> {
+        let ReplicaRole::Owner(epoch) = self.role else { return None };
+        (self.stage == ReplicaStage::Serving || enabled(Mutation::EffectsBeforeRestore)).then_some(epoch)
+    }
+}

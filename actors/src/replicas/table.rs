@@ -1,0 +1,225 @@
+//! The state machine of all replicas of a node (PROTOCOLS F).
+//!
+//! Inputs only record facts; [`ReplicaTable::advance`] starts what follows from them. A restore is never cancelled, and
+//! a range gets no other until it has ended, so that only one task at a time changes a range.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use featuregrid_protocol::limits::{PLACEMENT_SETTLED_AFTER, RESTORE_RETRY_AFTER};
+use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::position::RangePositions;
+use featuregrid_protocol::range::{RangeId, RangeSet};
+
+use super::entry::{ReplicaEntry, ReplicaStage};
+use super::{EffectRights, ReplicaCommand, ReplicaDemand, ReplicaRole, ReplicaView, RestoreCause, RestoreId};
+use crate::ports::MonotonicTime;
+
+#[derive(Clone, Copy, Debug)]
+struct RunningRestore {
+    cause: RestoreCause,
+    /// One of its shards was lost, so its result does not count.
+    is_void: bool,
+}
+
+#[derive(Clone, Debug)]
+pub struct ReplicaTable {
+    entries: Vec<ReplicaEntry>,
+    /// At most one per cause, which bounds the memory of restores.
+    restores: BTreeMap<RestoreId, RunningRestore>,
+    last_restore: RestoreId,
+    has_started: bool,
+    settled_at: MonotonicTime,
+    retry_at: MonotonicTime,
+    commands: VecDeque<ReplicaCommand>,
+    has_changed: bool,
+}
+
+impl ReplicaTable {
+    /// A table of all ranges, which begins by restoring the `initial` ones.
+    #[must_use]
+    pub fn new(ranges: &[RangeId], initial: &RangeSet) -> Self {
+        let entry =
+            |range: &RangeId| ReplicaEntry { is_recovering: initial.contains(*range), ..ReplicaEntry::new(*range) };
+        Self {
+            entries: ranges.iter().map(entry).collect(),
+            restores: BTreeMap::new(),
+            last_restore: RestoreId::default(),
+            has_started: false,
+            settled_at: MonotonicTime::MIN,
+            retry_at: MonotonicTime::MIN,
+            commands: VecDeque::new(),
+            has_changed: true,
+        }
+    }
+
+    #[must_use]
+    pub fn view(&self, leased_until: MonotonicTime) -> ReplicaView {
+        ReplicaView {
+            states: self.entries.iter().map(|entry| (entry.range, entry.state())).collect(),
+            owned: self.ranges_where(ReplicaEntry::is_owned),
+            recovering: self.ranges_where(|entry| entry.is_recovering),
+            has_started: self.has_started,
+            rights: EffectRights {
+                until: leased_until,
+                epochs: self.entries.iter().map(ReplicaEntry::effects).collect(),
+            },
+        }
+    }
+
+    /// Whether the view may have changed since the last call.
+    pub fn take_change(&mut self) -> bool {
+        std::mem::take(&mut self.has_changed)
+    }
+
+    pub fn next_command(&mut self) -> Option<ReplicaCommand> {
+        self.commands.pop_front()
+    }
+
+    pub fn set_role(&mut self, range: RangeId, role: ReplicaRole) {
+        self.change(
+            |entry| entry.range == range,
+            |entry| {
+                entry.role = role;
+                // Some log readers may have stopped feeding it.
+                if role != ReplicaRole::None && entry.stage == ReplicaStage::Draining {
+                    entry.stage = ReplicaStage::Detaching;
+                }
+            },
+        );
+    }
+
+    pub fn set_demands(&mut self, now: MonotonicTime, demand: impl Fn(RangeId) -> ReplicaDemand) {
+        for entry in &mut self.entries {
+            let before = std::mem::replace(&mut entry.demand, demand(entry.range));
+            if (before == ReplicaDemand::Hold) != (entry.demand == ReplicaDemand::Hold) {
+                self.settled_at = now + PLACEMENT_SETTLED_AFTER;
+            }
+        }
+    }
+
+    pub fn on_restored(&mut self, now: MonotonicTime, id: RestoreId, positions: RangePositions) {
+        let Some(restore) = self.restores.remove(&id) else { return };
+        let is_part = |entry: &ReplicaEntry| entry.stage == ReplicaStage::Restoring(id);
+        if !restore.is_void && self.ranges_where(is_part).iter().eq(positions.keys().copied()) {
+            self.change(is_part, |entry| entry.stage = ReplicaStage::CatchingUp(id));
+            self.has_started = true;
+            return self.commands.push_back(ReplicaCommand::Attach { id, positions });
+        }
+        if !restore.is_void {
+            self.retry_at = now + RESTORE_RETRY_AFTER;
+        }
+        self.drop_where(is_part);
+    }
+
+    pub fn on_caught_up(&mut self, id: RestoreId, ranges: &RangeSet) {
+        self.change(
+            |entry| entry.stage == ReplicaStage::CatchingUp(id) && ranges.contains(entry.range),
+            |entry| {
+                entry.stage = ReplicaStage::Serving;
+                entry.is_recovering = false;
+            },
+        );
+    }
+
+    pub fn on_detached(&mut self, ranges: &RangeSet) {
+        self.drop_where(|entry| {
+            matches!(entry.stage, ReplicaStage::Draining | ReplicaStage::Detaching) && ranges.contains(entry.range)
+        });
+    }
+
+    pub fn on_shard_lost(&mut self, ranges: &RangeSet) {
+        let mut attached = RangeSet::default();
+        for entry in self.entries.iter_mut().filter(|entry| ranges.contains(entry.range)) {
+            entry.has_shard = false;
+            match entry.stage {
+                ReplicaStage::Absent | ReplicaStage::Detaching => {}
+                ReplicaStage::Serving if enabled(Mutation::LostShardServes) => {}
+                ReplicaStage::Restoring(id) => {
+                    self.restores.entry(id).and_modify(|restore| restore.is_void = true);
+                }
+                ReplicaStage::CatchingUp(_) | ReplicaStage::Serving => {
+                    entry.stage = ReplicaStage::Detaching;
+                    entry.is_recovering = true;
+                    attached.insert(entry.range);
+                }
+                ReplicaStage::Draining => entry.stage = ReplicaStage::Detaching,
+            }
+        }
+        self.has_changed = true;
+        self.detach(attached);
+    }
+
+    pub fn on_shard_back(&mut self, ranges: &RangeSet) {
+        self.change(|entry| ranges.contains(entry.range), |entry| entry.has_shard = true);
+        // A restore may have failed on this shard before its loss was reported.
+        self.retry_at = MonotonicTime::MIN;
+    }
+
+    /// Starts the restores and drains that are due.
+    pub fn advance(&mut self, now: MonotonicTime) {
+        let is_settled = now >= self.settled_at;
+        // The first replicas are restored together, so that the log is read once for all of them.
+        if now >= self.retry_at && (self.has_started || self.entries.iter().all(|entry| entry.has_shard)) {
+            self.restore(RestoreCause::Recovery, |entry| entry.is_recovering);
+        }
+        if now >= self.retry_at && self.has_started {
+            self.restore(RestoreCause::Assignment, |entry| !entry.is_recovering && entry.role != ReplicaRole::None);
+            self.restore(RestoreCause::Assignment, |entry| {
+                !entry.is_recovering && is_settled && entry.demand == ReplicaDemand::Hold
+            });
+        }
+        // At least one range stays: log readers derive their position from the ranges that they feed.
+        if is_settled && self.entries.iter().any(|entry| entry.is_fed() && !entry.may_drain()) {
+            let ranges = self.change(ReplicaEntry::may_drain, |entry| entry.stage = ReplicaStage::Draining);
+            self.detach(ranges);
+        }
+    }
+
+    fn restore(&mut self, cause: RestoreCause, is_wanted: impl Fn(&ReplicaEntry) -> bool) {
+        if self.restores.values().any(|restore| restore.cause == cause) {
+            return;
+        }
+        let id = RestoreId(self.last_restore.0 + 1);
+        let ranges = self
+            .change(|entry| entry.may_restore() && is_wanted(entry), |entry| entry.stage = ReplicaStage::Restoring(id));
+        if !ranges.is_empty() {
+            self.last_restore = id;
+            self.restores.insert(id, RunningRestore { cause, is_void: false });
+            self.commands.push_back(ReplicaCommand::Restore { id, ranges, cause });
+        }
+    }
+
+    fn detach(&mut self, ranges: RangeSet) {
+        if enabled(Mutation::DropBeforeDetach) {
+            self.on_detached(&ranges);
+        }
+        if !ranges.is_empty() {
+            self.commands.push_back(ReplicaCommand::Detach(ranges));
+        }
+    }
+
+    fn drop_where(&mut self, predicate: impl Fn(&ReplicaEntry) -> bool) {
+        let ranges = self.change(predicate, |entry| entry.stage = ReplicaStage::Absent);
+        if !ranges.is_empty() {
+            self.commands.push_back(ReplicaCommand::Drop(ranges));
+        }
+    }
+
+    /// Changes the matching entries and returns their ranges.
+    fn change(&mut self, predicate: impl Fn(&ReplicaEntry) -> bool, change: impl Fn(&mut ReplicaEntry)) -> RangeSet {
+        let mut ranges = RangeSet::default();
+        for entry in self.entries.iter_mut().filter(|entry| predicate(entry)) {
+            change(entry);
+            ranges.insert(entry.range);
+            self.has_changed = true;
+        }
+        ranges
+    }
+
+    fn ranges_where(&self, predicate: impl Fn(&ReplicaEntry) -> bool) -> RangeSet {
+        self.entries.iter().filter(|entry| predicate(entry)).map(|entry| entry.range).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests;

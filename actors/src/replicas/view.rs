@@ -1,0 +1,108 @@
+//! An immutable copy of the replica table, for any thread.
+
+use featuregrid_protocol::ids::Epoch;
+use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::range::{RangeId, RangeSet};
+
+use crate::ports::MonotonicTime;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ReplicaState {
+    Absent,
+    /// Needed here; its state is being loaded, or is about to be.
+    Restoring,
+    /// Fed by the log readers, but possibly behind what was served before.
+    CatchingUp,
+    /// Answers reads, and is advertised to other nodes.
+    Serving,
+    /// No longer advertised; answers reads until the log readers have stopped feeding it.
+    Draining,
+}
+
+/// The right to have effects outside the node. Check it immediately before each effect, with a clock that counts
+/// suspended time: an outdated copy then allows nothing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EffectRights {
+    pub(super) until: MonotonicTime,
+    /// By index of the range.
+    pub(super) epochs: Vec<Option<Epoch>>,
+}
+
+impl Default for EffectRights {
+    fn default() -> Self {
+        Self { until: MonotonicTime::MIN, epochs: Vec::new() }
+    }
+}
+
+impl EffectRights {
+    #[must_use]
+    pub fn is_leased(&self, now: MonotonicTime) -> bool {
+        now < self.until
+    }
+
+    /// The epoch in which the range may have effects: it is owned, serving, and not being handed over.
+    #[must_use]
+    pub fn epoch(&self, range: RangeId, now: MonotonicTime) -> Option<Epoch> {
+        self.epochs.get(range.index()).copied().flatten().filter(|_| self.is_leased(now))
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ReplicaView {
+    /// By index of the range.
+    pub(super) states: Vec<(RangeId, ReplicaState)>,
+    pub owned: RangeSet,
+    /// Ranges that have not served since the start of the node or the loss of their shard.
+    pub recovering: RangeSet,
+    /// Whether the first replicas were restored. The log readers begin only then, at the lowest of their positions.
+    pub has_started: bool,
+    pub rights: EffectRights,
+}
+
+impl ReplicaView {
+    #[must_use]
+    pub fn state(&self, range: RangeId) -> ReplicaState {
+        self.states.get(range.index()).map_or(ReplicaState::Absent, |(_, state)| *state)
+    }
+
+    /// All ranges of the cluster.
+    pub fn states(&self) -> impl ExactSizeIterator<Item = (RangeId, ReplicaState)> {
+        self.states.iter().copied()
+    }
+
+    #[must_use]
+    pub fn serves_reads(&self, range: RangeId) -> bool {
+        let least =
+            if enabled(Mutation::ReadWhileCatchingUp) { ReplicaState::CatchingUp } else { ReplicaState::Serving };
+        self.state(range) >= least
+    }
+
+    #[must_use]
+    pub fn ranges_where(&self, predicate: impl Fn(ReplicaState) -> bool) -> RangeSet {
+        self.states().filter(|(_, state)| predicate(*state)).map(|(range, _)| range).collect()
+    }
+
+    /// The ranges that heartbeats advertise.
+    #[must_use]
+    pub fn serving(&self) -> RangeSet {
+        self.ranges_where(|state| state == ReplicaState::Serving)
+    }
+
+    /// The ranges that log readers must feed.
+    #[must_use]
+    pub fn fed(&self) -> RangeSet {
+        self.ranges_where(|state| matches!(state, ReplicaState::CatchingUp | ReplicaState::Serving))
+    }
+
+    /// The ranges to snapshot. After a takeover, a range can be owned before it is restored.
+    #[must_use]
+    pub fn restored_owned(&self) -> RangeSet {
+        self.owned.iter().filter(|range| self.state(*range) >= ReplicaState::CatchingUp).collect()
+    }
+
+    /// Whether the shards hold all ranges that they held at the start, or before one of them was lost.
+    #[must_use]
+    pub fn is_restored(&self) -> bool {
+        self.has_started && self.recovering.iter().all(|range| self.state(range) >= ReplicaState::CatchingUp)
+    }
+}

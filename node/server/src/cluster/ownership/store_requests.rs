@@ -1,0 +1,75 @@
+//! Runs the store requests of the ownership engine on the runtime. Each reply arrives as an input.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::SyncSender;
+use std::time::Duration;
+
+use featuregrid_actors::ports::{ObjectKey, StoreReply, StoreRequest};
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+
+use super::{PublishedState, TaskInput};
+use crate::object_store::object::ObjectStore;
+
+/// Concurrent requests for small objects: enough to claim all ranges of a large node within a second without
+/// overloading the store.
+const SMALL_MAX: usize = 64;
+/// Concurrent part transfers: enough to fill the network with bounded memory. A separate limit, so that parts never
+/// delay the lease.
+const LARGE_MAX: usize = 8;
+
+pub(super) struct StoreRequests {
+    store: Arc<dyn ObjectStore>,
+    runtime: Handle,
+    small: Semaphore,
+    large: Semaphore,
+    inputs: SyncSender<TaskInput>,
+    published: PublishedState,
+}
+
+impl StoreRequests {
+    /// Must be called within a tokio runtime.
+    pub(super) fn new(store: Arc<dyn ObjectStore>, inputs: SyncSender<TaskInput>, published: PublishedState) -> Self {
+        Self {
+            store,
+            runtime: Handle::current(),
+            small: Semaphore::new(SMALL_MAX),
+            large: Semaphore::new(LARGE_MAX),
+            inputs,
+            published,
+        }
+    }
+
+    pub(super) fn spawn(self: &Arc<Self>, request: StoreRequest) {
+        let requests = Arc::clone(self);
+        self.runtime.spawn(async move {
+            let deadline = Duration::from_micros(request.deadline().0.unsigned_abs());
+            let nothing = request.unanswered();
+            let reply = tokio::time::timeout(deadline, requests.perform(request)).await.unwrap_or(nothing);
+            // Fails only if the task has stopped.
+            let _ = requests.inputs.send(TaskInput::Reply(reply));
+        });
+    }
+
+    async fn perform(&self, request: StoreRequest) -> StoreReply {
+        let is_large = matches!(
+            &request,
+            StoreRequest::Get { key: ObjectKey::Part(..), .. } | StoreRequest::Put { key: ObjectKey::Part(..), .. }
+        );
+        // The semaphores are never closed.
+        let _permit = if is_large { &self.large } else { &self.small }.acquire().await;
+        #[cfg(feature = "plants")]
+        crate::object_store::crashing::before_rights_check(&request);
+        // The request may have waited for its permit, or the process may have been frozen since the engine's check.
+        if let StoreRequest::Put { key: key @ (ObjectKey::Part(..) | ObjectKey::Manifest(_)), .. }
+        | StoreRequest::Delete { key, .. } = &request
+            && !self.published.replicas.is_leased()
+        {
+            let refused_effects = self.published.counters.refused_effects.fetch_add(1, Ordering::Relaxed) + 1;
+            tracing::warn!(%key, refused_effects, "a write was not sent, because the lease is no longer valid");
+            return request.unanswered();
+        }
+        self.store.perform(request).await
+    }
+}

@@ -1,0 +1,41 @@
+//! The current view of the replica table. Only the ownership task replaces it.
+
+use std::sync::Arc;
+
+use featuregrid_actors::replicas::ReplicaView;
+use tokio::sync::watch;
+
+use crate::clock;
+
+#[derive(Clone, Debug, Default)]
+pub struct PublishedReplicas(watch::Sender<Arc<ReplicaView>>);
+
+impl PublishedReplicas {
+    #[must_use]
+    pub fn view(&self) -> Arc<ReplicaView> {
+        Arc::clone(&self.0.borrow())
+    }
+
+    /// Whether the lease is valid at this moment, even if the process has just been resumed.
+    #[must_use]
+    pub fn is_leased(&self) -> bool {
+        self.0.borrow().rights.is_leased(clock::monotonic())
+    }
+
+    /// The current view counts as a change.
+    #[must_use]
+    pub fn subscribe(&self) -> watch::Receiver<Arc<ReplicaView>> {
+        let mut views = self.0.subscribe();
+        views.mark_changed();
+        views
+    }
+
+    pub async fn wait_until(&self, condition: impl Fn(&ReplicaView) -> bool) -> Arc<ReplicaView> {
+        // `self` holds the sender, so the channel stays open.
+        self.0.subscribe().wait_for(|view| condition(view)).await.map(|view| Arc::clone(&view)).unwrap_or_default()
+    }
+
+    pub(crate) fn publish(&self, view: Arc<ReplicaView>) {
+        self.0.send_replace(view);
+    }
+}

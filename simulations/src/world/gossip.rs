@@ -1,0 +1,96 @@
+//! A substitute for gossip: missing heartbeats cause suspicion. Errors here cost only time (law 5).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use featuregrid_actors::ownership::placement::{
+    AnnouncedClaims, MemberIntent, MemberLiveness, PlacementCandidate, PlacementMember,
+};
+use featuregrid_actors::ports::MonotonicTime;
+use featuregrid_actors::replicas::{RangeController, ReplicaState, ReplicaView};
+use featuregrid_protocol::ids::{Epoch, Incarnation, NodeId, PartitionId};
+use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::time::Span;
+
+use super::message::SimMessage;
+use super::ports::SimNodeContext;
+
+const HEARTBEAT_EVERY: Span = Span::millis(200);
+/// Time from suspect to down.
+const DOWN_AFTER_SUSPECT: Span = Span::millis(800);
+/// A node without heartbeats for this long is no longer a member.
+const MEMBER_EXPIRY: Span = Span::seconds(10);
+
+/// A node's view of its peers.
+#[derive(Clone, Debug, Default)]
+pub(super) struct SimGossip {
+    /// The last heartbeat of the newest incarnation of each node.
+    heard: BTreeMap<NodeId, (Incarnation, MonotonicTime, Arc<ReplicaView>)>,
+    pub(super) claims: AnnouncedClaims,
+    /// All members, including this node, as of its last own heartbeat; empty until it has had time to hear others.
+    pub(super) members: Vec<PlacementMember>,
+}
+
+impl SimGossip {
+    pub(super) fn on_heartbeat(
+        &mut self,
+        now: MonotonicTime,
+        from: Incarnation,
+        owned: Vec<(RangeId, Epoch)>,
+        view: Arc<ReplicaView>,
+    ) {
+        if self.heard.get(&from.node).is_none_or(|(known, ..)| from >= *known) {
+            self.heard.insert(from.node, (from, now, view));
+        }
+        self.claims.update(from, owned);
+    }
+
+    /// Sends heartbeats and detects failures, when that is due.
+    pub(super) fn on_tick(&mut self, context: &mut SimNodeContext<'_>, me: Incarnation, controller: &RangeController) {
+        if self.heard.get(&me.node).is_some_and(|(_, at, _)| context.mono - *at < HEARTBEAT_EVERY) {
+            return;
+        }
+        let view = controller.view();
+        let with_epoch = |range| Some((range, controller.engine.manifest(range)?.epoch));
+        let owned: Vec<_> = view.owned.iter().filter_map(with_epoch).collect();
+        let nodes = context.cluster.nodes + context.cluster.spare_nodes;
+        for node in (0..nodes).map(NodeId).filter(|node| *node != me.node) {
+            context.send(node, SimMessage::Heartbeat { from: me, owned: owned.clone(), view: Arc::clone(view) });
+        }
+        let is_discovering = !self.heard.contains_key(&me.node);
+        self.on_heartbeat(context.mono, me, owned, Arc::clone(view));
+        if is_discovering {
+            return;
+        }
+        let suspect = Span::millis(i64::from(context.cluster.suspect_ms));
+        let member = |&(incarnation, at, _): &(Incarnation, MonotonicTime, _)| {
+            let liveness = match context.mono - at {
+                silence if silence < suspect => MemberLiveness::Alive,
+                silence if silence < Span(suspect.0 + DOWN_AFTER_SUSPECT.0) => MemberLiveness::Suspect,
+                silence if silence < MEMBER_EXPIRY => MemberLiveness::Down,
+                _ => return None,
+            };
+            let weight = context.cluster.weights.get(incarnation.node.0 as usize).copied().unwrap_or(1);
+            Some(PlacementMember { incarnation, liveness, zone: Arc::default(), weight, intent: MemberIntent::Stay })
+        };
+        self.members = self.heard.values().filter_map(member).collect();
+    }
+
+    pub(super) fn living(&self) -> impl Iterator<Item = &PlacementMember> {
+        self.members.iter().filter(|member| member.liveness == MemberLiveness::Alive)
+    }
+
+    /// The nodes other than `me` that advertise a range.
+    pub(super) fn holders(&self, me: NodeId, range: RangeId) -> Vec<NodeId> {
+        let serves = |node: &NodeId| *node != me && self.heard[node].2.state(range) == ReplicaState::Serving;
+        self.living().map(PlacementMember::node).filter(serves).collect()
+    }
+
+    /// The nodes that may read a partition for others: the one that the scenario names, or else all living ones.
+    pub(super) fn readers(&self, context: &SimNodeContext<'_>, partition: PartitionId) -> Vec<PlacementCandidate> {
+        match self.living().find(|member| context.overrides.readers.get(&partition) == Some(&member.node())) {
+            Some(requested) => vec![requested.candidate(false)],
+            None => self.living().map(|member| member.candidate(false)).collect(),
+        }
+    }
+}

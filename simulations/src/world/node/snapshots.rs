@@ -1,0 +1,63 @@
+//! Takes the snapshots that the scheduler requests, in slices of random size.
+
+use featuregrid_actors::ownership::engine::IdleAdvanceError;
+use featuregrid_actors::ownership::{CommitError, EncodedSnapshot};
+use featuregrid_actors::shard::{ScanProgress, Shard};
+use featuregrid_actors::snapshot::compaction::next_delta_start;
+use featuregrid_protocol::manifest::Manifest;
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::range::RangeId;
+
+use super::{SimNode, SimNodeContext};
+
+impl SimNode {
+    pub(super) fn take_snapshots(&mut self, context: &mut SimNodeContext<'_>) {
+        let Self { shard: Some(shard), controller, scheduler, scans, random, .. } = self else { return };
+        let now = context.mono;
+        while let Some(range) = scheduler.begin(now, 0) {
+            match controller.engine.manifest(range) {
+                Some(manifest) if is_idle(shard, manifest) => scheduler.finish_idle(now, range),
+                Some(it) if shard.begin_scan(range, next_delta_start(it).as_ref()).is_some() => scans.push(range),
+                _ => scheduler.finish(now, range, false),
+            }
+        }
+        for range in std::mem::take(scans) {
+            if shard.scan(range, random.between(1, 1_600) as usize) == Some(ScanProgress::More) {
+                scans.push(range);
+                continue;
+            }
+            let commit = |snapshot| controller.try_drive(now, |engine, now| engine.commit(now, range, snapshot));
+            let result = encode(shard, range).map(commit);
+            match result {
+                Some(Ok(())) => context.mark("commits"),
+                Some(Err(CommitError::Behind { .. })) => context.mark("commits_behind"),
+                _ => {}
+            }
+            scheduler.finish(now, range, result == Some(Ok(())));
+        }
+        if scheduler.begin_record(now) {
+            let owned = controller.view().owned.iter().filter_map(|range| controller.engine.manifest(range));
+            let idle = owned.filter(|manifest| is_idle(shard, manifest)).map(|manifest| manifest.range);
+            let idle: Vec<_> = idle.filter_map(|range| Some((range, shard.positions(range)?.clone()))).collect();
+            if controller.engine.advance_idle(now, &idle) == Err(IdleAdvanceError::Undecided) {
+                context.mark("records_undecided");
+            }
+            scheduler.finish_record(now, Some(&[]));
+        }
+    }
+
+    pub(super) fn final_snapshot(&mut self, range: RangeId, since: Option<&OffsetVector>) -> Option<EncodedSnapshot> {
+        let shard = self.shard.as_mut()?;
+        shard.begin_scan(range, since)?;
+        while shard.scan(range, usize::MAX) == Some(ScanProgress::More) {}
+        encode(shard, range)
+    }
+}
+
+fn is_idle(shard: &Shard, manifest: &Manifest) -> bool {
+    shard.has_changed_since(manifest.range, &manifest.parts_offsets()) == Some(false)
+}
+
+fn encode(shard: &mut Shard, range: RangeId) -> Option<EncodedSnapshot> {
+    EncodedSnapshot::of(&shard.take_scan(range)?.into_snapshot()).ok()
+}

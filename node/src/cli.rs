@@ -250,7 +250,12 @@ fn run(command: CliCommand) -> anyhow::Result<ExitCode> {
 }
 
 fn block_on(command: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::Result<ExitCode> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start threads")?;
+    // A shard that replays the log runs for milliseconds at a time. By default, sockets would wait for 61 such turns.
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .event_interval(4)
+        .enable_all()
+        .build()
+        .context("cannot start threads")?;
     let done = runtime.block_on(command);
     // A thread that hangs in a client library must not keep the process alive.
     runtime.shutdown_timeout(Duration::from_secs(2));

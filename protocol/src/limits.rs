@@ -124,8 +124,8 @@ pub const PLACEMENT_SETTLED_AFTER: Span = Span::seconds(1);
 pub const RESTORE_RETRY_AFTER: Span = Span::seconds(5);
 /// Delay after the final snapshot of a transfer failed, usually because another scan of the range was running.
 pub const CUT_RETRY_AFTER: Span = Span::millis(5);
-/// While a final snapshot is being written, the next transfer waits this long before it stops effects. Snapshots that
-/// began together would wait for one another, and all their ranges with them.
+/// A transfer begins its final snapshot when the previous one has ended, or began its own this long ago. Transfers that
+/// ran together would wait for one another while their ranges have no owner.
 pub const CUT_SPACING: Span = Span::millis(40);
 /// Resend interval of the source of a transfer.
 pub const MOVE_RESEND_EVERY: Span = Span::millis(200);
@@ -134,7 +134,7 @@ pub const MOVE_CATCH_UP_MAX: Span = Span::seconds(600);
 /// Lag (offsets, summed over partitions) at which a transfer target counts as caught up. It applies the rest while the
 /// cut is committed.
 pub const MOVE_LAG_MAX: u64 = 1000;
-/// An owner that stopped writing for a transfer resumes if it has no cut to commit after this long.
+/// A transfer is cancelled if its final snapshot is not uploaded after this long.
 pub const MOVE_CUT_MAX: Span = Span::seconds(5);
 /// After a release, the previous owner reclaims the range if the target does not respond for this long.
 pub const MOVE_RECLAIM_AFTER: Span = Span::seconds(5);

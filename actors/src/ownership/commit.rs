@@ -155,6 +155,12 @@ impl ManifestCommit {
         self.releases
     }
 
+    /// Whether only the manifest remains to be written.
+    #[must_use]
+    pub fn is_uploaded(&self) -> bool {
+        self.part.is_none()
+    }
+
     /// Whether the manifest write was sent; from then on the commit cannot be cancelled.
     #[must_use]
     pub fn was_sent(&self) -> bool {

@@ -54,10 +54,12 @@ pub enum OwnershipEffect {
     /// This node now owns the range. State behind the manifest's positions must catch up or be restored before a
     /// commit. Effects are allowed while `OwnershipEngine::may_have_effects` is true.
     Promote { range: RangeId, manifest: Arc<Manifest> },
-    /// Stop the effects of this range and pass its final snapshot to `OwnershipEngine::commit_and_release`.
+    /// Pass a final snapshot of this range to `OwnershipEngine::commit_and_release`. Its effects continue meanwhile.
+    Cut { range: RangeId },
+    /// The transfer was cancelled before the release.
+    CancelCut { range: RangeId },
+    /// The final snapshot is uploaded, and the release follows: stop the effects of this range.
     StopEffects { range: RangeId },
-    /// The transfer was cancelled before the release; resume the effects of this range.
-    ResumeEffects { range: RangeId },
     /// State up to `v` is durable.
     Committed { range: RangeId, epoch: Epoch, v: OffsetVector },
     /// The node record was stored in the lease: these ranges are durable up to their positions in

@@ -362,7 +362,7 @@ impl OwnershipEngine {
         self.commit_by(now, range, |ownership, context, out| ownership.commit(context, snapshot, out))
     }
 
-    /// Responds to [`OwnershipEffect::StopEffects`] with the final snapshot, from which the transfer target continues.
+    /// Responds to [`OwnershipEffect::Cut`] with the final snapshot, from which the transfer target continues.
     pub fn commit_and_release(
         &mut self,
         now: MonotonicTime,

@@ -45,7 +45,7 @@ pub struct OwnershipContext<'a> {
     pub v0: &'a OffsetVector,
     /// The index in force.
     pub index: ControlIndex,
-    /// Whether an outgoing transfer may stop effects now.
+    /// Whether an outgoing transfer may begin its final snapshot now.
     pub may_cut: bool,
 }
 
@@ -133,6 +133,11 @@ impl RangeOwnership {
     /// Whether the range's state allows effects. The lease must be checked separately.
     #[must_use]
     pub fn may_act(&self) -> bool {
+        self.known.is_some() && self.outgoing_transfer().is_none_or(|it| it.phase() != TransferPhase::Releasing)
+    }
+
+    /// Whether a write other than the release may begin.
+    fn may_commit(&self) -> bool {
         self.known.is_some() && self.outgoing_transfer().is_none_or(|source| source.phase() == TransferPhase::Preparing)
     }
 
@@ -207,7 +212,7 @@ impl RangeOwnership {
         snapshot: EncodedSnapshot,
         out: &mut Vec<OwnershipEffect>,
     ) -> Result<(), CommitError> {
-        if !self.may_act() {
+        if !self.may_commit() {
             return Err(CommitError::NotOwner(self.range));
         }
         self.begin(context, ManifestChange::State(snapshot), out)
@@ -217,7 +222,7 @@ impl RangeOwnership {
     /// later would store lower positions and invalidate the record's entry (trace C4).
     #[must_use]
     pub fn may_advance_idle(&self) -> bool {
-        self.may_act() && (self.pending_write.is_none() || enabled(Mutation::C4RecordOvertakes))
+        self.may_commit() && (self.pending_write.is_none() || enabled(Mutation::C4RecordOvertakes))
     }
 
     /// Advances the range through the node record. No later manifest write has lower positions.
@@ -234,10 +239,10 @@ impl RangeOwnership {
         self.manifest().filter(|_| self.recorded)
     }
 
-    /// Commits the final snapshot that [`OwnershipEffect::StopEffects`] requested and releases the range.
+    /// Commits the final snapshot that [`OwnershipEffect::Cut`] requested and releases the range.
     ///
     /// # Errors
-    /// After an error effects stay stopped, and the call may be retried until the phase's deadline.
+    /// After an error the call may be retried until the phase's deadline.
     pub fn commit_and_release(
         &mut self,
         context: OwnershipContext,
@@ -322,7 +327,7 @@ impl RangeOwnership {
         self.complete_write(context, out);
         self.advance_transfer(context, out);
         let index_is_old = self.known.as_ref().is_some_and(|known| known.manifest.index < context.index);
-        if index_is_old && self.pending_write.is_none() && self.may_act() && context.leased {
+        if index_is_old && self.pending_write.is_none() && self.may_commit() && context.leased {
             // This fails only if the manifest is too large, which the next snapshot commit reports.
             let _ = self.begin(context, ManifestChange::Index(context.index), out);
         }
@@ -479,8 +484,8 @@ impl RangeOwnership {
     fn advance_transfer(&mut self, context: OwnershipContext, out: &mut Vec<OwnershipEffect>) {
         let now = context.now;
         let range = self.range;
-        // A write that was sent may still land, so its outcome must be awaited (trace C1).
-        let undecided = matches!(&self.pending_write, Some(PendingManifestWrite::Commit(commit)) if commit.was_sent());
+        let is_uploaded =
+            matches!(&self.pending_write, Some(PendingManifestWrite::Commit(commit)) if commit.is_uploaded());
         match &mut self.active_transfer {
             Some(ActiveTransfer::Outgoing(source)) => {
                 source.resend_if_due(now, out);
@@ -494,13 +499,17 @@ impl RangeOwnership {
                             && self.applied.as_ref().is_some_and(|v| source.is_caught_up(v)) =>
                     {
                         source.enter(now, TransferPhase::Cutting);
-                        out.push(OwnershipEffect::StopEffects { range });
+                        out.push(OwnershipEffect::Cut { range });
                     }
                     TransferPhase::Preparing if overdue => {
                         source.cancel(out);
                         self.active_transfer = None;
                     }
-                    TransferPhase::Cutting if overdue && !undecided => self.resume(out),
+                    TransferPhase::Cutting if is_uploaded && context.leased => {
+                        source.enter(now, TransferPhase::Releasing);
+                        out.push(OwnershipEffect::StopEffects { range });
+                    }
+                    TransferPhase::Cutting if overdue => self.resume(out),
                     TransferPhase::Released if overdue => {
                         let released = source.epoch();
                         source.enter(now, TransferPhase::Reclaiming);
@@ -531,7 +540,7 @@ impl RangeOwnership {
             source.cancel(out);
         }
         self.pending_write = None;
-        out.push(OwnershipEffect::ResumeEffects { range: self.range });
+        out.push(OwnershipEffect::CancelCut { range: self.range });
     }
 
     fn leave_standby(&mut self, out: &mut Vec<OwnershipEffect>) {

@@ -185,8 +185,9 @@ impl RangeController {
                 OwnershipEffect::StandBy { range }
                 | OwnershipEffect::LeaveStandby { range }
                 | OwnershipEffect::Promote { range, .. }
+                | OwnershipEffect::Cut { range }
                 | OwnershipEffect::StopEffects { range }
-                | OwnershipEffect::ResumeEffects { range }
+                | OwnershipEffect::CancelCut { range }
                 | OwnershipEffect::Demote { range, .. }
                 | OwnershipEffect::Moved { range, .. }
                 | OwnershipEffect::Forget { range } => self.update_role(now, *range),

@@ -388,12 +388,13 @@ impl EngineTestWorld {
                     }
                 }
                 OwnershipEffect::Abort { index } => self.check_decision(index, ControlDecision::Aborted),
-                OwnershipEffect::StopEffects { range } => {
+                OwnershipEffect::Cut { range } => {
                     if self.rng.permille(900) {
                         self.nodes[node].cutting.push(range);
                     }
                 }
-                OwnershipEffect::ResumeEffects { range } => self.nodes[node].cutting.retain(|cut| *cut != range),
+                OwnershipEffect::CancelCut { range } => self.nodes[node].cutting.retain(|cut| *cut != range),
+                OwnershipEffect::StopEffects { .. } => {}
                 OwnershipEffect::Demote { range, .. } => {
                     self.nodes[node].cutting.retain(|cut| *cut != range);
                     self.counters.moves += 1;

@@ -202,8 +202,8 @@ impl ModelProcess {
                     self.engine.set_applied(RANGE, at(self.applied));
                     effects.extend(self.engine.tick(self.now));
                 }
-                OwnershipEffect::StopEffects { .. } => self.is_cutting = true,
-                OwnershipEffect::ResumeEffects { .. } | OwnershipEffect::Demote { .. } => self.is_cutting = false,
+                OwnershipEffect::Cut { .. } => self.is_cutting = true,
+                OwnershipEffect::CancelCut { .. } | OwnershipEffect::Demote { .. } => self.is_cutting = false,
                 OwnershipEffect::End(_) => self.end(),
                 OwnershipEffect::Damaged { key, error } => return Err(format!("{key}: {error}")),
                 _ => {}

@@ -99,7 +99,7 @@ impl Script {
         script
     }
 
-    /// The target has caught up and effects have stopped; there is no final snapshot yet.
+    /// The target has caught up; there is no final snapshot yet.
     fn cutting() -> Self {
         let mut script = Self::owned();
         script.ownership.set_desired(false);
@@ -111,8 +111,8 @@ impl Script {
         script.ownership.applied(v(&[(0, 1_500)]));
         // Too far behind, then close enough.
         assert_eq!(script.catching_up(499), []);
-        assert_eq!(script.catching_up(500), [OwnershipEffect::StopEffects { range: range() }]);
-        assert!(!script.ownership.may_act());
+        assert_eq!(script.catching_up(500), [OwnershipEffect::Cut { range: range() }]);
+        assert!(script.ownership.may_act() && !script.ownership.may_advance_idle());
         script
     }
 
@@ -127,7 +127,10 @@ impl Script {
             script.act(|ownership, context, out| ownership.commit_and_release(context, snapshot(1_500), out));
         assert_eq!(cut, Ok(()));
         let reply = script.store.answer(&request(&out));
-        let release = request(&script.reply(&reply));
+        assert!(script.ownership.may_act(), "effects continue during the upload");
+        let out = script.reply(&reply);
+        assert_eq!((&out[0], script.ownership.may_act()), (&OwnershipEffect::StopEffects { range: range() }, false));
+        let release = request(&out[1..]);
         assert_eq!(body::<Manifest>(&release).released_to, Some(successor()));
         (script, release)
     }
@@ -291,11 +294,11 @@ fn c1_release_with_unknown_outcome_is_retried_with_effects_stopped() {
 }
 
 #[test]
-fn effects_resume_if_the_final_snapshot_times_out() {
+fn transfer_is_cancelled_if_the_final_snapshot_times_out() {
     let mut script = Script::cutting();
     assert_eq!(script.later(MOVE_CUT_MAX + featuregrid_protocol::time::Span(-1)), []);
     let out = script.later(featuregrid_protocol::time::Span(1));
-    assert_eq!(out, [cancelled(), OwnershipEffect::ResumeEffects { range: range() }]);
+    assert_eq!(out, [cancelled(), OwnershipEffect::CancelCut { range: range() }]);
     assert_eq!((script.ownership.role(), script.ownership.may_act()), (RangeRole::Owner, true));
 }
 

@@ -15,8 +15,10 @@ use crate::ports::MonotonicTime;
 pub enum TransferPhase {
     /// The target catches up; effects and commits continue on the source.
     Preparing,
-    /// Effects have stopped; the final snapshot is awaited, then committed with the release.
+    /// The final snapshot is taken and uploaded; effects continue, but no other commit begins.
     Cutting,
+    /// Effects have stopped; the manifest with the snapshot and the release is being written.
+    Releasing,
     /// The release is stored; the target must claim the range.
     Released,
     /// The target did not respond; the source is reclaiming the range.
@@ -34,6 +36,8 @@ pub struct TransferSource {
     phase: TransferPhase,
     since: MonotonicTime,
     resend: MonotonicTime,
+    /// From when other transfers need not wait for this one.
+    next_cut: MonotonicTime,
     /// The next offsets of the target's replica.
     target_offsets: Option<OffsetVector>,
 }
@@ -41,7 +45,16 @@ pub struct TransferSource {
 impl TransferSource {
     #[must_use]
     pub fn new(now: MonotonicTime, range: RangeId, epoch: Epoch, to: Incarnation) -> Self {
-        Self { range, epoch, to, phase: TransferPhase::Preparing, since: now, resend: now, target_offsets: None }
+        Self {
+            range,
+            epoch,
+            to,
+            phase: TransferPhase::Preparing,
+            since: now,
+            resend: now,
+            next_cut: MonotonicTime::MIN,
+            target_offsets: None,
+        }
     }
 
     #[must_use]
@@ -62,6 +75,9 @@ impl TransferSource {
 
     pub fn enter(&mut self, now: MonotonicTime, phase: TransferPhase) {
         (self.phase, self.since, self.resend) = (phase, now, now);
+        if phase == TransferPhase::Cutting {
+            self.next_cut = now + CUT_SPACING;
+        }
     }
 
     /// Records that `to` now owns the range.
@@ -95,7 +111,7 @@ impl TransferSource {
 
     #[must_use]
     pub fn delays_other_cuts(&self, now: MonotonicTime) -> bool {
-        self.phase == TransferPhase::Cutting && now - self.since < CUT_SPACING
+        self.phase != TransferPhase::Moved && now < self.next_cut
     }
 
     /// Whether the current phase has passed its deadline.
@@ -105,8 +121,8 @@ impl TransferSource {
             TransferPhase::Preparing => MOVE_CATCH_UP_MAX,
             TransferPhase::Cutting => MOVE_CUT_MAX,
             TransferPhase::Released => MOVE_RECLAIM_AFTER,
-            // Only the store can end it.
-            TransferPhase::Reclaiming => Span(i64::MAX),
+            // Only the store can end these: a write that was sent may still land (trace C1).
+            TransferPhase::Releasing | TransferPhase::Reclaiming => Span(i64::MAX),
             TransferPhase::Moved => MOVED_HINT,
         };
         now - self.since >= allowed
@@ -119,7 +135,9 @@ impl TransferSource {
         let message = match self.phase {
             TransferPhase::Preparing => OwnershipMessage::Prepare { range, epoch },
             TransferPhase::Released => OwnershipMessage::Released { range, epoch },
-            TransferPhase::Cutting | TransferPhase::Reclaiming | TransferPhase::Moved => return,
+            TransferPhase::Cutting | TransferPhase::Releasing | TransferPhase::Reclaiming | TransferPhase::Moved => {
+                return;
+            }
         };
         if self.resend <= now {
             self.resend = now + MOVE_RESEND_EVERY;

@@ -10,12 +10,14 @@ use crate::ports::MonotonicTime;
 use crate::replicas::{ReplicaCommand, ReplicaState};
 use crate::snapshot::compaction::next_delta_start;
 
-/// An outgoing transfer for which effects are stopped.
+/// An outgoing transfer whose target has caught up.
 #[derive(Debug)]
-pub(super) struct RangeHandover {
-    stopped_at: MonotonicTime,
-    /// When to request the final snapshot; `None` while it is being taken or committed.
-    cut_due: Option<MonotonicTime>,
+pub(super) enum RangeHandover {
+    /// When to request the final snapshot.
+    CutDue(MonotonicTime),
+    Cutting,
+    /// Since when the range has no effects.
+    Stopped(MonotonicTime),
 }
 
 impl RangeController {
@@ -32,20 +34,15 @@ impl RangeController {
         let source = self.engine.ownership(range).and_then(RangeOwnership::outgoing_transfer);
         match source.map(|source| source.phase()) {
             Some(TransferPhase::Cutting) => {
-                self.handovers.entry(range).or_insert(RangeHandover { stopped_at: now, cut_due: Some(now) });
+                self.handovers.entry(range).or_insert(RangeHandover::CutDue(now));
                 self.request_cuts(now);
             }
-            Some(TransferPhase::Released | TransferPhase::Reclaiming) => {
-                self.handovers.entry(range).and_modify(|handover| handover.cut_due = None);
-            }
+            Some(TransferPhase::Releasing) => _ = self.handovers.insert(range, RangeHandover::Stopped(now)),
+            Some(TransferPhase::Released | TransferPhase::Reclaiming) => {}
             Some(TransferPhase::Moved | TransferPhase::Preparing) | None => {
-                if let Some(handover) = self.handovers.remove(&range) {
+                if let Some(RangeHandover::Stopped(since)) = self.handovers.remove(&range) {
                     let to = self.engine.hint(range);
-                    self.effects.push_back(ControllerEffect::TransferEnded {
-                        range,
-                        to,
-                        paused: now - handover.stopped_at,
-                    });
+                    self.effects.push_back(ControllerEffect::TransferEnded { range, to, paused: now - since });
                 }
             }
         }
@@ -55,8 +52,9 @@ impl RangeController {
         for (&range, handover) in &mut self.handovers {
             if self.view.state(range) >= ReplicaState::CatchingUp
                 && let Some(manifest) = self.engine.manifest(range)
-                && handover.cut_due.take_if(|due| *due <= now).is_some()
+                && matches!(handover, RangeHandover::CutDue(due) if *due <= now)
             {
+                *handover = RangeHandover::Cutting;
                 let since = next_delta_start(manifest);
                 self.effects.push_back(ControllerEffect::Replica(ReplicaCommand::Cut { range, since }));
             }
@@ -67,8 +65,10 @@ impl RangeController {
     pub(super) fn on_cut(&mut self, now: MonotonicTime, range: RangeId, snapshot: Option<Box<EncodedSnapshot>>) {
         let commit =
             |snapshot: Box<_>| self.try_drive(now, |engine, now| engine.commit_and_release(now, range, *snapshot));
-        if snapshot.map(commit) != Some(Ok(())) {
-            self.handovers.entry(range).and_modify(|handover| handover.cut_due = Some(now + CUT_RETRY_AFTER));
+        if snapshot.map(commit) != Some(Ok(()))
+            && let Some(handover @ RangeHandover::Cutting) = self.handovers.get_mut(&range)
+        {
+            *handover = RangeHandover::CutDue(now + CUT_RETRY_AFTER);
         }
     }
 }

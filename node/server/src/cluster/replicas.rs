@@ -121,10 +121,9 @@ impl ReplicaContext {
         ranges.iter().all(|range| self.router.is_served_elsewhere(range))
     }
 
-    /// Unlike other snapshots it is encoded at normal priority, because the range has no effects meanwhile.
     async fn final_snapshot(&self, range: RangeId, since: Option<OffsetVector>) -> Option<Box<EncodedSnapshot>> {
         let scanned = self.router.shard_of(range).scan(range, since).await.ok()??;
-        let encoded = tokio::task::spawn_blocking(move || EncodedSnapshot::of(&scanned.into_snapshot())).await.ok()?;
+        let encoded = background::run(move || EncodedSnapshot::of(&scanned.into_snapshot())).await.ok()?;
         encoded
             .inspect_err(|error| tracing::warn!(%range, %error, "cannot encode the last snapshot of a moving range"))
             .ok()

@@ -370,8 +370,9 @@ impl OwnershipEventLoop {
             }
             // The controller has acted on these.
             OwnershipEffect::Restore
+            | OwnershipEffect::Cut { .. }
             | OwnershipEffect::StopEffects { .. }
-            | OwnershipEffect::ResumeEffects { .. }
+            | OwnershipEffect::CancelCut { .. }
             | OwnershipEffect::Moved { .. }
             | OwnershipEffect::Run
             | OwnershipEffect::StandBy { .. }

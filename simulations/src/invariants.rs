@@ -79,7 +79,7 @@ pub enum ObservedFact<'a> {
         got: &'a ViewReading,
         want: &'a ReferenceAnswer,
         /// Names of the features.
-        features: &'a [String],
+        features: &'a [&'a str],
     },
     /// A node answered a client's read of a range at these offsets.
     Served { node: Incarnation, range: RangeId, v: &'a OffsetVector },

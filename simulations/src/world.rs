@@ -147,6 +147,8 @@ struct SimWorld<'p, 't> {
     net: SimNet,
     registry: SimRegistry,
     machines: Vec<Machine>,
+    /// Reused between steps.
+    actions: Vec<SimAction>,
     overrides: PlacementOverrides,
     plan_cache: SimPlanCache,
     reference: ReferenceAdapter,
@@ -206,6 +208,7 @@ impl<'p, 't> SimWorld<'p, 't> {
             net: SimNet::new(root.fork("net")),
             registry: SimRegistry::default(),
             machines: machines.collect(),
+            actions: Vec::new(),
             overrides: PlacementOverrides::default(),
             plan_cache: SimPlanCache::default(),
             reference: ReferenceAdapter::default(),
@@ -338,7 +341,7 @@ impl<'p, 't> SimWorld<'p, 't> {
         let now = self.heap.now();
         let machine = &mut self.machines[id.0 as usize];
         let Some(node) = &mut machine.node else { return };
-        let mut acts = Vec::new();
+        let mut acts = std::mem::take(&mut self.actions);
         let mut context = SimNodeContext {
             now,
             mono: machine.clock.monotonic(now),
@@ -357,9 +360,10 @@ impl<'p, 't> SimWorld<'p, 't> {
         let me = node.me;
         let process = machine.process;
         self.observer.note(now, id.0, "acts", acts.len() as u64, String::new);
-        for act in acts {
+        for act in acts.drain(..) {
             self.perform(id, me, process, act);
         }
+        self.actions = acts;
         self.inspect_table(id);
     }
 

@@ -294,7 +294,8 @@ impl<'a> ReferenceState<'a> {
 
     /// Whether a row lies at or after the activation of an entry.
     fn follows(&self, row: &ReferenceRow, index: ControlIndex) -> bool {
-        row.at.offset >= self.fold.activation_offset(index, row.at.partition)
+        // Records before genesis have no rows.
+        index == ControlIndex(0) || row.at.offset >= self.fold.activation_offset(index, row.at.partition)
     }
 
     /// The rows of a ladder: those since the activation of its first column, the row count.

@@ -109,7 +109,7 @@ impl SimWorld<'_, '_> {
         };
         let plan = self.reference.plan(reading.index);
         let view = plan.and_then(|plan| plan.views.iter().find(|view| view.name == read.view));
-        let features: Vec<String> = view.iter().flat_map(|view| view.results()).map(str::to_owned).collect();
+        let features: Vec<&str> = view.iter().flat_map(|view| view.results()).collect();
         self.observer.note(now, node.node.0, "read", read.id, || format!("{} {:?} {v:?}", read.view, reading.readings));
         let fact = ObservedFact::Read {
             node: *node,

@@ -1,5 +1,6 @@
 //! State inspections: a random replica periodically, every written manifest, and all replicas at the end of a run.
 
+use std::hash::Hash as _;
 use std::sync::Arc;
 
 use featuregrid_actors::ports::ObjectKey;
@@ -12,7 +13,7 @@ use featuregrid_protocol::position::{self, OffsetVector};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::SnapshotPage;
 use featuregrid_protocol::time::Timestamp;
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::Xxh3;
 
 use super::message::{SimRead, SimReadReply};
 use super::{EPOCH, MachineState, SimEvent, SimWorld};
@@ -105,7 +106,7 @@ impl SimWorld<'_, '_> {
                 (name.to_string(), actual, *rows)
             })
             .collect();
-        let hash = xxh3_64(&snapshot.encode().unwrap_or_default());
+        let hash = hash_of(snapshot);
         self.observer.mark("states_compared");
         self.observer
             .note(now, node.node.0, "state", hash, || format!("{} {} {v:?}", snapshot.head.range, snapshot.head.index));
@@ -169,4 +170,12 @@ impl SimWorld<'_, '_> {
             .map_err(|error| error.to_string())?;
         shard.snapshot(range).ok_or_else(|| "it holds another range".to_owned())
     }
+}
+
+/// Covers everything that a snapshot stores, without the cost of compressing it.
+fn hash_of(RangeSnapshot { head, pages }: &RangeSnapshot) -> u64 {
+    let mut hasher = Xxh3::new();
+    hasher.update(format!("{head:?}").as_bytes());
+    pages.iter().for_each(|page| (page.order(), &page.bytes).hash(&mut hasher));
+    hasher.digest()
 }

@@ -1,6 +1,7 @@
 //! What the world does around each step of a node: operator requests, outputs, and reports to the observers.
 
 use featuregrid_actors::ownership::{OwnershipEffect, ProposalOutcome};
+use featuregrid_actors::shard::Shard;
 use featuregrid_protocol::control::{ControlChange, ControlDecision};
 use featuregrid_protocol::ids::{Incarnation, NodeId};
 use featuregrid_protocol::limits::{RING_CHUNKS_MAX, SUBSCRIPTIONS_MAX};
@@ -66,8 +67,9 @@ impl SimWorld<'_, '_> {
         let mono = machine.clock.monotonic(now);
         let view = node.controller.view();
         let engine = &node.controller.engine;
+        let mut held = node.shard.iter().flat_map(Shard::ranges).peekable();
         let facts = view.states().map(|(range, state)| {
-            let has_state = node.shard.as_ref().is_some_and(|shard| shard.positions(range).is_some());
+            let has_state = held.next_if_eq(&range).is_some();
             let owned_in = engine.manifest(range).map(|manifest| manifest.epoch);
             ReplicaFacts {
                 range,

@@ -1,8 +1,8 @@
 //! The read router: sends each key to its shard or to another node and merges the answers.
 //!
-//! Only replicas that serve according to the replica table answer, so clients never see the state of a node go backwards.
-//! If no node serves a range, a read waits for the local replica; one with `max_staleness` accepts any state of it that
-//! is recent enough.
+//! Only replicas that serve according to the replica table answer, so the state of a node never goes backwards for
+//! clients. If no node serves a range, a read waits for the local replica; one with `max_staleness` accepts any state
+//! of it that is recent enough.
 //!
 //! [`remote_reads`] forwards reads of ranges that other nodes serve, and `remote_request` has the messages for that.
 

@@ -73,3 +73,41 @@ impl StoreRequests {
         self.store.perform(request).await
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::sync_channel;
+
+    use featuregrid_actors::ports::{PutCondition, PutOutcome, RequestIdAllocator};
+    use featuregrid_actors::replicas::ReplicaTable;
+    use featuregrid_protocol::ids::Incarnation;
+    use featuregrid_protocol::range::{RangeId, RangeSet};
+    use featuregrid_protocol::time::Span;
+
+    use super::*;
+    use crate::clock;
+    use crate::object_store::local::LocalStore;
+
+    #[tokio::test]
+    async fn only_the_lease_is_written_after_it_has_ended() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = Arc::new(LocalStore::open(folder.path()).unwrap());
+        let published = PublishedState::default();
+        let requests = StoreRequests::new(store, sync_channel(1).0, published.clone());
+        let lease_for = |span| {
+            let view = ReplicaTable::new(&[], &RangeSet::default()).view(clock::monotonic() + span);
+            published.replicas.publish(Arc::new(view));
+        };
+        let creates = async |key| {
+            let id = RequestIdAllocator::new(0, 0).next_id();
+            let request = StoreRequest::Put { id, key, body: Arc::from([1]), condition: PutCondition::Absent };
+            matches!(requests.perform(request).await, StoreReply::Put { outcome: PutOutcome::Done(_), .. })
+        };
+        lease_for(Span(0));
+        assert!(creates(ObjectKey::Lease(Incarnation::default())).await);
+        assert!(!creates(ObjectKey::Manifest(RangeId::WHOLE)).await);
+        lease_for(Span::seconds(3_600));
+        assert!(creates(ObjectKey::Manifest(RangeId::WHOLE)).await);
+        assert_eq!(published.counters.refused_effects.load(Ordering::Relaxed), 1);
+    }
+}

@@ -1,13 +1,14 @@
 //! Protocol F: which ranges a node restores, serves and drops, and for which it may have effects.
 //!
 //! ```text
-//! Absent --wanted--> Restoring --restored--> CatchingUp --caught up--> Serving --unwanted--> Draining --detached--> Absent
-//!                        ^-------------------------+------shard lost------+
+//!         wanted           restored            caught up         unwanted          detached
+//! Absent -------> Restoring -------> CatchingUp --------> Serving -------> Draining -------> Absent
+//!                     ^------ shard lost --+-----------------+
 //! ```
 //!
 //! The [`ReplicaTable`] decides. It takes [`ReplicaEvent`]s, returns [`ReplicaCommand`]s, and is published as a
-//! [`ReplicaView`] with its [`EffectRights`]. The [`RangeController`] connects it to ownership and placement; server and
-//! simulator drive that.
+//! [`ReplicaView`] with its [`EffectRights`]. The [`RangeController`] connects it to ownership and placement; server
+//! and simulator drive that.
 
 mod command;
 mod controller;

@@ -35,8 +35,8 @@ pub enum OwnershipEffect {
     /// applied and served state is provisional.
     End(LeaseLoss),
 
-    /// Close the activation barrier until the decision, and respond with `OwnershipEngine::on_held` and the next offsets
-    /// after everything sent or applied.
+    /// Close the activation barrier until the decision, and respond with `OwnershipEngine::on_held` and the next
+    /// offsets after everything sent or applied.
     Hold { index: ControlIndex },
     /// The entry is in force from `at` on: compile it, add it to the
     /// [`ActivationHistory`](crate::ownership::control::ActivationHistory), and switch at these offsets. Ends its hold.

@@ -52,8 +52,8 @@ pub(super) const ALL: &[Scenario] = &[
     },
 ];
 
-/// The log is idle, so every manifest is at its end, and each process of node 1 needs only one generation. The next rows
-/// reach it immediately, and again after a restart at which it hears no peer and restores all ranges.
+/// The log is idle, so every manifest is at its end, and each process of node 1 needs only one generation. The next
+/// rows reach it immediately, and again after a restart at which it hears no peer and restores all ranges.
 fn a1(seed: u64) -> RunPlan {
     let mut draft = RunPlanBuilder::script("a1_old_frame_after_restart", seed, [1, 0, 2, 2], [0, 2]);
     (draft.plan().cluster.standbys, draft.plan().cluster.snapshot_ms) = (0, 4_000);

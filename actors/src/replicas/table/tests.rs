@@ -1,4 +1,4 @@
-//! Orders of events that simulated runs reach rarely or never, since their nodes have one shard and no failing restores.
+//! Orders of events that simulated runs reach rarely or never: their nodes have one shard and no failing restores.
 
 use featuregrid_protocol::ids::Epoch;
 

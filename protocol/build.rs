@@ -18,14 +18,21 @@ fn wire() -> Result<(), Box<dyn std::error::Error>> {
     compiler.include_source_info(true).open_files([
         "featuregrid/v1/featuregrid.proto",
         "featuregrid/v1/admin.proto",
+        "featuregrid/v1/sinks.proto",
         "featuregrid/peer/v1/peer.proto",
     ])?;
     let out = std::path::PathBuf::from(std::env::var_os("OUT_DIR").ok_or("OUT_DIR is not set")?);
     std::fs::write(out.join("featuregrid.bin"), compiler.encode_file_descriptor_set())?;
     let mut builder = tonic_prost_build::configure();
-    for name in
-        ["Description", "SourceDescription", "SourceField", "ViewDescription", "TypedName", "ServiceDescription"]
-    {
+    for name in [
+        "Description",
+        "SourceDescription",
+        "SourceField",
+        "ViewDescription",
+        "TypedName",
+        "ServiceDescription",
+        "SinkSummary",
+    ] {
         builder = builder.type_attribute(format!(".featuregrid.v1.{name}"), "#[derive(serde::Serialize)]");
     }
     builder.compile_fds(compiler.file_descriptor_set())?;

@@ -21,6 +21,7 @@ mod json;
 mod log_ends;
 mod record_decoder;
 mod project;
+pub mod trigger;
 mod typed;
 
 pub use explain::InputReport;

@@ -9,6 +9,7 @@
 //! (40 plus the index, with spare capacity); a partition holds those appended during one allowed lateness.
 
 mod list;
+pub(crate) mod recent;
 
 use std::collections::BTreeMap;
 
@@ -70,6 +71,18 @@ impl KnownIds {
             self.insert(partition, view, known);
         }
         true
+    }
+
+    /// Whether an earlier row with this id is still known.
+    pub(crate) fn has_earlier(
+        &self,
+        partition: PartitionId,
+        view: ViewId,
+        id: &KnownId,
+        horizon: DedupHorizon,
+    ) -> bool {
+        let counts = |known: &KnownId| known.place < id.place && horizon.contains(known);
+        self.lists.get(&(partition, view)).is_some_and(|list| list.contains_where(id, counts))
     }
 
     pub(crate) fn insert(&mut self, partition: PartitionId, view: ViewId, known: KnownId) {

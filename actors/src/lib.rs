@@ -5,7 +5,8 @@
 //! frames, and [`shard`] drops duplicates ([`dedup`]) and updates the [`entity`], its [`window`] ladders and their
 //! [`aggregate`] cells. [`ownership`] contains leases, range ownership, placement and the control log. [`training`]
 //! computes past values from the events that [`history`] archives. [`ports`] defines the object store interface.
-//! [`replicas`] decides which ranges a node holds and serves, [`schemas`] what the schema id of a record means.
+//! [`replicas`] decides which ranges a node holds and serves, [`schemas`] what the schema id of a record means, and
+//! [`sinks`] which records leave the cluster.
 
 pub mod ports;
 pub mod schemas;
@@ -22,6 +23,7 @@ pub mod history;
 pub mod training;
 pub mod ownership;
 pub mod replicas;
+pub mod sinks;
 #[cfg(feature = "host")]
 pub mod host;
 

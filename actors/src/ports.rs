@@ -112,7 +112,9 @@ impl StoreRequest {
         match self {
             Self::Get { key, .. } | Self::Put { key, .. } | Self::Delete { key, .. } => key.deadline(),
             // These listings have thousands of entries, and no lease depends on them.
-            Self::List { prefix: ObjectPrefix::Parts | ObjectPrefix::History, .. } => PART_DEADLINE,
+            Self::List {
+                prefix: ObjectPrefix::Parts | ObjectPrefix::History | ObjectPrefix::SinkDeadLetters, ..
+            } => PART_DEADLINE,
             Self::List { .. } => STORE_DEADLINE,
         }
     }

@@ -4,7 +4,7 @@
 //! frontier, because a replaying range may lag behind.
 //!
 //! - `range`, `slab`, `router`, `frontier`, `layout`: data structures.
-//! - `apply`, `read`: applying frames and reading features.
+//! - `apply`, `read`: applying frames and reading features. `entities`: what sinks ask besides.
 //! - `switch`, `translate`: plan changes.
 //! - `scan`, `mark`, `snapshot`, `install`: taking and restoring snapshots.
 //! - `bounded`, `eviction`: the memory limit and eviction to disk.
@@ -14,6 +14,7 @@ mod apply;
 mod bounded;
 mod hot_keys;
 mod digest;
+mod entities;
 mod frontier;
 mod inspect;
 mod install;

@@ -29,6 +29,7 @@ mod selftest;
 mod serve;
 mod setting_flags;
 mod sim;
+mod sinks;
 mod snapshot;
 mod state;
 mod status;
@@ -148,6 +149,11 @@ enum CliCommand {
     /// Until then, nodes write only what the previous release reads, and each can go back. Afterwards the previous
     /// release cannot start. Refused while a node is too old. Ingest pauses as for `apply`; reads continue.
     Upgrade(upgrade::UpgradeArguments),
+    /// Show the state of the sinks; show, verify or resend their records.
+    ///
+    /// Without a command: state, lag, counts and last error of each sink, over all nodes. Counts begin with the process
+    /// of each node. Exit code 1 if a sink is stopped.
+    Sinks(sinks::SinksArguments),
     /// List, show and replay dead-letter records.
     #[command(subcommand)]
     Dlq(dlq::DlqCommand),
@@ -245,6 +251,7 @@ fn run(command: CliCommand) -> anyhow::Result<ExitCode> {
         CliCommand::Move(arguments) => block_on(members::move_range(arguments)),
         CliCommand::Drain(arguments) => block_on(members::drain(arguments)),
         CliCommand::Status(arguments) => block_on(status::run(arguments)),
+        CliCommand::Sinks(arguments) => block_on(sinks::run(arguments)),
         CliCommand::Dlq(command) => block_on(dlq::run(command)),
     }
 }

@@ -16,6 +16,7 @@ use crate::limits::OBJECT_BYTES_MAX;
 use crate::log_ends::LogEnds;
 use crate::manifest::Manifest;
 use crate::schema::KnownSchema;
+use crate::sinks::{SinkDeadLetters, SinkPositions};
 use crate::topics::KnownTopic;
 
 const MAGIC: [u8; 4] = *b"FGR1";
@@ -56,6 +57,8 @@ stored! {
     18 1 LogEnds, "ends of the log";
     19 1 HistoryCoverage, "coverage of the event history";
     21 1 KnownSchema, "schema";
+    40 1 SinkPositions, "positions of sinks";
+    41 1 SinkDeadLetters, "dead letters of a sink";
 }
 
 // The version of a control log record is its format level. Every node reads the control log before it acts, so a

@@ -18,6 +18,7 @@
 //! | epoch, lease | version of a range's ownership / a node's right to write | [`manifest`], [`lease`] |
 //! | manifest | the object with the owner and snapshot of a range | [`manifest::Manifest`] |
 //! | node record | the offsets of a node's idle ranges, stored in its lease | [`node_record::NodeRecord`] |
+//! | sink | sends records of features to a destination | [`plan::sink`], [`sinks`] |
 //! | control log | numbered changes of the definitions | [`control`] |
 //! | format level | which stored formats and definitions a cluster may use | [`format_level`] |
 //! | event history, link | accepted events as files in the object store / the boundary between two files | [`history`] |
@@ -51,6 +52,7 @@ pub mod range;
 pub mod request;
 pub mod row;
 pub mod schema;
+pub mod sinks;
 pub mod snapshot;
 pub mod time;
 pub mod topics;

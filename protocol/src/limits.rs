@@ -278,3 +278,14 @@ pub const SCHEMA_REFERENCES_MAX: usize = 128;
 pub const SCHEMA_PATIENCE: Span = Span::seconds(5);
 /// The pause after a failed attempt to look up a schema.
 pub const SCHEMA_RETRY_AFTER: Span = Span::millis(500);
+
+/// Sinks of a project.
+pub const SINKS_MAX: usize = 64;
+/// Event fields that a sink lists.
+pub const SINK_FIELDS_MAX: usize = 64;
+/// A longer field makes the record a dead letter.
+pub const SINK_FIELD_BYTES_MAX: usize = 1024;
+/// An encoded record of a sink, and an answer of a model or an HTTP destination.
+pub const SINK_RECORD_BYTES_MAX: usize = 1 << 20;
+/// A frame ends when the fields of its trigger rows have this size, and cannot exceed twice as much.
+pub const TRIGGER_BYTES_MAX: usize = 256 << 10;

@@ -139,6 +139,28 @@ mutations! {
     TrainingSeesLater => "training_sees_later",
     /// A successor claims before the lease has expired.
     ClaimWithoutWaiting => "claim_without_waiting",
+    /// A new owner sends from the offsets of its replica instead of the position of the sink.
+    S1StartsAtState => "s1_starts_at_state",
+    /// Queued records are sent after the rights to their range have ended.
+    S2SendsWithoutRights => "s2_sends_without_rights",
+    /// A range starts at the furthest position of any range.
+    S4PositionOfOtherRange => "s4_position_of_other_range",
+    /// A replica that is restored from before the position sends the rows that it applies again.
+    S6StartsAtSnapshot => "s6_starts_at_snapshot",
+    /// A backlog is applied without regard to sinks.
+    S7NoPacing => "s7_no_pacing",
+    /// Trigger rows of earlier definitions are ignored.
+    S9OlderRowsIgnored => "s9_older_rows_ignored",
+    /// A late event does not correct an interval that an earlier owner has closed.
+    S10NoCorrection => "s10_no_correction",
+    /// A cache gets the values at the time of a late event.
+    S11CacheAtEventTime => "s11_cache_at_event_time",
+    /// A duplicate event triggers a record.
+    S12CopiesTrigger => "s12_copies_trigger",
+    /// A new owner does not fence the producer of the previous one.
+    S16NoFencing => "s16_no_fencing",
+    /// An interval may close as late as the slack allows.
+    S18WaitWholeSlack => "s18_wait_whole_slack",
     /// A fault, not a bug: a shard of a real node accepts no rows for some seconds, which the cluster must tolerate.
     StalledShard => "stalled_shard",
 }

@@ -14,9 +14,11 @@ mod format;
 mod key_spelling;
 mod operator;
 mod session;
+pub mod sink;
 mod undated;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 pub use calendar::{CalendarUnit, CalendarWindow, ZoneName};
 pub use coverage::CoverageStart;
@@ -58,6 +60,9 @@ pub struct Plan {
     /// What the columns lack that began at an activation, where it is known: see [`Plan::activated_at`].
     #[serde(default)]
     pub coverage: Vec<CoverageStart>,
+    /// In order of name. The trigger rows of sink n have the view index `views.len() + n`. No state depends on sinks.
+    #[serde(skip)]
+    pub sinks: Vec<Arc<sink::SinkPlan>>,
 }
 
 impl Plan {

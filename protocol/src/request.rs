@@ -89,6 +89,12 @@ impl TypedRequestColumns {
     }
 }
 
+impl FromIterator<Vec<TypedRequestValue>> for TypedRequestColumns {
+    fn from_iter<I: IntoIterator<Item = Vec<TypedRequestValue>>>(columns: I) -> Self {
+        Self(columns.into_iter().collect())
+    }
+}
+
 /// The request values of one view for one entity; by default nothing was sent.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TypedRequestRow<'r> {

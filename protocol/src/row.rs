@@ -11,7 +11,6 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128, xxh3_128_with_seed};
 pub use self::place::RowPlace;
 use crate::ids::{Offset, PartitionId};
 use crate::key::KeyHash;
-use crate::limits::TEXT_BYTES_MAX;
 use crate::time::Timestamp;
 
 /// The position of a record in its source. Breaks ties between events with equal timestamps.
@@ -36,7 +35,7 @@ pub struct RowHead {
     /// Bit m: the value is invalid (not a finite number of the domain, or too long a text) and counts in `n_bad`. A
     /// subset of `present`.
     pub bad: u64,
-    /// Index into the plan's views.
+    /// Index into the plan's views. Beyond them, it is the trigger row of a sink.
     pub view: u16,
     /// Length of the key bytes.
     pub key_len: u16,
@@ -125,10 +124,9 @@ impl<'a> Iterator for PackedTexts<'a> {
 pub struct TextBuffer(String);
 
 impl TextBuffer {
-    /// Appends a text, which is not longer than [`TEXT_BYTES_MAX`].
+    /// Appends a text of a measure, or a longer one of a trigger row.
     pub fn push(&mut self, text: &str) {
-        debug_assert!(text.len() <= TEXT_BYTES_MAX, "longer texts are bad");
-        const { assert!(TEXT_BYTES_MAX < 0xd800, "a length is a character") }
+        debug_assert!(text.len() < 0xd800, "a length is a character");
         self.0.extend(char::from_u32(text.len() as u32));
         self.0.push_str(text);
     }
@@ -314,7 +312,7 @@ mod tests {
     fn texts_stay_with_their_rows() {
         let mut buffer = TextBuffer::default();
         let mut batch = RowBatch::default();
-        let long = "x".repeat(TEXT_BYTES_MAX);
+        let long = "x".repeat(crate::limits::TEXT_BYTES_MAX);
         let rows: [&[&str]; 5] = [&[], &["DE", "", "gr\u{fc}n"], &[], &[&long], &["\0"]];
         for (texts, offset) in rows.iter().zip(0..) {
             buffer.clear();

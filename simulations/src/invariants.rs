@@ -28,6 +28,7 @@ mod replica_table_agrees;
 mod recovery_repeats;
 mod referenced_parts_stay;
 mod single_owner_per_epoch;
+mod sinks_deliver;
 mod snapshot_restorable;
 mod state_is_function_of_logs;
 
@@ -48,6 +49,8 @@ use crate::environment::event_queue::SimMicros;
 /// An event of the simulation, as seen by a global observer.
 #[derive(Clone, Copy, Debug)]
 pub enum ObservedFact<'a> {
+    /// The records of a sink were compared with what is expected.
+    Sink { name: &'a str, fault: Option<&'a str> },
     /// A manifest was written to the store.
     Manifest { before: Option<&'a Manifest>, after: &'a Manifest },
     /// A decision was written to the store.
@@ -170,6 +173,7 @@ pub fn all() -> Vec<Box<dyn SimInvariant>> {
         Box::<recovery_repeats::RecoveryRepeats>::default(),
         Box::<reads_monotonic::ReadsMonotonic>::default(),
         Box::new(replica_table_agrees::ReplicaTableAgrees),
+        Box::new(sinks_deliver::SinksDeliver),
         Box::new(bounded_queues::BoundedQueues),
         Box::new(liveness::LivenessInvariant),
     ]

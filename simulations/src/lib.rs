@@ -18,6 +18,7 @@ pub mod random;
 pub mod report;
 pub mod scenarios;
 pub mod served;
+pub mod sinks;
 pub mod windows;
 pub mod workload;
 pub mod world;

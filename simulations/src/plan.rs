@@ -88,6 +88,24 @@ pub struct WorkloadPlan {
     /// Interval at which the producer changes its Avro schema, milliseconds; 0: records are JSON.
     #[serde(default)]
     pub schema_ms: u32,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sinks: Option<SinkWorkload>,
+}
+
+/// Selects definitions with sinks, and what they must achieve.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SinkWorkload {
+    /// Per mille of requests to a destination or model that fail, half of them after they took effect.
+    pub failures: u32,
+    /// Per mille of transactions that are delayed by seconds.
+    pub delays: u32,
+    pub buffer_bytes: usize,
+    /// Whether `allowed_lateness` equals `slack`.
+    pub is_lenient: bool,
+    /// Whether the faults are long enough to excuse skipped records.
+    pub may_skip: bool,
+    /// Whether replicas are restored, after which a duplicate event may trigger a record.
+    pub may_send_duplicates: bool,
 }
 
 /// A fault or operation and its start time.

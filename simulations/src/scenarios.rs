@@ -2,7 +2,8 @@
 //!
 //! [`random`] draws faults from the seed. `activation`, `feed`, `ownership` and `values` are scripted with `script`:
 //! one scenario per trace of PROTOCOLS.md and per further mutation, in which the seed varies only irrelevant details.
-//! `operation` covers routine operation, `schemas` the schema registry, `replicas` the replica table.
+//! `operation` covers routine operation, `schemas` the schema registry, `replicas` the replica table, `sinks`
+//! protocol G.
 
 mod activation;
 mod feed;
@@ -12,6 +13,7 @@ pub mod random;
 mod replicas;
 mod schemas;
 mod script;
+mod sinks;
 mod values;
 
 use featuregrid_protocol::mutations::Mutation;
@@ -34,8 +36,18 @@ pub struct Scenario {
 /// Every scenario, random ones first.
 #[must_use]
 pub fn all() -> Vec<Scenario> {
-    [random::ALL, operation::ALL, feed::ALL, activation::ALL, ownership::ALL, values::ALL, schemas::ALL, replicas::ALL]
-        .concat()
+    [
+        random::ALL,
+        operation::ALL,
+        feed::ALL,
+        activation::ALL,
+        ownership::ALL,
+        values::ALL,
+        schemas::ALL,
+        replicas::ALL,
+        sinks::ALL,
+    ]
+    .concat()
 }
 
 #[must_use]
@@ -55,11 +67,11 @@ pub fn random_of(seed: u64) -> Scenario {
     random::ALL[(seed % random::ALL.len() as u64) as usize]
 }
 
-/// The scenario that `all` runs for a seed: random and scripted ones alternate.
+/// The scenario that `all` runs for a seed: random and scripted ones alternate. `sinks` is run by its name.
 #[must_use]
 pub fn of_seed(seed: u64) -> Scenario {
     let all = all();
-    let scripted = &all[random::ALL.len()..];
+    let scripted = &all[random::ALL.len()..all.len() - sinks::ALL.len()];
     if seed.is_multiple_of(2) || scripted.is_empty() {
         random_of(seed / 2)
     } else {
@@ -104,6 +116,7 @@ impl RunPlanBuilder {
             spell_ms: 0,
             rows: 0,
             schema_ms: 0,
+            sinks: None,
         };
         let safety_ms = random.between(35_000, 60_000) as u32;
         let plan = RunPlan {

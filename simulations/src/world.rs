@@ -1,7 +1,7 @@
 //! The simulator's event loop and environment, driven by one event queue and one seed. The checks are in
 //! [`crate::invariants`].
 //!
-//! - Environment: [`crate::environment`], [`clock`], [`log`], `gossip`, `schemas`, [`faults`].
+//! - Environment: [`crate::environment`], [`clock`], [`log`], `gossip`, `schemas`, `sinks`, [`faults`].
 //! - Participants: `node` and its [`ports`], [`message`], [`plan_cache`], [`producer`], [`clients`].
 //! - Observation: [`observer`], [`mod@reference`], [`inspection`], `supervision`, [`durable`].
 
@@ -16,6 +16,7 @@ mod node;
 mod gossip;
 pub mod ports;
 mod schemas;
+mod sinks;
 mod supervision;
 mod activation;
 pub mod clients;
@@ -39,6 +40,7 @@ use featuregrid_protocol::ids::{ControlIndex, NodeId, PartitionId, TopicId};
 use featuregrid_protocol::lease::Lease;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::sinks::{SinkDeadLetter, SinkDeadLetters};
 use featuregrid_protocol::time::{Span, Timestamp};
 use log::SimLog;
 use message::SimMessage;
@@ -57,6 +59,7 @@ use crate::invariants::ObservedFact;
 use crate::plan::RunPlan;
 use crate::random::RandomStream;
 use crate::report::RunReport;
+use crate::sinks::destination::SimDestination;
 
 /// The wall clock's time when a run begins: 2026-01-01T00:00:00Z.
 pub const EPOCH: Timestamp = Timestamp(1_767_225_600_000_000);
@@ -93,6 +96,11 @@ enum SimEvent {
         node: NodeId,
         process: u64,
         reply: StoreReply,
+    },
+    Sink {
+        node: NodeId,
+        process: u64,
+        step: Box<sinks::SinkStep>,
     },
     /// The producer appends a record.
     Produce,
@@ -146,6 +154,8 @@ struct SimWorld<'p, 't> {
     store: SimStore,
     net: SimNet,
     registry: SimRegistry,
+    destination: SimDestination,
+    sink_dead_letters: BTreeMap<String, Vec<SinkDeadLetter>>,
     machines: Vec<Machine>,
     /// Reused between steps.
     actions: Vec<SimAction>,
@@ -207,6 +217,8 @@ impl<'p, 't> SimWorld<'p, 't> {
             store: SimStore::new(root.fork("store")),
             net: SimNet::new(root.fork("net")),
             registry: SimRegistry::default(),
+            destination: SimDestination::default(),
+            sink_dead_letters: BTreeMap::new(),
             machines: machines.collect(),
             actions: Vec::new(),
             overrides: PlacementOverrides::default(),
@@ -302,6 +314,7 @@ impl<'p, 't> SimWorld<'p, 't> {
                 }
             }
             SimEvent::Land { node, process, request, answers } => self.land(node, process, &request, answers),
+            SimEvent::Sink { node, process, step } => self.step_sink(node, process, step),
             SimEvent::Produce => self.produce(),
             SimEvent::Read => self.client_read(),
             SimEvent::Inspect => self.inspect_random(),
@@ -332,6 +345,7 @@ impl<'p, 't> SimWorld<'p, 't> {
         let engine = OwnershipEngine::new(node, stream.next(), Some(genesis)).with_garbage_settings(GARBAGE);
         let ends = OffsetVector(self.log.partitions().iter().map(|(partition, log)| (*partition, log.end())).collect());
         machine.node = Some(SimNode::new(node, engine, &self.plan.cluster, ends, stream));
+        self.start_sinks(node);
         self.observer.note(now, node.0, "start", process, String::new);
         self.heap.push(now, SimEvent::Tick { node, process });
     }
@@ -372,6 +386,7 @@ impl<'p, 't> SimWorld<'p, 't> {
         match act {
             SimAction::Send(to, message) => self.send(id, to, message),
             SimAction::Store(request) => self.send_to_store(id, process, request),
+            SimAction::Sink(command) => self.schedule_sink(id, process, sinks::SinkStep::Begin(*command)),
             SimAction::Observed(effect) => self.observe_effect(me, effect),
             SimAction::Held(index, since) => {
                 let excused_us = self.hold_allowance(id, since);
@@ -525,10 +540,17 @@ impl<'p, 't> SimWorld<'p, 't> {
                     self.inspect_manifest(&stands);
                 }
             }
+            ObjectKey::SinkDeadLetters(sink, _) => {
+                let SinkDeadLetters(dead) = codec::decode(body).unwrap_or_default();
+                self.observer.mark_many("sink_dead_letters", dead.len() as u64);
+                self.sink_dead_letters.entry(sink.clone()).or_default().extend(dead);
+            }
             ObjectKey::Schema(id) => {
                 self.registry.stored.insert(*id);
             }
             ObjectKey::SchemaUse(..)
+            | ObjectKey::SinkPositions(_)
+            | ObjectKey::SinkFile(..)
             | ObjectKey::Part(..)
             | ObjectKey::StartOffset(_)
             | ObjectKey::Topic(_)

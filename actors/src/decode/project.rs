@@ -57,7 +57,7 @@ pub(super) struct ProjectionInput<'a> {
 /// A compiled view.
 #[derive(Clone, Debug)]
 pub(super) struct ViewProjector {
-    index: u16,
+    pub(super) index: u16,
     id: ViewId,
     /// The inputs of its expressions; each is read once per record.
     inputs: ExpressionInputs,
@@ -66,7 +66,8 @@ pub(super) struct ViewProjector {
     /// The distinct filters of its measures; each is evaluated once per record.
     filters: Vec<Condition>,
     measures: Vec<CompiledMeasure>,
-    key: Vec<u8>,
+    /// That of the last row.
+    pub(super) key: Vec<u8>,
     filter_results: Vec<Option<bool>>,
     row: Vec<i64>,
     texts: TextBuffer,

@@ -5,6 +5,7 @@
 
 mod exploded;
 mod schemas;
+mod triggers;
 
 use std::sync::Arc;
 
@@ -23,6 +24,7 @@ use super::fault::{FaultKind, FieldFault, FieldFaults};
 use super::field::DecodedField;
 use super::headers::RecordHeaders;
 use super::project::{ProjectionInput, ProjectionOutcome, ViewProjector, WrongType};
+use super::trigger::TriggerProjector;
 
 /// A raw record from the log.
 #[derive(Clone, Copy, Debug, Default)]
@@ -152,6 +154,9 @@ pub struct RecordDecoder {
     unseen: Vec<FieldSlot>,
     last_event_time: Timestamp,
     reads_log: bool,
+    triggers: Option<Box<TriggerProjector>>,
+    /// The chunk that had to end before the last record.
+    ended: Option<DecodedChunk>,
 }
 
 /// The chunk being filled.
@@ -195,6 +200,8 @@ impl RecordDecoder {
             unseen,
             last_event_time: Timestamp::MIN,
             reads_log: false,
+            triggers: None,
+            ended: None,
         }
     }
 
@@ -325,6 +332,9 @@ impl RecordDecoder {
         if payload.len() > RECORD_BYTES_MAX {
             return RecordOutcome::Dead(DeadReason::TooLarge);
         }
+        if let Some(triggers) = &mut self.triggers {
+            triggers.begin_record(record.headers);
+        }
         let source = self.source();
         if self.extractor.explodes() {
             return match self.extractor.rows(record) {
@@ -387,6 +397,9 @@ impl RecordDecoder {
             return Err(RecordOutcome::Late);
         }
         let max_before = self.position.max;
+        if self.triggers.is_some() {
+            self.make_room(event.offset, max_before.max(newest));
+        }
         self.position.max = max_before.max(newest);
         Ok(max_before)
     }
@@ -425,6 +438,9 @@ impl RecordDecoder {
                 }
             }
         }
+        if let Some(triggers) = &mut self.triggers {
+            triggers.project(event, &self.projectors, &self.open.rows.heads()[self.open.rows.len() - taken..]);
+        }
         match (taken, rejected) {
             (0, 0) => RecordOutcome::Unmatched,
             (0, _) => RecordOutcome::Dead(DeadReason::Rejected),
@@ -461,6 +477,9 @@ impl RecordDecoder {
             }
         }
         self.position.counters += &open.deltas;
+        if let Some(triggers) = &mut self.triggers {
+            open.rows = triggers.merge(&open.rows);
+        }
         Some(DecodedChunk {
             index: self.plan.index,
             from: open.from,

@@ -28,9 +28,13 @@ impl EventIdList {
 
     /// Whether this id of this key is present and within `horizon`.
     pub(super) fn contains(&self, id: &KnownId, horizon: DedupHorizon) -> bool {
+        self.contains_where(id, |known| horizon.contains(known))
+    }
+
+    pub(super) fn contains_where(&self, id: &KnownId, counts: impl Fn(&KnownId) -> bool) -> bool {
         let is_it = |number: &u32| {
             let known = &self.known[number.wrapping_sub(self.first) as usize];
-            known.hash == id.hash && known.key == id.key && horizon.contains(known)
+            known.hash == id.hash && known.key == id.key && counts(known)
         };
         self.index.find(index_hash(id), is_it).is_some()
     }

@@ -91,6 +91,16 @@ impl<M: PageMemory> EntityPage<'_, M> {
         self.shape.lifetime || self.shape.longest().is_some_and(|tail| begins(tail) <= ts)
     }
 
+    /// Whether an event lies in a tile-aligned interval.
+    pub(crate) fn has_event_in(&self, times: &Range<Timestamp>) -> bool {
+        let has_lifetime_rows = || self.shape.lifetime && self.shape.cells.n(self.lifetime(), self.form(), 0) > 0;
+        (0..self.raw_len()).any(|index| times.contains(&self.raw(index).ts()))
+            || self.tiles_before(times.start) < self.tiles_before(times.end)
+            // Its tile may have been merged into one that starts earlier.
+            || self.newest_tiled() > Timestamp::MIN && times.contains(&self.newest_tiled())
+            || times.start == Timestamp::MIN && has_lifetime_rows()
+    }
+
     /// Whether a tile-aligned interval has too many rows to store them individually.
     fn is_crowded(&self, piece: &Range<Timestamp>) -> bool {
         let raw = (0..self.raw_len()).filter(|index| piece.contains(&self.raw(*index).ts())).count();

@@ -108,7 +108,7 @@ impl DerivedEvaluator {
     }
 }
 
-fn of_result(value: &Value) -> ExpressionCell<'_> {
+pub(crate) fn of_result(value: &Value) -> ExpressionCell<'_> {
     match value {
         // The definitions reject formulas over lists and histograms.
         Value::Null | Value::List(_) | Value::Counts(_) => ExpressionCell::Null,

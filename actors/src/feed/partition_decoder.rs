@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::LatePolicy;
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::schema::ParsedSchema;
 
@@ -32,7 +33,8 @@ impl PartitionDecoder {
     pub fn new(history: Arc<ActivationHistory>, partition: PartitionId, start: PartitionPosition) -> Self {
         let plan = Arc::clone(history.plan_at(partition, start.next));
         let next_switch = history.next_switch(partition, start.next);
-        let interpreter = RecordDecoder::new(plan, partition, start).of_log();
+        let mut interpreter = RecordDecoder::new(plan, partition, start).of_log();
+        interpreter.enable_triggers();
         let next_end = next_switch.map_or(Offset::MAX, |(at, _)| at);
         Self {
             history,
@@ -50,7 +52,7 @@ impl PartitionDecoder {
     pub fn update_history(&mut self, history: Arc<ActivationHistory>) {
         let next = self.next();
         if history.index_at(self.partition, next) != self.history.index_at(self.partition, next) {
-            self.ready.extend(self.interpreter.switch(Arc::clone(history.plan_at(self.partition, next))));
+            self.switch(Arc::clone(history.plan_at(self.partition, next)));
             // The new definitions may contain the schema.
             self.resume();
         }
@@ -92,6 +94,7 @@ impl PartitionDecoder {
             return None;
         }
         let outcome = self.interpreter.record(record);
+        self.interpreter.take_ended(&mut self.ready);
         if self.interpreter.is_full() {
             self.cut();
         }
@@ -166,13 +169,18 @@ impl PartitionDecoder {
                 Some((_, index)) => {
                     self.next_switch = self.history.next_switch(self.partition, at);
                     if let Some(plan) = self.history.plan(index) {
-                        self.ready.extend(self.interpreter.switch(Arc::clone(plan)));
+                        self.switch(Arc::clone(plan));
                     }
                 }
                 None => self.cut(),
             }
             self.next_end = self.nearest_end();
         }
+    }
+
+    fn switch(&mut self, plan: Arc<Plan>) {
+        self.ready.extend(self.interpreter.switch(plan));
+        self.interpreter.enable_triggers();
     }
 
     fn nearest_end(&self) -> Offset {

@@ -14,6 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::replicas::InstallRequest;
 use crate::shard::ActorFacts;
+use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
 
 use super::message::{RangeActivity, RangePages, ShardMessage, ShardRead, ShardReadOutcome, ShardStatus, SharedFrame};
 use crate::shard::ScannedRange;
@@ -68,6 +69,16 @@ impl ShardHandle {
     /// Waits for a permit, then for the results.
     pub async fn read(&self, read: ShardRead) -> Result<Vec<(usize, ShardReadOutcome)>, ShardStopped> {
         self.call_with_permit(|permit, reply| ShardMessage::Read(read, permit, reply)).await
+    }
+
+    /// Omits ranges that are absent, behind or under other definitions. A sink has one request per shard in flight, so
+    /// it takes no permit.
+    pub async fn evaluate(
+        &self,
+        sink: Arc<SinkEvaluator>,
+        tasks: Vec<RangeTask>,
+    ) -> Result<Vec<RangeEvaluation>, ShardStopped> {
+        self.call(|reply| ShardMessage::Evaluate(sink, tasks, reply)).await
     }
 
     /// The canonical pages of one view in a range.

@@ -17,6 +17,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use crate::ports::MonotonicTime;
 use crate::replicas::InstallRequest;
 use crate::shard::{ActorFacts, HotKey, ResultSelection, RowCounts, ScannedRange, ViewReading};
+use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
 use crate::snapshot::RebuildError;
 use crate::window::AsOf;
 
@@ -137,6 +138,8 @@ pub enum ShardMessage {
     Apply(Arc<SharedFrame>, OwnedSemaphorePermit),
     /// Read a batch. Each outcome is paired with its item's slot.
     Read(ShardRead, OwnedSemaphorePermit, oneshot::Sender<Vec<(usize, ShardReadOutcome)>>),
+    /// Compute the records of a sink for these ranges.
+    Evaluate(Arc<SinkEvaluator>, Vec<RangeTask>, oneshot::Sender<Vec<RangeEvaluation>>),
     /// Activate a plan at these offsets.
     Switch(Arc<Plan>, OffsetVector),
     /// Return the canonical pages of one view in a range; `None` if the range is absent.

@@ -107,6 +107,19 @@ impl Actor for ShardActor {
                 drop(permit);
                 let _ = reply.send(outcomes);
             }
+            ShardMessage::Evaluate(sink, tasks, reply) => {
+                let mut evaluations = Vec::new();
+                for task in tasks {
+                    let hashes = sink.entities(state.shard.shard(), &task);
+                    evaluations.extend(sink.evaluate(
+                        state.shard.with_entities(hashes.iter().copied())?,
+                        &task,
+                        &hashes,
+                    ));
+                }
+                let _ = reply.send(evaluations);
+                state.enforce_memory_limit()?;
+            }
             ShardMessage::Switch(plan, at) => {
                 let past = state.shard.switch(&plan, &at)?;
                 if let Some(range) = past.first() {

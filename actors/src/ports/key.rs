@@ -12,6 +12,9 @@
 //! manifest/1f/8                           manifest of the range 0x1f of 2^8
 //! part/1f/8/9c0f8e2a41d3b576              immutable data of a range, with a random name
 //! bookmark/0000000003                     end of the event history of a partition
+//! sink-position/0000000002                positions of sinks, as far as node 2 has written or read them
+//! sink-dead/scores/NAME                   dead letters of a sink
+//! sinks/served/day=2026-12-18/NAME.parquet   records of a sink
 //! history/source=payments/day=2026-12-18/00003-00000000000000012345.parquet   accepted events of a partition
 //! ```
 //! Numbers are zero-padded, so listings are in numeric order.
@@ -53,6 +56,11 @@ pub enum ObjectKey {
     Bookmark(PartitionId),
     /// Accepted events of a partition.
     History(HistoryFileName),
+    SinkPositions(NodeId),
+    /// The sink, and a name that begins with the time.
+    SinkDeadLetters(String, String),
+    /// The sink, and the path in its folder.
+    SinkFile(String, String),
 }
 
 /// A set of names that can be listed.
@@ -75,6 +83,8 @@ pub enum ObjectPrefix {
     Parts,
     /// The event history of every source.
     History,
+    SinkPositions,
+    SinkDeadLetters,
 }
 
 impl ObjectKey {
@@ -87,16 +97,13 @@ impl ObjectKey {
     /// The request timeout. It is longer for data objects, which are large and do not affect leases.
     #[must_use]
     pub fn deadline(&self) -> Span {
-        match self {
-            Self::Part(..) | Self::History(_) => PART_DEADLINE,
-            _ => STORE_DEADLINE,
-        }
+        if self.is_data() { PART_DEADLINE } else { STORE_DEADLINE }
     }
 
     /// Whether this is a data object: immutable, possibly large, and not needed for any decision.
     #[must_use]
     pub fn is_data(&self) -> bool {
-        matches!(self, Self::Part(..) | Self::History(_))
+        matches!(self, Self::Part(..) | Self::History(_) | Self::SinkDeadLetters(..) | Self::SinkFile(..))
     }
 
     /// The path relative to the cluster's root.
@@ -134,6 +141,9 @@ impl ObjectKey {
             }
             "bookmark" => Self::Bookmark(PartitionId(name.parse().ok()?)),
             "history" => Self::History(HistoryFileName::parse(name)?),
+            "sink-position" => Self::SinkPositions(NodeId(name.parse().ok()?)),
+            "sink-dead" => name.split_once('/').map(|(sink, name)| Self::SinkDeadLetters(sink.into(), name.into()))?,
+            "sinks" => name.split_once('/').map(|(sink, path)| Self::SinkFile(sink.into(), path.into()))?,
             _ => return None,
         };
         // Accept only the canonical spelling, so that each key has one path.
@@ -165,6 +175,9 @@ impl fmt::Display for ObjectKey {
             Self::Part(range, name) => write!(f, "part/{range}/{name}"),
             Self::Bookmark(partition) => write!(f, "bookmark/{:010}", partition.0),
             Self::History(name) => write!(f, "history/{name}"),
+            Self::SinkPositions(node) => write!(f, "sink-position/{:010}", node.0),
+            Self::SinkDeadLetters(sink, name) => write!(f, "sink-dead/{sink}/{name}"),
+            Self::SinkFile(sink, path) => write!(f, "sinks/{sink}/{path}"),
         }
     }
 }
@@ -183,6 +196,8 @@ impl ObjectPrefix {
             Self::Manifests => "manifest/".to_owned(),
             Self::Parts => "part/".to_owned(),
             Self::History => "history/".to_owned(),
+            Self::SinkPositions => "sink-position/".to_owned(),
+            Self::SinkDeadLetters => "sink-dead/".to_owned(),
         }
     }
 }

@@ -88,9 +88,9 @@ impl ReplicaEntry {
         is_free && self.stage == ReplicaStage::Serving && self.demand == ReplicaDemand::Release
     }
 
-    /// The epoch in which effects are on.
+    /// The epoch in which effects are on. Sinks need them while a backlog is applied, before the replica serves.
     pub(super) fn effects(&self) -> Option<Epoch> {
         let ReplicaRole::Owner(epoch) = self.role else { return None };
-        (self.stage == ReplicaStage::Serving || enabled(Mutation::EffectsBeforeRestore)).then_some(epoch)
+        (self.is_fed() || enabled(Mutation::EffectsBeforeRestore)).then_some(epoch)
     }
 }

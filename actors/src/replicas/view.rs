@@ -40,10 +40,15 @@ impl EffectRights {
         now < self.until
     }
 
-    /// The epoch in which the range may have effects: it is owned, serving, and not being handed over.
+    /// The epoch in which the range may have effects: it is owned, restored, and not being handed over.
     #[must_use]
     pub fn epoch(&self, range: RangeId, now: MonotonicTime) -> Option<Epoch> {
-        self.epochs.get(range.index()).copied().flatten().filter(|_| self.is_leased(now))
+        self.epoch_if_leased(range).filter(|_| self.is_leased(now))
+    }
+
+    #[must_use]
+    pub fn epoch_if_leased(&self, range: RangeId) -> Option<Epoch> {
+        self.epochs.get(range.index()).copied().flatten()
     }
 }
 
@@ -60,6 +65,18 @@ pub struct ReplicaView {
 }
 
 impl ReplicaView {
+    /// A node that serves all ranges and owns them in `epoch`, for running sinks without the ownership protocol.
+    #[must_use]
+    pub fn of_all(ranges: &RangeSet, epoch: Option<Epoch>, until: MonotonicTime) -> Self {
+        Self {
+            states: ranges.iter().map(|range| (range, ReplicaState::Serving)).collect(),
+            owned: epoch.map(|_| ranges.clone()).unwrap_or_default(),
+            recovering: RangeSet::default(),
+            has_started: true,
+            rights: EffectRights { until, epochs: vec![epoch; ranges.len()] },
+        }
+    }
+
     #[must_use]
     pub fn state(&self, range: RangeId) -> ReplicaState {
         self.states.get(range.index()).map_or(ReplicaState::Absent, |(_, state)| *state)

@@ -152,7 +152,7 @@ fn apply_row(
     if row.id.is_some()
         && !state.ids.admit(frame.partition, layout.id, row, ids_known_for(&state.layout.plan, frame.partition))
     {
-        state.rows[view].duplicate += 1;
+        state.count_duplicate(view, frame.partition, row.head.place);
         return true;
     }
     for ladder in layout.ladders.clone() {
@@ -186,7 +186,7 @@ fn apply_older(
         return true;
     };
     if !is_new {
-        state.rows[*view].duplicate += 1;
+        state.count_duplicate(*view, frame.partition, row.head.place);
         return true;
     }
     for (ladder, translation) in state.layout.views[*view].ladders.clone().zip(ladders) {

@@ -80,6 +80,10 @@ impl EvictedIndex {
         self.entities.is_empty()
     }
 
+    pub(super) fn hashes(&self) -> impl Iterator<Item = u64> {
+        self.entities.iter().map(|evicted| evicted.hash)
+    }
+
     /// The records of the entities that changed in or after `generation`.
     pub(super) fn changed_since(&self, generation: u32) -> Vec<u64> {
         let changed = self.entities.iter().filter(|evicted| evicted.mark.generation() >= generation);

@@ -8,6 +8,7 @@ use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::position::PartitionPositions;
 use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::row::RowPlace;
 use featuregrid_protocol::snapshot::{KnownId, RowCounts};
 use featuregrid_protocol::time::{Span, Timestamp};
 use hashbrown::HashTable;
@@ -19,6 +20,7 @@ use super::layout::PlanLayout;
 use super::mark::PageMark;
 use super::scan::{FIRST_GENERATION, GenerationStarts, SnapshotScan};
 use super::slab::{PageSlab, SlabSlot};
+use crate::dedup::recent::RecentDuplicates;
 use crate::dedup::{DedupHorizon, KnownIds};
 use crate::entity::{EntityPage, IncomingRow, has_key, initial_words};
 use crate::window::{LadderBounds, LadderShape};
@@ -45,6 +47,8 @@ pub(crate) struct RangeState {
     pub(crate) evicted: EvictedIndex,
     /// Retained event ids, including those of removed views.
     pub(crate) ids: KnownIds,
+    /// Empty without sinks.
+    pub(crate) duplicates: RecentDuplicates,
     /// Rows by view of the layout.
     pub(crate) rows: Vec<RowCounts>,
     /// Row counts of removed views.
@@ -77,6 +81,7 @@ impl RangeState {
             tables,
             evicted: EvictedIndex::default(),
             ids: KnownIds::default(),
+            duplicates: RecentDuplicates::default(),
             rows,
             retired: BTreeMap::new(),
             generation: FIRST_GENERATION,
@@ -84,6 +89,13 @@ impl RangeState {
             marks,
             scan: None,
             hot_keys: HotKeyTracker::default(),
+        }
+    }
+
+    pub(crate) fn count_duplicate(&mut self, view: usize, partition: PartitionId, place: RowPlace) {
+        self.rows[view].duplicate += 1;
+        if !self.layout.plan.sinks.is_empty() {
+            self.duplicates.insert((partition, self.layout.views[view].id, place));
         }
     }
 

@@ -1,6 +1,6 @@
 //! Benchmarks. Each result comes with a baseline (its "limit") that is measured in the same run.
 //!
-//! - In-process: `fold`, `windows`, `memory`, `ids`, `history`, `training`.
+//! - In-process: `fold`, `windows`, `memory`, `ids`, `history`, `training`, `sinks`.
 //! - With a running node: `ingest` (in each of the `formats`), `read`, `durable`.
 //! - Support: `cpu` (CPU time), `rows` (synthetic frames), `six_windows` (definitions), `traffic` (clients and load).
 
@@ -14,6 +14,7 @@ pub mod ingest;
 pub mod memory;
 pub mod read;
 mod rows;
+pub mod sinks;
 pub mod six_windows;
 pub mod traffic;
 pub mod training;

@@ -9,5 +9,6 @@ pub mod load;
 pub mod operators;
 pub mod processes;
 pub mod served;
+pub mod sink_check;
 #[cfg(test)]
 mod tests;

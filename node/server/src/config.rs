@@ -9,6 +9,7 @@ mod layers;
 mod reference;
 mod registry;
 mod schema;
+mod sinks;
 mod values;
 
 use std::path::{Path, PathBuf};
@@ -30,6 +31,7 @@ use crate::ingest::kafka::{GroupName, KafkaSettings};
 use crate::object_store::prices::PriceList;
 use crate::object_store::settings::{S3Encryption, S3Options, StoreLocation, StoreSettings};
 use crate::schemas::RegistrySettings;
+use crate::sinks::SinkSettings;
 use crate::tls::{TlsIdentity, TlsSettings};
 
 /// The default of `node.ranges`.
@@ -104,6 +106,8 @@ pub struct NodeConfig {
     pub dead_letters: Option<String>,
     /// `kafka.group`
     pub group: GroupName,
+    /// The sections `sinks` and `connections`.
+    pub sinks: SinkSettings,
 }
 
 impl NodeConfig {
@@ -144,6 +148,7 @@ impl NodeConfig {
             feast: listen("serve.feast"),
             metrics: listen("serve.metrics"),
             tls: tls(effective)?,
+            sinks: sinks::sink_settings(effective)?,
             schema_registry: registry_settings(effective)?,
             brokers: text("kafka.brokers"),
             kafka_settings: KafkaSettings::of(kafka.collect()),

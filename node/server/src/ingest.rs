@@ -3,6 +3,7 @@
 //! `reader` supervises a `worker` thread, which runs one feed per partition and each `replay` that they request.
 //! `barrier` stops the workers for a definitions change, `watch` monitors topics, and `dead_letters` stores
 //! rejected records. `start_offsets`, `topics` and `log_ends` keep facts about the log in the object store.
+//! Sinks get rows through `sink_gate` and `reread`.
 //!
 //! Offsets are sparse (transaction markers, compaction), so the log reports the end of a partition explicitly. Offsets
 //! are never reset: an offset that the log no longer holds is an error and halts the partition. Every other
@@ -19,6 +20,8 @@ mod rejection;
 pub mod log_ends;
 pub mod reader;
 mod replay;
+pub mod reread;
+pub mod sink_gate;
 mod retrying_consumer;
 mod pause;
 mod schema_wait;

@@ -8,6 +8,7 @@
 //! | [`serve`] | gRPC, Feast's HTTP API, metrics and probes |
 //! | [`node`] | starts and stops the parts of a node; its status |
 //! | [`training`], [`history`] | training sets; the event history that they read |
+//! | [`sinks`] | sends records to Kafka, HTTP, Redis and Parquet, and asks models |
 //! | [`cluster`] | gossip, peers, ownership, replicas, snapshots |
 //! | [`ingest`] | Kafka and the embedded log, partition readers, dead letters, start offsets |
 //! | [`schemas`] | schemas of Avro and Protobuf records: cache, object store, registry |
@@ -37,6 +38,7 @@ pub mod object_store;
 pub mod routing;
 pub mod schemas;
 pub mod serve;
+pub mod sinks;
 pub mod state;
 pub mod telemetry;
 #[cfg(test)]

@@ -36,6 +36,7 @@ use crate::object_store::read::StoreTimeoutError;
 use crate::object_store::write_once::WriteOnceError;
 use crate::routing::ReadRouter;
 use crate::schemas::{RegistryClient, SchemaAudit, SchemaCatalog};
+use crate::sinks::{NodeSinks, SinkSettings, SinkTask};
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
 use crate::state::recovery::RecoveryTracker;
@@ -78,6 +79,9 @@ pub struct NodeSettings {
     pub history: Option<HistorySettings>,
     /// Without it, only schemas in the definitions and the object store are available.
     pub schema_registry: Option<RegistryClient>,
+    /// The cluster of the sources, which is the default of sinks.
+    pub kafka: Option<KafkaCluster>,
+    pub sinks: SinkSettings,
 }
 
 impl NodeSettings {
@@ -101,6 +105,8 @@ impl NodeSettings {
             snapshot_interval: SNAPSHOT_INTERVAL,
             history: None,
             schema_registry: None,
+            kafka: None,
+            sinks: SinkSettings::default(),
         }
     }
 }
@@ -168,6 +174,8 @@ pub struct Node {
     _schema_audit: SchemaAudit,
     pub recovery: Arc<RecoveryTracker>,
     pub snapshots: SnapshotTasks,
+    pub sinks: Arc<NodeSinks>,
+    sink_task: SinkTask,
     pub ownership: OwnershipHandle,
     /// `None` if the event history is disabled.
     pub history_writer: Option<HistoryWriter>,
@@ -342,6 +350,7 @@ impl Node {
             // Reads that still arrive are refused at once, so that their nodes ask another replica.
             self.ownership.report_shard_lost(RangeId::split_evenly(self.router.ranges()).into_iter().collect()).await;
         }
+        self.sink_task.flush().await;
         self.stop.store(true, Ordering::Relaxed);
         let timeout = Some(ractor::concurrency::Duration::from_secs(5));
         // Readers check the flag after each poll. Stopping the supervisor stops its children.

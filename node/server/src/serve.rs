@@ -16,6 +16,7 @@ mod push;
 mod reexamine;
 mod response;
 mod service;
+mod sinks;
 mod requested;
 mod upgrade;
 
@@ -28,6 +29,7 @@ pub use feast::FeastServer;
 use featuregrid_protocol::wire::DESCRIPTORS;
 use featuregrid_protocol::wire::v1::admin_server::AdminServer;
 use featuregrid_protocol::wire::v1::feature_grid_server::{FeatureGridServer, SERVICE_NAME};
+use featuregrid_protocol::wire::v1::sinks_server::SinksServer;
 use service::FeatureGridService;
 use thiserror::Error;
 use tonic::transport::Server as Transport;
@@ -88,6 +90,7 @@ impl GrpcServer {
             .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
             .add_service(health_service)
             .add_service(reflection)
+            .add_service(SinksServer::new(sinks::SinkService(Arc::clone(&node))))
             .add_service(AdminServer::new(AdminService::new(Arc::clone(&node))))
             .add_service(
                 FeatureGridServer::new(FeatureGridService::new(node)).max_decoding_message_size(REQUEST_BYTES_MAX),

@@ -22,6 +22,7 @@ pub mod metrics;
 pub mod names;
 pub mod input_problems;
 pub mod obstacles;
+pub mod sinks;
 pub mod traceparent;
 pub mod traces;
 pub(crate) mod watchdog;

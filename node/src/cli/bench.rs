@@ -49,6 +49,17 @@ pub(super) enum BenchCommand {
         #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
         report: ReportFormat,
     },
+    /// Measure the CPU time that a sink needs for a JSON record of thirty features.
+    ///
+    /// Without the client of the destination. The limit is the time of the event itself.
+    Sinks {
+        /// Number of events.
+        #[arg(long, default_value_t = 500_000, value_parser = clap::value_parser!(u64).range(1000..=100_000_000))]
+        events: u64,
+        /// Output format.
+        #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
+        report: ReportFormat,
+    },
     /// Measure the time to apply one event to an entity.
     ///
     /// The limit is what access to memory takes alone.
@@ -146,6 +157,15 @@ pub(super) async fn run(command: BenchCommand) -> anyhow::Result<ExitCode> {
                 })
             });
             print(report, &json!({ "cases": cases.collect::<Value>() }));
+        }
+        BenchCommand::Sinks { events, report } => {
+            let measured = bench::sinks::sinks(events)?;
+            let result = json!({
+                "workload": "W1 at 100 events per second of event time, one record for each",
+                "unit": "cpu us/record", "records": measured.records, "features": measured.features,
+                "value": round(measured.micros_per_record, 2), "limit": round(measured.micros_per_event, 2),
+            });
+            print(report, &result);
         }
         BenchCommand::Fold { keys, events, report } => {
             let mut cases = Vec::new();

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
+use featuregrid_protocol::wire::v1::sinks_client::SinksClient;
 use featuregrid_protocol::wire::v1::{GetFeaturesRequest, RequestColumn};
 use featuregrid_server::tls::{NodeDialer, ProbeFailure, TlsContext};
 use featuregrid_server::{config, tls};
@@ -18,6 +19,10 @@ const REPLY_BYTES_MAX: usize = 64 << 20;
 /// Like [`connect`], for the admin service.
 pub(super) async fn admin(address: &str, timeout: Duration) -> anyhow::Result<AdminClient<Channel>> {
     Ok(AdminClient::new(channel(address, timeout).await?).max_decoding_message_size(REPLY_BYTES_MAX))
+}
+
+pub(super) async fn sinks(address: &str) -> anyhow::Result<SinksClient<Channel>> {
+    Ok(SinksClient::new(channel(address, Duration::ZERO).await?).max_decoding_message_size(REPLY_BYTES_MAX))
 }
 
 /// Connects to a node, retrying for `timeout` in case it is still starting.

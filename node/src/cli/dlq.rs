@@ -6,12 +6,14 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use clap::Subcommand;
 use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::wire::v1::SinkDeadLetterFilter;
 use featuregrid_protocol::wire::v1::{DeadLetter, DeadLetterFilter, ListDeadLettersRequest, ReplayDeadLettersRequest};
 use featuregrid_server::ingest::dead_letters::topic::explain;
 use serde_json::json;
 
 use super::client;
 use super::output::{OutputFormat, say, table};
+use super::sinks;
 
 /// Maximum number of records in table output.
 const TABLE_ROWS: u64 = 1000;
@@ -42,6 +44,11 @@ pub(super) struct DlqArguments {
     /// Only records of this source.
     #[arg(long)]
     source: Option<String>,
+    /// The records that this sink could not deliver, instead of those of the sources.
+    ///
+    /// Their reasons are skipped, model, refused, too_large and redefined. A replay sends them to the sink again.
+    #[arg(long, conflicts_with = "source")]
+    sink: Option<String>,
     /// Only records with this reason: late, future, undecodable, unknown_schema, no_timestamp, rejected or too_large.
     #[arg(long)]
     reason: Option<String>,
@@ -60,6 +67,16 @@ pub(super) struct DlqArguments {
 }
 
 impl DlqArguments {
+    fn sink_filter(&self) -> Option<SinkDeadLetterFilter> {
+        let Self { sink, reason, partition, offset, .. } = self;
+        Some(SinkDeadLetterFilter {
+            sink: sink.clone()?,
+            reason: reason.clone(),
+            partition: *partition,
+            offset: *offset,
+        })
+    }
+
     fn filter(&self) -> DeadLetterFilter {
         let Self { source, reason, partition, offset, .. } = self;
         DeadLetterFilter { source: source.clone(), reason: reason.clone(), partition: *partition, offset: *offset }
@@ -76,6 +93,14 @@ pub(super) async fn run(command: DlqCommand) -> anyhow::Result<ExitCode> {
 
 async fn list(arguments: &DlqArguments) -> anyhow::Result<ExitCode> {
     let limit = if arguments.output == OutputFormat::Table { TABLE_ROWS } else { 0 };
+    let note_limit = || say!("... only the first {limit} are shown; add filters, or print all with -o json");
+    if let Some(filter) = arguments.sink_filter() {
+        let most = if limit == 0 { u64::MAX } else { limit };
+        if sinks::dead_letters::list(&arguments.address, filter, most, arguments.output).await? == most {
+            note_limit();
+        }
+        return Ok(ExitCode::SUCCESS);
+    }
     let mut rows = Vec::new();
     for_each_dead_letter(arguments, limit, |dead_letter| match arguments.output {
         OutputFormat::Json => say!("{}", as_json(&dead_letter)),
@@ -92,7 +117,7 @@ async fn list(arguments: &DlqArguments) -> anyhow::Result<ExitCode> {
     if arguments.output == OutputFormat::Table {
         table(&["partition", "offset", "reason", "appended", "replayed", "payload"], &rows);
         if rows.len() as u64 == limit {
-            say!("... only the first {limit} are shown; add filters, or print all with -o json");
+            note_limit();
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -101,6 +126,14 @@ async fn list(arguments: &DlqArguments) -> anyhow::Result<ExitCode> {
 async fn show(arguments: &DlqArguments) -> anyhow::Result<ExitCode> {
     if arguments.partition.is_none() || arguments.offset.is_none() {
         bail!("select the record with --partition N and --offset N, as printed by `featuregrid dlq ls`");
+    }
+    let missing = "there is no such dead-letter record; `featuregrid dlq ls` lists them";
+    if let Some(filter) = arguments.sink_filter() {
+        anyhow::ensure!(
+            sinks::dead_letters::list(&arguments.address, filter, 1, OutputFormat::Json).await? > 0,
+            missing
+        );
+        return Ok(ExitCode::SUCCESS);
     }
     let mut found = false;
     for_each_dead_letter(arguments, 1, |dead_letter| {
@@ -126,23 +159,28 @@ async fn show(arguments: &DlqArguments) -> anyhow::Result<ExitCode> {
     })
     .await?;
     if !found {
-        bail!("there is no such dead-letter record; `featuregrid dlq ls` lists them");
+        bail!(missing);
     }
     Ok(ExitCode::SUCCESS)
 }
 
 async fn replay(arguments: &DlqArguments, dry_run: bool) -> anyhow::Result<ExitCode> {
-    let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
-    let request = ReplayDeadLettersRequest { filter: Some(arguments.filter()), dry_run };
-    let reply = match client.replay_dead_letters(request).await {
-        Ok(reply) => reply.into_inner(),
-        Err(status) => bail!("{}: {}", arguments.address, status.message()),
+    let (matched, replayed) = if let Some(filter) = arguments.sink_filter() {
+        sinks::dead_letters::replay(&arguments.address, filter, dry_run).await?
+    } else {
+        let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
+        let request = ReplayDeadLettersRequest { filter: Some(arguments.filter()), dry_run };
+        let reply = match client.replay_dead_letters(request).await {
+            Ok(reply) => reply.into_inner(),
+            Err(status) => bail!("{}: {}", arguments.address, status.message()),
+        };
+        (reply.matched, reply.replayed)
     };
     match (arguments.output, dry_run) {
-        (OutputFormat::Json, true) => say!("{}", json!({ "would_replay": reply.matched })),
-        (OutputFormat::Json, false) => say!("{}", json!({ "matched": reply.matched, "replayed": reply.replayed })),
-        (OutputFormat::Table, true) => say!("{} records would be replayed", reply.matched),
-        (OutputFormat::Table, false) => say!("{} records were replayed", reply.replayed),
+        (OutputFormat::Json, true) => say!("{}", json!({ "would_replay": matched })),
+        (OutputFormat::Json, false) => say!("{}", json!({ "matched": matched, "replayed": replayed })),
+        (OutputFormat::Table, true) => say!("{matched} records would be replayed"),
+        (OutputFormat::Table, false) => say!("{replayed} records were replayed"),
     }
     Ok(ExitCode::SUCCESS)
 }

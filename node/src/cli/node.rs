@@ -131,7 +131,7 @@ impl<'c> PreparedNode<'c> {
             None => EmbeddedLog::open(&data.log(), plan.sources.len())?.for_plans(),
         };
         // Before the node joins its cluster, because this may wait for the brokers.
-        let dead_letters = dead_letter_topic(config, cluster, outage_policy).await?;
+        let dead_letters = dead_letter_topic(config, cluster.clone(), outage_policy).await?;
         let cluster_members = match &config.grid {
             None => None,
             Some(grid) => {
@@ -156,6 +156,8 @@ impl<'c> PreparedNode<'c> {
             snapshot_interval: config.snapshot_interval,
             history: config.history,
             schema_registry,
+            kafka: cluster,
+            sinks: config.sinks.clone(),
         };
         Ok(Node::start(settings).await?)
     }

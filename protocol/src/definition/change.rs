@@ -4,6 +4,7 @@ use std::fmt;
 
 use crate::expression::canonical;
 use crate::ids::{ColumnId, ControlIndex};
+use crate::plan::sink::SinkPlan;
 use crate::plan::{ExponentialDecay, FormulaInput, Plan, ServiceResult, SourcePlan, ViewPlan, Window};
 
 /// One difference between two plans.
@@ -71,7 +72,7 @@ impl fmt::Display for ChangeEffect {
     }
 }
 
-/// Lists the differences in sources, views, results and services. `new` must have been compiled after `old`.
+/// Lists the differences in sources, views, results, services and sinks. `new` must have been compiled after `old`.
 #[must_use]
 pub fn changes(old: &Plan, new: &Plan) -> Vec<PlanChange> {
     let mut found = ChangeCollector::default();
@@ -95,6 +96,7 @@ pub fn changes(old: &Plan, new: &Plan) -> Vec<PlanChange> {
         found.add(ChangeKind::Removed, format!("view {}", view.name), ChangeEffect::StateDeleted);
     }
     found.services(old, new);
+    found.sinks(old, new);
     found.0
 }
 
@@ -167,6 +169,27 @@ impl ChangeCollector {
         let is_gone = |name: &str| now.request.iter().all(|value| value.name != name);
         for value in before.request.iter().filter(|value| is_gone(&value.name)) {
             self.add(ChangeKind::Removed, subject(&value.name), ChangeEffect::Immediate);
+        }
+    }
+
+    fn sinks(&mut self, old: &Plan, new: &Plan) {
+        // Indexes of views, results and fields shift when others are added. The slots have their names.
+        let declared = |sink: &SinkPlan| SinkPlan { views: Vec::new(), inputs: Vec::new(), ..sink.clone() };
+        for sink in &new.sinks {
+            let subject = format!("sink {}", sink.name);
+            match old.sink(&sink.name) {
+                None => self.add(ChangeKind::Added, subject, ChangeEffect::FromActivation),
+                Some(before) if !sink.continues(before) => {
+                    self.add(ChangeKind::Changed, subject, ChangeEffect::FromActivation)
+                }
+                Some(before) if declared(before) != declared(sink) => {
+                    self.add(ChangeKind::Changed, subject, ChangeEffect::Immediate)
+                }
+                Some(_) => {}
+            }
+        }
+        for sink in old.sinks.iter().filter(|sink| new.sink(&sink.name).is_none()) {
+            self.add(ChangeKind::Removed, format!("sink {}", sink.name), ChangeEffect::StateDeleted);
         }
     }
 

@@ -1,7 +1,7 @@
 //! Compiles a draft to a plan.
 //!
-//! `fields`, `view`, `derived` and `service` resolve names and types; `constant` parses numbers; `canonical` computes
-//! ids; `planning` and `ladder` assign columns and ladders; `unchanged` rejects changes of immutable settings;
+//! `fields`, `view`, `derived`, `service` and `sink` resolve names and types; `constant` parses numbers; `canonical`
+//! computes ids; `planning` and `ladder` assign columns and ladders; `unchanged` rejects changes of immutable settings;
 //! `wide` finds the expressions that need 38 digits.
 
 mod canonical;
@@ -11,6 +11,7 @@ mod fields;
 mod ladder;
 mod planning;
 mod service;
+mod sink;
 mod unchanged;
 mod view;
 mod wide;
@@ -57,7 +58,13 @@ pub(super) fn plan(
     let views: Vec<_> = views.collect();
     let services = draft.services.iter().map(|service| service::resolve(service, &views, errors)).collect();
     let coverage = previous.map(|previous| previous.coverage.clone()).unwrap_or_default();
-    Some(Plan { index, project: draft.project.as_ref()?.value.clone(), sources, views, services, coverage })
+    let project = draft.project.as_ref()?.value.clone();
+    let mut plan = Plan { index, project, sources, views, services, coverage, sinks: Vec::new() };
+    // A view or sink with an error is missing, and each use of it would be another error.
+    if errors.is_empty() {
+        plan.sinks = sink::resolve_all(&draft.sinks, &plan, previous, &fields, errors);
+    }
+    Some(plan)
 }
 
 /// Orders sources by id: existing sources keep their index, new ones follow by name. An invalid or removed source is

@@ -1,8 +1,9 @@
 //! The draft: a syntax-checked definitions file with locations and unresolved names. Invalid parts are reported and
-//! omitted. `source`, `field`, `view` and `window` parse their sections.
+//! omitted. `source`, `field`, `view`, `window` and `sink` parse their sections.
 
 mod field;
 mod format;
+pub(super) mod sink;
 mod source;
 mod view;
 mod window;
@@ -12,6 +13,7 @@ use super::yaml::{YamlNode, YamlValue};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText, TextLocation};
 use crate::expression::{self, ExpressionText, SyntaxTree};
+use crate::format_level::FormatLevel;
 use crate::limits;
 use crate::plan::{
     FieldKind, FieldPlan, LatePolicy, LatenessClock, Operator, PathStep, ReadingVersion, RecordFormat, UndatedPolicy,
@@ -28,6 +30,7 @@ pub(super) struct DefinitionsDraft {
     pub(super) sources: Option<Vec<SourceDraft>>,
     pub(super) views: Option<Vec<ViewDraft>>,
     pub(super) services: Vec<ServiceDraft>,
+    pub(super) sinks: Vec<sink::SinkDraft>,
 }
 
 #[derive(Debug)]
@@ -149,10 +152,10 @@ pub(super) struct ServiceDraft {
 }
 
 const FILE: SectionKeys = SectionKeys {
-    known: &["project", "entities", "sources", "feature_views", "feature_services"],
+    known: &["project", "entities", "sources", "feature_views", "feature_services", "sinks"],
     unsupported: &[
         ("reference_tables", NOT_SUPPORTED),
-        ("outputs", NOT_SUPPORTED),
+        ("outputs", "is not a key; write `sinks`"),
         ("enrichments", NOT_SUPPORTED),
         ("access", NOT_SUPPORTED),
         ("quotas", NOT_SUPPORTED),
@@ -163,7 +166,7 @@ const ENTITY: SectionKeys = SectionKeys { known: &["join_keys"], unsupported: &[
 
 /// All sections with fixed keys, by their name in the schema.
 #[cfg(test)]
-pub(super) const SECTIONS: [(&str, &SectionKeys); 20] = [
+pub(super) const SECTIONS: [(&str, &SectionKeys); 26] = [
     ("file", &FILE),
     ("entity", &ENTITY),
     ("source", &source::SOURCE),
@@ -184,6 +187,12 @@ pub(super) const SECTIONS: [(&str, &SectionKeys); 20] = [
     ("calendar", &window::CALENDAR),
     ("session", &window::SESSION),
     ("last", &window::LAST),
+    ("sink", &sink::SINK),
+    ("sink_model", &sink::MODEL),
+    ("sink_kafka", &sink::KAFKA),
+    ("sink_http", &sink::HTTP),
+    ("sink_redis", &sink::REDIS),
+    ("sink_parquet", &sink::PARQUET),
 ];
 
 /// Parses the file and reports all malformed parts.
@@ -207,7 +216,18 @@ pub(super) fn read(root: &YamlNode, text: &SourceText<'_>, errors: &mut ErrorCol
     });
     let services = file.get("feature_services");
     let services = services.and_then(|node| section(node, "feature_services", "a feature service", errors, service));
-    DefinitionsDraft { project, entities, sources, views, services: services.unwrap_or_default() }
+    let sinks = file.get("sinks").and_then(|node| {
+        errors.require_level(FormatLevel::TWO, node.at, "`sinks`");
+        section(node, "sinks", "a sink", errors, |name, node, errors| sink::read(name, node, text, errors))
+    });
+    DefinitionsDraft {
+        project,
+        entities,
+        sources,
+        views,
+        services: services.unwrap_or_default(),
+        sinks: sinks.unwrap_or_default(),
+    }
 }
 
 /// Parses an expression. `owner` names its context in messages.

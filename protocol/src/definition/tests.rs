@@ -8,6 +8,7 @@ mod plans;
 mod properties;
 mod rows_and_widths;
 mod schema;
+mod sinks;
 mod plan_evolution;
 
 use super::*;

@@ -15,6 +15,8 @@ use crate::limits;
 
 /// The prefix of request values.
 const REQUEST: &str = "request";
+/// All prefixes of names. The others belong to the conditions of sinks.
+const SCOPES: [&str; 3] = [REQUEST, "event", "previous"];
 
 /// Extracts `name` from `request.name`.
 pub(crate) fn request_name(name: &str) -> Option<&str> {
@@ -141,8 +143,11 @@ impl Translation<'_> {
             Expr::Select(select) if select.test => {
                 return Err((at, NO_HAS.to_owned()));
             }
-            Expr::Select(select) if matches!(&select.operand.expr, Expr::Ident(name) if name == REQUEST) => {
-                let shape = SyntaxKind::Name(format!("{REQUEST}.{}", select.field));
+            Expr::Select(select)
+                if let Expr::Ident(scope) = &select.operand.expr
+                    && SCOPES.contains(&scope.as_str()) =>
+            {
+                let shape = SyntaxKind::Name(format!("{scope}.{}", select.field));
                 return Ok(SyntaxTree { at: self.at(&select.operand), shape });
             }
             Expr::Select(select) => {

@@ -31,6 +31,9 @@ impl Plan {
             let start = |source| Some(CoverageStart { since, source, newest_missing: at.max_event_time(source)? });
             self.coverage.extend((0..self.sources.len() as u16).map(SourceId).filter_map(start));
         }
+        for sink in self.sinks.iter_mut().filter(|sink| sink.since == self.index) {
+            std::sync::Arc::make_mut(sink).start.clone_from(at);
+        }
         self.coverage.retain(|start| {
             let ladders = self.views.iter().filter(|view| view.source == start.source).flat_map(|view| &view.ladders);
             ladders.flat_map(|ladder| &ladder.columns).any(|column| column.since == start.since)

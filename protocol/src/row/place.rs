@@ -41,6 +41,12 @@ impl RowPlace {
         if self.0 & EXPLODED == 0 { self.0 } else { (self.0 ^ EXPLODED) >> ROW_BITS }
     }
 
+    /// The number of the row in an exploded record.
+    #[must_use]
+    pub const fn row(self) -> Option<u64> {
+        if self.0 & EXPLODED == 0 { None } else { Some(self.0 % (1 << ROW_BITS)) }
+    }
+
     /// The stored form, which has the same order.
     #[inline]
     #[must_use]

@@ -57,6 +57,16 @@ pub enum ReferenceAsOf {
     Now(Timestamp),
 }
 
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReferenceEvent {
+    pub key: Vec<u8>,
+    pub ts: Timestamp,
+    pub partition: PartitionId,
+    pub offset: u64,
+    /// Its number in the record.
+    pub row: usize,
+}
+
 /// The expected result of reading one view.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ReferenceAnswer {
@@ -146,6 +156,25 @@ impl<'a> ReferenceState<'a> {
         let keys = self.fold.keys(self.view(view)?.id);
         let visible = |rows: &[ReferenceRow]| rows.iter().any(|row| row.at.offset < self.v.get(row.at.partition));
         Ok(keys.into_iter().flatten().filter(move |(_, rows)| visible(rows)).map(|(key, _)| key.as_slice()))
+    }
+
+    /// The events that a view has accepted, without duplicates.
+    ///
+    /// # Errors
+    /// [`ReferenceError::UnknownView`] when the plan has no such view.
+    pub fn events(&self, view: &str) -> Result<Vec<ReferenceEvent>, ReferenceError> {
+        let keys = self.fold.keys(self.view(view)?.id).into_iter().flatten();
+        let rows = keys.flat_map(|(key, rows)| rows.iter().map(move |row| (key, row.ts, row.at)));
+        let visible = rows.filter(|(_, _, at)| at.offset < self.v.get(at.partition));
+        Ok(visible
+            .map(|(key, ts, at)| ReferenceEvent {
+                key: key.clone(),
+                ts,
+                partition: at.partition,
+                offset: at.offset,
+                row: at.row,
+            })
+            .collect())
     }
 
     /// The expected result of a read without request values. `key` is in canonical bytes, see

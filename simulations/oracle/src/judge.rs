@@ -46,7 +46,7 @@ pub(crate) struct ReferencePlace {
     pub(crate) partition: PartitionId,
     pub(crate) offset: Offset,
     /// Its number in the record.
-    row: usize,
+    pub(crate) row: usize,
 }
 
 /// The text of an event id, and the number of the row if several share it.

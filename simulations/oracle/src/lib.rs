@@ -53,7 +53,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use thiserror::Error;
 
-pub use cut::{ReferenceAnswer, ReferenceAsOf, ReferenceState};
+pub use cut::{ReferenceAnswer, ReferenceAsOf, ReferenceEvent, ReferenceState};
 pub use log::ReferenceRecord;
 
 use fold::ReferenceFold;

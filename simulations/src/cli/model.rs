@@ -1,4 +1,4 @@
-//! `featuregrid sim model`: runs the ownership model checker and prints the shortest trace that violates an invariant.
+//! `featuregrid sim model`: checks the models of ownership and of sinks, and prints a trace that violates an invariant.
 
 use featuregrid_protocol::time::Span;
 use serde_json::json;
@@ -42,6 +42,7 @@ pub(super) fn run(arguments: &ModelArguments) -> Result<bool, CliError> {
     let size =
         ModelBounds { faults: *troubles, moves: *moves, commits: *news, processes: usize::from(*processes), tick };
     let report = explore(size, *states_max);
+    let handovers = crate::sinks::handover::explore().inspect_err(|found| println!("VIOLATED sinks_deliver: {found}"));
     enable_mutation(None)?;
     if let Some(violation) = &report.violation {
         println!("VIOLATED {}, after:\n  {}", violation.found, violation.trace.join("\n  "));
@@ -54,8 +55,8 @@ pub(super) fn run(arguments: &ModelArguments) -> Result<bool, CliError> {
         "{}",
         json!({
             "states": report.states, "steps": report.steps, "is_complete": report.is_complete, "marks": report.marks,
-            "violations": u8::from(report.violation.is_some()),
+            "violations": u8::from(report.violation.is_some() || handovers.is_err()), "sink_handovers": handovers.as_ref().ok(),
         })
     );
-    Ok(report.is_complete && report.violation.is_none())
+    Ok(report.is_complete && report.violation.is_none() && handovers.is_ok())
 }

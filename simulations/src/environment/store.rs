@@ -251,6 +251,7 @@ impl SimStore {
     pub fn class(&self, key: &ObjectKey, body: &[u8]) -> WriteClass {
         match key {
             ObjectKey::Control(_) => WriteClass::Entry,
+            ObjectKey::SinkPositions(_) | ObjectKey::SinkDeadLetters(..) | ObjectKey::SinkFile(..) => WriteClass::Part,
             // Start offsets, topics, log ends and the event history are written only by code that is not simulated.
             ObjectKey::Decision(_)
             | ObjectKey::StartOffset(_)

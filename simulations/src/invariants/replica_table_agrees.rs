@@ -23,9 +23,11 @@ pub struct ReplicaFacts {
 
 impl ReplicaFacts {
     fn contradiction(&self) -> Option<&'static str> {
-        let allowed = self.owned_in.filter(|_| self.may_have_effects && self.state == ReplicaState::Serving);
+        let allowed = self.owned_in.filter(|_| {
+            self.may_have_effects && (ReplicaState::CatchingUp..=ReplicaState::Serving).contains(&self.state)
+        });
         match self.state {
-            _ if self.effects != allowed => Some("effects must be on exactly for a serving owner, in its epoch"),
+            _ if self.effects != allowed => Some("effects must be on exactly for a restored owner, in its epoch"),
             ReplicaState::Absent if self.has_state => Some("an absent replica takes memory"),
             ReplicaState::Absent if self.is_fed_without_state => Some("a dropped replica is still fed"),
             ReplicaState::Absent | ReplicaState::Restoring => None,

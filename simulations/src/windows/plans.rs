@@ -100,6 +100,7 @@ pub fn draw(random: &mut RandomStream, extent: &CaseParameters) -> Vec<Arc<Plan>
         views,
         services: Vec::new(),
         coverage: Vec::new(),
+        sinks: Vec::new(),
     };
     let mut plans = Vec::new();
     for index in 0..3 {

@@ -264,6 +264,7 @@ impl SimWorld<'_, '_> {
             let next = self.heap.now() + 500_000;
             self.run_until(next);
             missing = self.missing();
+            missing.extend(self.missing_records());
             if missing.is_empty() {
                 break;
             }

@@ -7,6 +7,7 @@ mod effects;
 mod feed;
 mod reads;
 mod replicas;
+pub(super) mod sinks;
 mod snapshots;
 
 use std::collections::BTreeMap;
@@ -19,6 +20,7 @@ use featuregrid_actors::ownership::engine::OwnershipEngine;
 use featuregrid_actors::ports::{MonotonicTime, StoreReply};
 use featuregrid_actors::replicas::RangeController;
 use featuregrid_actors::shard::Shard;
+use featuregrid_actors::sinks::SinkReply;
 use featuregrid_actors::snapshot::scheduler::SnapshotScheduler;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::position::{OffsetVector, offsets};
@@ -42,6 +44,7 @@ pub(super) struct SimNode {
     pub(super) shard: Option<Shard>,
     pub(super) readers: BTreeMap<PartitionId, feed::SimReader>,
     pub(super) gossip: SimGossip,
+    pub(super) sinks: Option<sinks::SimSinks>,
     barrier: ActivationBarrier,
     held: Option<(ControlIndex, SimMicros)>,
     tasks: replicas::ReplicaTasks,
@@ -70,6 +73,7 @@ impl SimNode {
             readers: BTreeMap::new(),
             gossip: SimGossip::default(),
             barrier: ActivationBarrier::default(),
+            sinks: None,
             held: None,
             tasks: replicas::ReplicaTasks::default(),
             visible: log_ends,
@@ -82,6 +86,7 @@ impl SimNode {
     }
 
     pub(super) fn on_store(&mut self, context: &mut SimNodeContext<'_>, reply: &StoreReply) {
+        self.sinks.iter_mut().for_each(|sinks| sinks.engine.reply(context.mono, SinkReply::Store(reply.clone())));
         if !self.schemas.accept(context, reply) {
             self.controller.drive(context.mono, |engine, now| engine.reply(now, reply));
         }
@@ -104,6 +109,7 @@ impl SimNode {
         self.read_log(context);
         self.retry_reads(context);
         self.take_snapshots(context);
+        self.tick_sinks(context);
         let Self { controller, gossip, me, .. } = self;
         for progress in [ProgressSource::Reader, ProgressSource::Fold, ProgressSource::Disk] {
             controller.engine.report_progress(progress);

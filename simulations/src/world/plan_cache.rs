@@ -20,9 +20,29 @@ pub const TEXTS: &[&str] = &[
 const EXPLODED_TEXTS: &[&str] =
     &[include_str!("../definitions/exploded_0.yaml"), include_str!("../definitions/exploded_1.yaml")];
 
+const SINKS: &str = "sinks:
+  committed: { trigger: event, fields: [type], features: [spend], kafka: { topic: out, delivery: exactly_once } }
+  intervals: { every: 5s, wait: 1s, features: [spend], kafka: { topic: out, delivery: exactly_once } }
+  cache: { trigger: change, features: [spend], redis: { connection: cache } }
+  scores: { trigger: event, features: [spend], model: { connection: model, retry_for: 1s }, kafka: { topic: out } }
+  derived: { from: scores, http: { connection: pager } }
+";
+
 /// The texts that `apply` takes one after the other, in a cycle; number 0 is genesis.
 #[must_use]
 pub fn definitions(workload: &WorkloadPlan, number: usize) -> String {
+    if let Some(sinks) = workload.sinks {
+        // The added view shifts the indexes of all rows.
+        let view = "  all: { entity: user, source: events, features: { seen: { count: true, window: 5s } } }\n";
+        let text = [crate::sinks::DEFINITIONS, if number % 2 == 1 { view } else { "" }, SINKS].concat();
+        let text =
+            if number % 4 < 2 { text } else { text.replace("total:", "renamed:").replace("  derived:", "  replaced:") };
+        return if sinks.is_lenient {
+            text.replace("lateness: 8s", "lateness: 60s").replace("wait: 1s, ", "")
+        } else {
+            text
+        };
+    }
     let texts = if workload.rows == 0 { TEXTS } else { EXPLODED_TEXTS };
     let text = texts[number % texts.len()];
     if workload.schema_ms == 0 { text.to_owned() } else { text.replace("format: json", "format: avro") }

@@ -54,6 +54,7 @@ pub struct SimNodeContext<'a> {
 pub enum SimAction {
     Send(NodeId, SimMessage),
     Store(StoreRequest),
+    Sink(Box<featuregrid_actors::sinks::SinkCommand>),
     /// A hold ended that began at this time.
     Held(ControlIndex, SimMicros),
     /// A range was restored from this version of its manifest.

@@ -66,6 +66,15 @@ impl ReferenceAdapter {
         self.reference.state_at(index, v)?.read(view, key, as_of)
     }
 
+    pub fn events(
+        &mut self,
+        index: ControlIndex,
+        v: &OffsetVector,
+        view: &str,
+    ) -> Result<Vec<featuregrid_oracle::ReferenceEvent>, ReferenceError> {
+        self.reference.state_at(index, v)?.events(view)
+    }
+
     /// The expected counters and applied rows of a range.
     pub fn range(
         &mut self,

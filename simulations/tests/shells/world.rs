@@ -50,6 +50,7 @@ const WORKLOAD: WorkloadPlan = WorkloadPlan {
     rows: 0,
     spell_ms: 0,
     schema_ms: 0,
+    sinks: None,
 };
 
 /// The handle of a shard's current incarnation.

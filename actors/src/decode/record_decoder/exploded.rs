@@ -51,6 +51,7 @@ impl RecordDecoder {
 
         let counters_before = self.open.views.clone();
         let rows_before = self.open.rows.len();
+        let triggers_before = self.triggers.as_ref().map_or(0, |triggers| triggers.rows.len());
         let bytes_before = self.open.rows.bytes();
         let mut is_rejected = false;
         for (row, ts) in times.into_iter().enumerate() {
@@ -63,6 +64,7 @@ impl RecordDecoder {
                 // The maximum event time stays advanced: this size depends on the views, and lateness must not.
                 self.open.rows = first_rows(&self.open.rows, rows_before);
                 self.open.views = counters_before;
+                self.triggers.iter_mut().for_each(|it| it.rows = first_rows(&it.rows, triggers_before));
                 return RecordOutcome::Dead(DeadReason::TooLarge);
             }
         }

@@ -74,6 +74,7 @@ fn plan() -> Arc<Plan> {
         views: vec![view("user", 1, None, 0), view("shop", 2, Some(buys), 1)],
         services: vec![],
         coverage: Vec::new(),
+        sinks: Vec::new(),
     })
 }
 

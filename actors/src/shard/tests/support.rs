@@ -297,6 +297,7 @@ pub(super) fn plan(index: u64, source: SourcePlan, views: Vec<ViewPlan>) -> Arc<
         views,
         services: Vec::new(),
         coverage: Vec::new(),
+        sinks: Vec::new(),
     })
 }
 

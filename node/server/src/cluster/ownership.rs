@@ -114,6 +114,8 @@ pub struct OwnershipSettings {
 /// The result of starting an incarnation.
 #[derive(Clone, Debug)]
 pub struct StartedIncarnation {
+    /// The nonce of the first control entry, which identifies the cluster.
+    pub cluster: featuregrid_protocol::ids::Nonce,
     pub me: Incarnation,
     /// All plans with their activation offsets; updated on later activations.
     pub plans: Arc<PlanRegistry>,

@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::ownership::OwnershipMessage;
 use featuregrid_actors::ownership::placement::{AnnouncedClaims, MemberIntent, PlacementCandidate, PlacementMember};
+use featuregrid_actors::sinks::SinkStatus;
 use featuregrid_protocol::client::UnresponsiveNodes;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce};
 use featuregrid_protocol::position::OffsetVector;
@@ -31,8 +32,8 @@ use xxhash_rust::xxh3::xxh3_64;
 use self::links::PeerLinks;
 pub use self::membership::ClusterMember;
 use self::membership::Membership;
-pub use self::message::SupportedLevel;
 use self::message::{Heartbeat, PeerMessage};
+pub use self::message::{SinkQuery, SupportedLevel};
 use self::read_client::PeerReadClient;
 use self::server::{PeerServer, PeerService};
 use super::gossip;
@@ -53,6 +54,7 @@ const ANY: &str = "0.0.0.0:0";
 
 /// Handles feed messages from other nodes.
 pub type FeedHandler = Box<dyn Fn(FeedMessage) + Send + Sync>;
+pub type SinkHandler = Box<dyn Fn(&SinkQuery) -> Vec<SinkStatus> + Send + Sync>;
 
 /// Why a node cannot join a cluster.
 #[derive(Debug, Error)]
@@ -104,6 +106,7 @@ pub struct ClusterMembers {
     /// Separate streams, so that other messages do not queue behind rows.
     feeds: PeerLinks,
     feed_handler: Arc<OnceLock<FeedHandler>>,
+    sink_handler: Arc<OnceLock<SinkHandler>>,
     read_client: Arc<PeerReadClient>,
     /// Set once the node has shards.
     router: Arc<OnceLock<Weak<ReadRouter>>>,
@@ -135,7 +138,9 @@ impl ClusterMembers {
         let ownership = Arc::new(OnceLock::new());
         let router = Arc::new(OnceLock::new());
         let feed_handler = Arc::new(OnceLock::new());
+        let sink_handler = Arc::new(OnceLock::new());
         let service = PeerService {
+            sink_handler: Arc::clone(&sink_handler),
             keyring: Arc::clone(&keyring),
             membership: Arc::clone(&membership),
             ownership: Arc::clone(&ownership),
@@ -151,6 +156,7 @@ impl ClusterMembers {
             links: PeerLinks::new(runtime.clone(), Arc::clone(&membership), Arc::clone(&keyring), dialer.clone()),
             feeds: PeerLinks::new(runtime.clone(), Arc::clone(&membership), Arc::clone(&keyring), dialer.clone()),
             feed_handler,
+            sink_handler,
             read_client: Arc::new(PeerReadClient::new(Arc::clone(&membership), Arc::clone(&keyring), dialer)),
             router,
             settings,
@@ -193,6 +199,14 @@ impl ClusterMembers {
         if self.feed_handler.set(feed_handler).is_err() {
             tracing::error!("two nodes use the same port");
         }
+    }
+
+    pub fn set_sink_handler(&self, sink_handler: SinkHandler) {
+        self.sink_handler.get_or_init(|| sink_handler);
+    }
+
+    pub async fn query_sinks(&self, node: NodeId, query: &SinkQuery) -> anyhow::Result<Vec<SinkStatus>> {
+        Ok(self.read_client.sinks(node, query).await?.0)
     }
 
     /// How many nodes are to hold each range.

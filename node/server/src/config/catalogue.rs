@@ -9,6 +9,7 @@ mod serve;
 mod tls;
 mod schema_registry;
 mod kafka;
+pub(super) mod sinks;
 
 use featuregrid_protocol::diagnostics::suggest;
 
@@ -61,6 +62,7 @@ pub fn settings() -> impl Iterator<Item = &'static SettingSpec> {
         tls::SETTINGS,
         schema_registry::SETTINGS,
         kafka::SETTINGS,
+        sinks::SETTINGS,
     ]
     .into_iter()
     .flatten()

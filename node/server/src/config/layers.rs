@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::ConfigError;
+use super::catalogue::sinks::CONNECTION_KEYS;
 use super::catalogue::{SettingSpec, VARIABLE_PREFIX, advice, settings};
 use super::file::{self, ConfigEntry};
 use super::values::SettingKind;
@@ -14,6 +15,7 @@ use crate::ingest::kafka::KafkaSettings;
 
 /// Several settings under one name.
 const KAFKA: &str = "kafka.settings";
+const CONNECTIONS: &str = "connections.";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SettingOrigin {
@@ -69,6 +71,8 @@ pub struct EffectiveSettings {
     values: BTreeMap<&'static str, SettingValue>,
     /// librdkafka's, by their own names.
     kafka: BTreeMap<String, SettingValue>,
+    /// By `connections.NAME.KEY`.
+    connections: BTreeMap<String, SettingValue>,
 }
 
 impl EffectiveSettings {
@@ -92,19 +96,22 @@ impl EffectiveSettings {
         for FlagValue { name, flag, value } in flags {
             layers.put(name, Some(value.clone()), SettingOrigin::Flag((*flag).to_owned()), "");
         }
-        let SettingsMerger { values, kafka, errors: wrong } = layers;
-        if wrong.is_empty() { Ok(Self { values, kafka }) } else { Err(ConfigError(wrong)) }
+        let SettingsMerger { values, kafka, connections, errors: wrong } = layers;
+        if wrong.is_empty() { Ok(Self { values, kafka, connections }) } else { Err(ConfigError(wrong)) }
     }
 
     /// The value of a setting; `None` where it is not set.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.values.get(name)?.value.as_deref()
+        self.values.get(name).or_else(|| self.connections.get(name))?.value.as_deref()
     }
 
     #[must_use]
     pub fn origin(&self, name: &str) -> SettingOrigin {
-        self.values.get(name).map_or(SettingOrigin::Default, |layer| layer.origin.clone())
+        self.values
+            .get(name)
+            .or_else(|| self.connections.get(name))
+            .map_or(SettingOrigin::Default, |layer| layer.origin.clone())
     }
 
     /// librdkafka's settings, by their own names.
@@ -112,18 +119,28 @@ impl EffectiveSettings {
         self.kafka.iter().map(|(name, layer)| (name.as_str(), layer))
     }
 
+    /// The names of the connections, each as often as it has settings.
+    pub fn connections(&self) -> impl Iterator<Item = &str> {
+        self.connections
+            .iter()
+            .filter(|(_, setting)| setting.value.is_some())
+            .filter_map(|(name, _)| name.split('.').nth(1))
+    }
+
     /// Every setting in the order of the reference, with `kafka.settings` expanded.
     pub fn iter(&self) -> impl Iterator<Item = (String, &SettingValue)> {
-        settings().flat_map(|setting| {
-            let own = self.values.get(setting.name).map(|layer| (setting.name.to_owned(), layer));
-            let kafka = self.kafka().map(|(name, layer)| (format!("{KAFKA}.{name}"), layer));
-            let all: Vec<_> = if setting.name == KAFKA && !self.kafka.is_empty() {
-                kafka.collect()
-            } else {
-                own.into_iter().collect()
-            };
-            all
-        })
+        settings()
+            .flat_map(|setting| {
+                let own = self.values.get(setting.name).map(|layer| (setting.name.to_owned(), layer));
+                let kafka = self.kafka().map(|(name, layer)| (format!("{KAFKA}.{name}"), layer));
+                let all: Vec<_> = if setting.name == KAFKA && !self.kafka.is_empty() {
+                    kafka.collect()
+                } else {
+                    own.into_iter().collect()
+                };
+                all
+            })
+            .chain(self.connections.iter().map(|(name, value)| (name.clone(), value)))
     }
 }
 
@@ -131,6 +148,8 @@ impl EffectiveSettings {
 struct SettingsMerger {
     values: BTreeMap<&'static str, SettingValue>,
     kafka: BTreeMap<String, SettingValue>,
+    /// By `connections.NAME.KEY`.
+    connections: BTreeMap<String, SettingValue>,
     errors: Vec<String>,
 }
 
@@ -155,6 +174,7 @@ impl SettingsMerger {
                 continue;
             }
             match SettingSpec::of(&key) {
+                None if key.starts_with(CONNECTIONS) => self.put_connection(key, value, origin(line), &place),
                 // An empty section is allowed.
                 None if value.is_none() && is_section(&key) => {}
                 None => {
@@ -176,6 +196,16 @@ impl SettingsMerger {
         ours.sort();
         for (key, name, value) in ours {
             match SettingSpec::of(&key).filter(|setting| setting.variable() == name) {
+                None if key.starts_with(CONNECTIONS) => {
+                    let key = key.rsplit_once("__").map_or_else(|| key.clone(), |(name, key)| format!("{name}.{key}"));
+                    let place = format!("environment {name}: ");
+                    self.put_connection(
+                        key,
+                        Some(value).filter(|value| !value.is_empty()),
+                        SettingOrigin::Environment(name),
+                        &place,
+                    );
+                }
                 None => {
                     let meant = SettingSpec::of(&key).map(|it| format!("did you mean `{}`?", it.variable()));
                     let meant = meant.unwrap_or_else(|| {
@@ -216,6 +246,19 @@ impl SettingsMerger {
         }
     }
 
+    /// In an error, the line is not shown: it may hold a secret.
+    fn put_connection(&mut self, name: String, value: Option<String>, origin: SettingOrigin, place: &str) {
+        let key = name.splitn(3, '.').nth(2);
+        let Some((_, kind, _)) = CONNECTION_KEYS.into_iter().find(|(known, ..)| key == Some(known)) else {
+            let keys = CONNECTION_KEYS.map(|(key, ..)| key).join(", ");
+            return self.errors.push(format!("{place}there is no setting `{name}`; a connection has the keys {keys}"));
+        };
+        match value.as_deref().map(|value| kind.check(value)) {
+            Some(Err(why)) => self.errors.push(format!("{place}{name}: {why}")),
+            _ => drop(self.connections.insert(name, SettingValue { value, origin, kind })),
+        }
+    }
+
     fn insert_kafka(&mut self, name: &str, value: String, origin: SettingOrigin) {
         let kind = if KafkaSettings::is_secret(name) { SettingKind::Secret } else { SettingKind::Text };
         self.kafka.insert(name.to_owned(), SettingValue { value: Some(value), origin, kind });
@@ -244,5 +287,5 @@ impl SettingsMerger {
 }
 
 fn is_section(name: &str) -> bool {
-    settings().any(|setting| setting.name.split('.').next() == Some(name))
+    name == "connections" || settings().any(|setting| setting.name.split('.').next() == Some(name))
 }

@@ -1,5 +1,6 @@
 //! The reference file: a configuration with every setting, its meaning, range and default.
 
+use super::catalogue::sinks::CONNECTION_KEYS;
 use super::catalogue::{SettingSpec, settings};
 
 const HEAD: &str = "\
@@ -9,6 +10,12 @@ const HEAD: &str = "\
 # Precedence: flags, environment variables, your file, defaults. The variable of `section.key` is FEATUREGRID_SECTION__KEY,
 # for example FEATUREGRID_NODE__MEMORY_BUDGET for node.memory_budget. `featuregrid config show --effective` prints the values
 # in force and where each was set. `~` means: not set.
+";
+const CONNECTIONS: &str = "
+# The addresses behind the `connection` of a sink or a model. Variables: FEATUREGRID_CONNECTIONS__NAME__KEY.
+# URLs, passwords, tokens and settings are never printed.
+# connections:
+#   NAME:
 ";
 const LINE_WIDTH: usize = 130;
 
@@ -27,6 +34,8 @@ pub fn reference() -> String {
         text += &comment(&facts(setting));
         text += &format!("  {key}: {}\n", setting.default.unwrap_or("~"));
     }
+    text += CONNECTIONS;
+    text.extend(CONNECTION_KEYS.map(|(key, _, meaning)| format!("#     {:12} # {meaning}.\n", format!("{key}: ~"))));
     text
 }
 

@@ -3,6 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::catalogue::settings;
+use super::catalogue::sinks::CONNECTION_KEYS;
 use super::values::SettingKind;
 
 #[must_use]
@@ -18,6 +19,9 @@ pub fn schema() -> Value {
         let section = sections.entry(section).or_insert_with(|| object(Map::new()));
         section["properties"][key] = property;
     }
+    let keys = CONNECTION_KEYS.into_iter().map(|(key, kind, _)| (key.to_owned(), of(kind)));
+    sections
+        .insert("connections".to_owned(), json!({ "type": "object", "additionalProperties": object(keys.collect()) }));
     object(sections)
 }
 
@@ -38,6 +42,7 @@ fn of(kind: SettingKind) -> Value {
         }
         SettingKind::PowerOfTwo(most) => json!({ "type": "integer", "minimum": 1, "maximum": most }),
         SettingKind::Count(least, most) => json!({ "type": "integer", "minimum": least, "maximum": most }),
+        SettingKind::Size => json!({ "type": ["string", "integer"], "pattern": format!("^{size}$") }),
         SettingKind::Budget => sizes("half"),
         SettingKind::BudgetOrOff => sizes("half|off"),
         SettingKind::Duration(..) => json!({ "type": "string", "pattern": "^[0-9]" }),

@@ -19,6 +19,7 @@ fn flag(name: &'static str, flag: &'static str, value: &str) -> FlagValue {
 fn defaults_equal_the_constants() {
     let config = NodeConfig::of(&resolve(None, &[], &[]).unwrap()).unwrap();
     let code = NodeConfig {
+        sinks: SinkSettings::default(),
         grid: None,
         definitions: None,
         data: None,

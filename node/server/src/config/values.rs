@@ -23,6 +23,7 @@ pub enum SettingKind {
     PowerOfTwo(u32),
     /// A whole number from the first to the second.
     Count(u32, u32),
+    Size,
     /// `half`, or a size.
     Budget,
     /// The same, or `off`.
@@ -62,7 +63,7 @@ impl SettingKind {
             },
             Self::BudgetOrOff if text == "off" => Ok(()),
             Self::Budget | Self::BudgetOrOff if text == "half" => Ok(()),
-            Self::Budget | Self::BudgetOrOff => size(text).map(drop),
+            Self::Size | Self::Budget | Self::BudgetOrOff => size(text).map(drop),
             Self::DurationOr(word, ..) if text == word => Ok(()),
             Self::DurationOr(word, least, most) => {
                 Self::Duration(least, most).check(text).map_err(|why| format!("{why}; or write {word}"))
@@ -83,7 +84,7 @@ impl SettingKind {
 
     pub(super) fn unit(self) -> Option<&'static str> {
         match self {
-            Self::Budget | Self::BudgetOrOff => Some("bytes, KiB, MiB or GiB"),
+            Self::Size | Self::Budget | Self::BudgetOrOff => Some("bytes, KiB, MiB or GiB"),
             _ => None,
         }
     }

@@ -15,6 +15,7 @@ use tokio::sync::mpsc;
 use super::EventLog;
 use super::barrier::ReaderBarrier;
 use super::dead_letters::writer::DeadLetterWriter;
+use super::sink_gate::SinkGate;
 use crate::schemas::SchemaCatalog;
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
@@ -54,6 +55,7 @@ pub struct IngestContext {
     pub barrier: Arc<ReaderBarrier>,
     /// `None` if dead letters are not written.
     pub dead_letters: Option<Arc<DeadLetterWriter>>,
+    pub sinks: SinkGate,
     pub progress: Arc<IngestProgress>,
     pub metrics: Arc<NodeMetrics>,
     /// Indicates whether the initial replay has finished.

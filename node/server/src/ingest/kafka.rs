@@ -3,7 +3,7 @@
 //!
 //! Connections: `cluster`, `settings`, `client`. Reading: `consumer`, `fetch`, `cursor`, `batch`. Writing: `append`,
 //! `producer`. Offsets: `bounds`, `group`. Topics: `topic`, `identity`, `native`. Startup checks: `topic_config`,
-//! `advice`, `append_time`.
+//! `advice`, `append_time`. For sinks: `sink_producer`, `whole_topic`.
 
 mod advice;
 mod append;
@@ -22,6 +22,8 @@ mod producer;
 mod consumer;
 pub mod settings;
 mod sign_in;
+pub(crate) mod sink_producer;
+mod whole_topic;
 mod topic;
 
 use std::collections::BTreeMap;
@@ -46,8 +48,10 @@ pub use self::group::GroupName;
 use self::producer::KafkaProducer;
 pub(crate) use self::settings::HIDDEN;
 pub use self::settings::{KafkaSettings, KafkaSettingsError};
+pub(crate) use self::topic::create_if_missing;
 pub use self::topic::{create_topic, ensure_topic, missing_topics, wait_for_topics};
 pub use self::topic_config::check_topics;
+pub use self::whole_topic::read_topic;
 use super::{EventLog, LogConsumer, LogError, NewRecord, OpenLog, PartitionBounds, TopicIdentity};
 
 /// Timeout of broker requests; long enough for a broker restart.

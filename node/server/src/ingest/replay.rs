@@ -114,16 +114,25 @@ impl Replay {
         if schema_wait.update(context, partition, Some(decoder)) {
             consumer.assign(if schema_wait.is_waiting() { Vec::new() } else { vec![(partition, decoder.next())] });
         }
-        consumer.poll(POLL_WAIT, &mut |event| match event {
-            LogEvent::Record(_, record) if record.offset < until => {
-                decoder.record_with_schemas(&record, |needed| context.schemas.get(needed).ok());
-            }
-            // There are no records between the last one and `until`.
-            LogEvent::Record(..) => decoder.advance_to(until),
-            LogEvent::End(_, end) => decoder.advance_to(end.min(until)),
-        })?;
+        consumer.poll(POLL_WAIT, &mut |event| decode_until(context, decoder, until, event))?;
         decoder.cut();
         ready.extend(decoder.take());
         Ok(())
+    }
+}
+
+pub(super) fn decode_until(
+    context: &IngestContext,
+    decoder: &mut PartitionDecoder,
+    until: Offset,
+    event: LogEvent<'_>,
+) {
+    match event {
+        LogEvent::Record(_, record) if record.offset < until => {
+            decoder.record_with_schemas(&record, |needed| context.schemas.get(needed).ok());
+        }
+        // There are no records between the last one and `until`.
+        LogEvent::Record(..) => decoder.advance_to(until),
+        LogEvent::End(_, end) => decoder.advance_to(end.min(until)),
     }
 }

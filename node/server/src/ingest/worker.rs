@@ -16,6 +16,7 @@ use featuregrid_actors::feed::{FeedAction, FeedMessage, PartitionFeed};
 use featuregrid_actors::host::{ShardHandle, ShardStopped, SharedFrame};
 use featuregrid_actors::ownership::control::{ActivationHistory, PlanActivation};
 use featuregrid_actors::ports::MonotonicTime;
+use featuregrid_actors::sinks::HeldFrames;
 use featuregrid_protocol::control::ActivationPoint;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::IDLE_FRAME_EVERY;
@@ -98,6 +99,9 @@ struct PartitionState {
     /// The partition is not fetched until these dead letters are written; the time is that of the last metrics update.
     held_for: Option<(DeadLetterTicket, MonotonicTime)>,
     schema_wait: SchemaWait,
+    /// Frames that wait for a sink, and whether the partition is not fetched because of them.
+    paced: HeldFrames,
+    is_paced: bool,
     halted: bool,
 }
 
@@ -219,7 +223,9 @@ impl IngestWorker {
         for received in received {
             let partition = received.partition();
             let mut actions = Vec::new();
-            if let Some(state) = self.feeds.get_mut(&partition).filter(|state| !state.halted) {
+            if let Some(state) =
+                self.feeds.get_mut(&partition).filter(|state| !state.halted && !state.paced.refuses(&received))
+            {
                 state.feed.on_message(now(), received, &mut actions);
             }
             self.perform(partition, actions);
@@ -421,6 +427,7 @@ impl IngestWorker {
     /// Releases every chunk whose dead letters are written.
     fn release(&mut self) {
         for partition in self.feeds.keys().copied().collect::<Vec<_>>() {
+            self.release_paced(partition);
             while let Some(chunk) = self.next_released(partition) {
                 let from = chunk.from;
                 let to = chunk.to;
@@ -436,6 +443,21 @@ impl IngestWorker {
                     self.context.metrics.record_stage(PipelineStage::Route, clock::monotonic() - begin);
                 }
             }
+        }
+    }
+
+    /// Applies the frames that sinks allow. Fetching resumes only when none is left, because a pause discards what was
+    /// fetched.
+    fn release_paced(&mut self, partition: PartitionId) {
+        while let Some(state) = self.feeds.get_mut(&partition) {
+            let Some((frame, ranges)) = self.context.sinks.next(&mut state.paced) else {
+                let is_paced = state.paced.is_full() || state.is_paced && !state.paced.is_empty();
+                self.needs_assignment |= std::mem::replace(&mut state.is_paced, is_paced) != is_paced;
+                return;
+            };
+            let frame = Arc::new(SharedFrame::new(frame, ranges, self.shards.len(), clock::monotonic()));
+            self.apply(Arc::clone(&frame));
+            self.context.sinks.on_dispatched(&self.plans, &frame);
         }
     }
 
@@ -458,6 +480,7 @@ impl IngestWorker {
             ReaderCommand::Attach(positions) => self.attach(positions),
             ReaderCommand::Detach(ranges, _token) => {
                 self.attached.retain(|range, _| !ranges.contains(*range));
+                self.feeds.values_mut().for_each(|state| state.paced.detach(&ranges));
                 self.with_feeds(|feed, _, actions| feed.detach(now(), &ranges, actions));
             }
             ReaderCommand::Halted(partition) => self.halted(partition),
@@ -472,6 +495,7 @@ impl IngestWorker {
         let mut actions = Vec::new();
         let mut state = PartitionState::new(&self.context, &self.plans, partition);
         state.feed.attach(now(), &self.attached, self.context.progress.start_offset(partition), &mut actions);
+        self.context.sinks.attach(partition, &self.attached);
         self.feeds.insert(partition, state);
         if !self.later.is_empty() {
             self.later.push_back((partition, 0)); // read together, after all initial partitions
@@ -496,6 +520,7 @@ impl IngestWorker {
     fn attach(&mut self, positions: RangePositions) {
         // Definitions may have changed during the restore.
         self.shards.iter().flatten().for_each(|shard| send_activations(shard, self.plans.iter()));
+        self.feeds.keys().for_each(|partition| self.context.sinks.attach(*partition, &positions));
         self.with_feeds(|feed, start, actions| feed.attach(now(), &positions, start, actions));
         self.attached.extend(positions);
     }
@@ -514,6 +539,13 @@ impl IngestWorker {
     fn perform(&mut self, partition: PartitionId, actions: Vec<FeedAction>) {
         for action in actions {
             match action {
+                FeedAction::Apply(frame, ranges)
+                    if let Some(state) = self.feeds.get_mut(&partition)
+                        && (self.plans.latest().plan.triggers_sinks(partition.source()) || !state.paced.is_empty()) =>
+                {
+                    state.paced.push(frame, ranges);
+                    self.release_paced(partition);
+                }
                 FeedAction::Apply(frame, ranges) => {
                     let handed = clock::monotonic();
                     self.apply(Arc::new(SharedFrame::new(frame, ranges, self.shards.len(), handed)));
@@ -607,13 +639,15 @@ impl PartitionState {
             decoded: VecDeque::new(),
             held_for: None,
             schema_wait: SchemaWait::default(),
+            paced: HeldFrames::default(),
+            is_paced: false,
             halted: context.progress.halted(partition).is_some(),
         }
     }
 
     /// Whether the partition is left out of the assignment for now. It continues at the decoder's offset.
     fn is_held(&self) -> bool {
-        self.held_for.is_some() || self.schema_wait.is_waiting()
+        self.held_for.is_some() || self.schema_wait.is_waiting() || self.is_paced
     }
 
     /// Starts counting at the decoder's offset. Workers without a dead-letter writer only replay records, and count

@@ -1,4 +1,4 @@
-//! Commits the offsets up to which all ranges are snapshotted to the log, for lag monitoring only.
+//! Commits the offsets up to which all ranges are snapshotted and all sinks have delivered, for lag monitoring only.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -28,6 +28,7 @@ pub async fn commit_durable_offsets(node: &Node) {
             continue;
         }
         let Some(mut durable) = node.durable() else { continue };
+        node.sinks.limit_to_delivered(&mut durable).await;
         // Offsets of a partition that has halted may be those of another topic by now.
         durable.0.retain(|partition, _| node.progress.halted(*partition).is_none());
         if durable.0.is_empty() || (durable == committed && committed_at.elapsed() < REPEAT_INTERVAL) {

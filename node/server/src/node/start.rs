@@ -36,6 +36,7 @@ use crate::ingest::dead_letters::file::DeadLetterFile;
 use crate::ingest::dead_letters::topic::DeadLetterTopic;
 use crate::ingest::dead_letters::writer::DeadLetterWriter;
 use crate::ingest::reader::ReaderChannels;
+use crate::ingest::sink_gate::SinkGate;
 use crate::ingest::start_offsets::StartOffsets;
 use crate::ingest::topics::KnownTopics;
 use crate::ingest::watch::{self, TopicWatcher, TopicWatcherHandle};
@@ -46,6 +47,7 @@ use crate::object_store::object::ObjectStore;
 use crate::object_store::write_once::WriteOnceError;
 use crate::routing::{ReadRouter, RemoteReads};
 use crate::schemas::{SchemaAudit, SchemaCatalog};
+use crate::sinks::{NodeSinks, SinkContext, SinkTask};
 use crate::state::progress::IngestProgress;
 use crate::telemetry::NodeMetrics;
 use crate::telemetry::freshness::FreshnessTracker;
@@ -81,7 +83,19 @@ impl Node {
             accept_peers(cluster_members, &router, &parts);
         }
 
+        let sinks = NodeSinks::new(SinkContext {
+            settings: settings.sinks,
+            cluster: started.cluster,
+            ingest: IngestContext { dead_letters: None, ..context.clone() },
+            router: Arc::clone(&router),
+            members: settings.cluster_members.clone(),
+            objects: Arc::clone(&objects),
+            kafka: settings.kafka,
+            registry: settings.schema_registry,
+        });
         Ok(Self {
+            sink_task: SinkTask::start(Arc::clone(&sinks)),
+            sinks,
             _replica_task: start_replicas(&router, &parts, replica_commands),
             history_writer: settings.history.map(|history| start_history(history, &parts, &objects)).transpose()?,
             snapshots: start_snapshots(settings.snapshot_interval, &router, &parts),
@@ -256,6 +270,7 @@ fn ingest_context(
         peers: settings.cluster_members.clone().map(|cluster_members| cluster_members as Arc<dyn FeedPeers>),
         barrier,
         dead_letters: Some(Arc::new(writer)),
+        sinks: SinkGate::default(),
         progress: Arc::clone(&opened.progress),
         freshness: Arc::new(FreshnessTracker::new(metrics.event_to_feature.clone())),
         metrics,

@@ -185,6 +185,8 @@ pub async fn status(node: &Node) -> NodeStatus {
         durability: node.snapshots.durability(),
         history: node.history_writer.as_ref().map(HistoryWriter::stats),
         recovery: recovery(node),
-        accounting_holds: balanced && (applied || !together),
+        accounting_holds: balanced
+            && (applied || !together)
+            && node.sinks.statuses().iter().all(|sink| sink.counts.is_balanced()),
     }
 }

@@ -62,6 +62,29 @@ impl RegistryClient {
         Ok(KnownSchema { document })
     }
 
+    /// Registers a schema and returns its id. The inner error is the registry's reason to refuse it.
+    pub async fn register(&self, subject: &str, kind: &str, schema: &str) -> anyhow::Result<Result<u32, String>> {
+        let body = serde_json::json!({ "schemaType": kind, "schema": schema }).to_string();
+        let request = self.request(&self.settings.url, &path(["subjects", subject, "versions"]))?.method("POST");
+        let request = request.header("content-type", "application/vnd.schemaregistry.v1+json").body(body.into())?;
+        let response = self.http.send(request, REQUEST_TIMEOUT, OBJECT_BYTES_MAX).await?;
+        let answer: Value = serde_json::from_slice(response.body()).unwrap_or_default();
+        match response.status() {
+            StatusCode::OK => Ok(Ok(answer["id"].as_u64().context("the answer has no id")?.try_into()?)),
+            StatusCode::CONFLICT | StatusCode::UNPROCESSABLE_ENTITY => Ok(Err(plain(&answer["message"]))),
+            status => bail!("HTTP {status}; check the settings of schema_registry"),
+        }
+    }
+
+    fn request(&self, base: &Url, segments: &[String]) -> anyhow::Result<hyper::http::request::Builder> {
+        let mut url = base.clone();
+        url.path_segments_mut().ok().context("the URL has no path")?.pop_if_empty().extend(segments);
+        Ok(self
+            .authorization()?
+            .into_iter()
+            .fold(Request::get(url.as_str()), |request, it| request.header(AUTHORIZATION, it)))
+    }
+
     async fn document(&self, id: SchemaId) -> anyhow::Result<Option<SchemaDocument>> {
         let address = match id {
             SchemaId::Number(number) if i32::try_from(number).is_err() => return Ok(None),
@@ -156,14 +179,10 @@ impl RegistryClient {
         segments: &[String],
         is_not_found: fn(&Value) -> bool,
     ) -> anyhow::Result<Option<Bytes>> {
-        let mut url = base.clone();
-        url.path_segments_mut().ok().context("the URL has no path")?.pop_if_empty().extend(segments);
-        let mut request = Request::get(url.as_str());
-        if let Some(authorization) = self.authorization()? {
-            request = request.header(AUTHORIZATION, authorization);
-        }
+        let request = self.request(base, segments)?.body(Bytes::new())?;
+        let url = request.uri().clone();
         // JSON may escape every character of the schema.
-        let response = self.http.send(request.body(Bytes::new())?, REQUEST_TIMEOUT, 2 * OBJECT_BYTES_MAX).await?;
+        let response = self.http.send(request, REQUEST_TIMEOUT, 2 * OBJECT_BYTES_MAX).await?;
         match response.status() {
             StatusCode::OK => Ok(Some(response.into_body())),
             StatusCode::NOT_FOUND if serde_json::from_slice(response.body()).is_ok_and(|it| is_not_found(&it)) => {

@@ -6,6 +6,9 @@ use featuregrid_actors::shard::ResultSelection;
 use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::request::TypedRequestColumns;
 
+use crate::routing::ViewAnswer;
+use crate::sinks::ServedViews;
+
 /// Views with the same join keys: they are read together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ViewGroup {
@@ -15,6 +18,18 @@ pub(super) struct ViewGroup {
     pub(super) sent: Vec<TypedRequestColumns>,
     /// Canonical key bytes, one for each row.
     pub(super) keys: Vec<Arc<[u8]>>,
+}
+
+/// Pairs the groups of a read with their answers.
+pub(super) fn served<'a>(
+    groups: &'a [ViewGroup],
+    answers: &'a [Vec<Vec<ViewAnswer>>],
+) -> impl Iterator<Item = ServedViews<'a>> {
+    groups.iter().zip(answers).map(|(ViewGroup { selections, keys, .. }, answers)| ServedViews {
+        selections,
+        keys,
+        answers,
+    })
 }
 
 /// `encode_keys` receives the first view of each group and the names of its join keys.

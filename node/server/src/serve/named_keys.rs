@@ -35,6 +35,7 @@ pub(super) async fn read(
     let selections: Vec<_> = groups.iter().flat_map(|group| group.selections.iter().cloned()).collect();
 
     let as_of = request.as_of_micros.map_or(AsOf::Now { clock: clock::wall() }, |micros| AsOf::At(Timestamp(micros)));
+    let logged = if plan.logs_reads() { groups.clone() } else { Vec::new() };
     let reads = groups.into_iter().map(|ViewGroup { selections, sent, keys }| {
         let read = RoutedRead {
             index: plan.index,
@@ -46,7 +47,9 @@ pub(super) async fn read(
         };
         route(node, read, request.max_staleness_micros)
     });
-    let mut groups = try_join_all(reads).await?.into_iter();
+    let groups = try_join_all(reads).await?;
+    node.sinks.log_read(plan, super::groups::served(&logged, &groups));
+    let mut groups = groups.into_iter();
     let mut answers = groups.next().unwrap_or_default();
     for group in groups {
         answers.iter_mut().zip(group).for_each(|(row, views)| row.extend(views));

@@ -22,6 +22,7 @@ use crate::clock;
 use crate::convert::encode;
 use crate::node::Node;
 use crate::routing::{EntityLookup, RETRY_INTERVAL, ReadError, RoutedRead, ViewAnswer};
+use crate::sinks::ServedViews;
 use crate::telemetry::{ClientLibrary, PipelineStage, RequestOutcome, traceparent, traces};
 
 /// A call without a deadline ends after this long.
@@ -116,6 +117,7 @@ impl FeatureGridService {
         let clock = clock::wall();
         let keys = keys(plan, &selections, &request.entities)?;
         let sent = sent(plan, &selections, request.entities.len(), &request.request)?;
+        let logged_keys = plan.logs_reads().then(|| keys.clone());
         let entities = keys.into_iter().zip(&request.entities).map(|(key, entity)| {
             let at = entity.as_of_micros.or(request.as_of_micros);
             EntityLookup { key, as_of: at.map_or(AsOf::Now { clock }, |micros| AsOf::At(Timestamp(micros))) }
@@ -125,6 +127,10 @@ impl FeatureGridService {
         let selected = Arc::clone(&selections);
         let read = RoutedRead { index: plan.index, selections: selected, sent, entities, at_least, deadline };
         let answers = route(&self.node, read, request.max_staleness_micros).await?;
+        self.node.sinks.log_read(
+            plan,
+            logged_keys.as_ref().map(|keys| ServedViews { selections: &selections, keys, answers: &answers }),
+        );
         Ok(response(&self.node, plan, &requested, &selections, &answers))
     }
 }

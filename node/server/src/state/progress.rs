@@ -130,6 +130,11 @@ impl IngestProgress {
         self.ends.read().samples().to_vec()
     }
 
+    #[must_use]
+    pub fn last_log_end_sample(&self) -> Option<LogEndSample> {
+        self.ends.read().samples().last().cloned()
+    }
+
     /// An upper bound on how long the source's log has held records that a state at `v` lacks; `None` if unknown.
     #[must_use]
     pub fn staleness(&self, source: SourceId, v: &OffsetVector) -> Option<Span> {

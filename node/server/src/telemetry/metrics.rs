@@ -29,6 +29,7 @@ use super::ingested::{PartitionMeter, SourceMeter};
 use super::input_problems::InputProblems;
 use super::names::{self, ANSWERS, MEMBER_STATES, MetricDescriptor};
 use super::obstacles::{self, ObstacleCause};
+use super::sinks::SinkMeters;
 use super::traces::TracedRecords;
 use crate::clock;
 
@@ -97,6 +98,7 @@ pub struct NodeMetrics {
     registry: Registry,
     sources: Vec<Arc<SourceMeter>>,
     pub input_problems: InputProblems,
+    pub sinks: SinkMeters,
     partitions: Mutex<BTreeMap<PartitionId, Arc<PartitionMeter>>>,
     /// From event time until visible to reads, measured after the initial catch-up.
     pub event_to_feature: AtomicHistogram,
@@ -245,6 +247,7 @@ impl NodeMetrics {
         Self {
             sources,
             input_problems,
+            sinks: SinkMeters::new(to),
             partitions: Mutex::default(),
             event_to_feature,
             stages: STAGES.map(|stage| of(&stages, &names::STAGE, &[stage])),

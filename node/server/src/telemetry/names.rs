@@ -388,6 +388,33 @@ pub const BUILD_INFO: MetricDescriptor = MetricDescriptor {
     help: "Version of the program",
 };
 
+pub const SINK_RECORDS: MetricDescriptor = counter(
+    "featuregrid_sink_records_total",
+    &["sink", "outcome"],
+    "Records of a sink by outcome: sent, filtered, dead or skipped",
+);
+pub const SINK_LAG: MetricDescriptor = MetricDescriptor {
+    unit: SECONDS,
+    ..gauge(
+        "featuregrid_sink_lag_seconds",
+        &["sink"],
+        "For how long the log has held events that a sink has not delivered",
+    )
+};
+pub const SINK_BUFFER: MetricDescriptor = MetricDescriptor {
+    unit: BYTES,
+    ..gauge("featuregrid_sink_buffer_bytes", &["sink"], "Memory of the records that wait for a model or a destination")
+};
+pub const SINK_REQUEST: MetricDescriptor =
+    seconds("featuregrid_sink_request_seconds", &["sink"], "Time to deliver one batch of records");
+pub const SINK_RETRIES: MetricDescriptor =
+    counter("featuregrid_sink_retries_total", &["sink"], "Failed attempts at a destination or a model");
+pub const SINK_STOPPED: MetricDescriptor =
+    gauge("featuregrid_sink_stopped", &["sink"], "1 while the last attempt at a destination or a model has failed");
+pub const SINK_HOLDS_INGEST: MetricDescriptor =
+    gauge("featuregrid_sink_holds_ingest", &["sink"], "1 while events of a backlog wait for a sink");
+pub const MODEL: MetricDescriptor = seconds("featuregrid_model_seconds", &["sink"], "Duration of a request to a model");
+
 /// All metrics, in the order of `METRICS.md`.
 pub const ALL: &[&MetricDescriptor] = &[
     &EVENTS_INGESTED,
@@ -440,6 +467,14 @@ pub const ALL: &[&MetricDescriptor] = &[
     &STALENESS,
     &RECOVERY_RECORDS,
     &RECOVERY_TIME,
+    &SINK_RECORDS,
+    &SINK_LAG,
+    &SINK_BUFFER,
+    &SINK_REQUEST,
+    &SINK_RETRIES,
+    &SINK_STOPPED,
+    &SINK_HOLDS_INGEST,
+    &MODEL,
     &ACCOUNTING_HOLDS,
     &START_TIME,
     &BUILD_INFO,

@@ -27,12 +27,24 @@ pub enum ObstacleCause {
     Schema,
     Memory,
     TraceCollector,
+    /// The destination or the model of a sink.
+    Sink,
 }
 
 impl ObstacleCause {
     /// The values of the label `cause`, in the order of the variants.
-    pub const NAMES: [&str; 9] =
-        ["log", "append", "dead_letters", "offset_commit", "sign_in", "store", "schema", "memory", "trace_collector"];
+    pub const NAMES: [&str; 10] = [
+        "log",
+        "append",
+        "dead_letters",
+        "offset_commit",
+        "sign_in",
+        "store",
+        "schema",
+        "memory",
+        "trace_collector",
+        "sink",
+    ];
 
     #[must_use]
     pub fn name(self) -> &'static str {

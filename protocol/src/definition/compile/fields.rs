@@ -11,6 +11,7 @@ use crate::expression::{self, Expression, NameResolver, SyntaxTree, TypeClass, V
 use crate::number::DEFAULT_DOMAIN;
 use crate::plan::{FieldKind, FieldPlan, FieldSlot, JoinKey, ReadingVersion};
 
+#[derive(Clone)]
 pub(super) struct FieldResolver<'d> {
     /// Fields with a path, by slot. `None` if the section is invalid; unknown names are then not reported.
     list: Option<Vec<(&'d FieldDraft, &'d FieldPlan)>>,
@@ -65,10 +66,17 @@ impl<'d> FieldResolver<'d> {
                 word.at,
                 format!("{} is a request value, which events do not have; {advice}", quoted(&word.value)),
             );
+        } else if word.value.contains('.') {
+            let advice = "define the path under `fields` of the source, and use its name here";
+            errors.add(word.at, format!("{} is not the name of a field; {advice}", quoted(&word.value)));
         } else if self.list.is_some() {
             let known = self.by_name.keys().chain(self.computed.keys()).copied();
             errors.add_unknown(word.at, format!("the source has no field {}", quoted(&word.value)), &word.value, known);
         }
+    }
+
+    pub(super) fn contains(&self, name: &str) -> bool {
+        self.by_name.contains_key(name) || self.computed.contains_key(name)
     }
 
     pub(super) fn field(&self, slot: FieldSlot) -> Option<&'d FieldPlan> {

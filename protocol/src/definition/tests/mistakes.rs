@@ -290,7 +290,7 @@ fn invalid_sections_are_reported() {
         ("project: p", "project: \"p 1\"", "1:10 `p 1` is not a valid name for a project"),
         ("project: p", "project: [p]", "1:10 `project`: expected one value"),
         ("entities:", "entitys: {}\nentities:", "2:1 the file: unknown key `entitys`; did you mean `entities`?"),
-        ("entities:", "outputs: {}\nentities:", "2:1 the file: `outputs` is not supported yet; remove it"),
+        ("entities:", "outputs: {}\nentities:", "2:1 the file: `outputs` is not a key; write `sinks`"),
         ("[user_id]", "[user]", "3:23 the source has no field `user`"),
         (
             "free: free }",

@@ -66,6 +66,7 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
         views: vec![view],
         services: Vec::new(),
         coverage: Vec::new(),
+        sinks: Vec::new(),
     }
 }
 

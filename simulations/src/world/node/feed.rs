@@ -5,9 +5,12 @@ use std::sync::Arc;
 
 use featuregrid_actors::feed::{BarrierSlot, FeedAction, HaltReason, PartitionDecoder, PartitionFeed, ReplayId};
 use featuregrid_actors::replicas::{ReplicaCommand, RestoreId};
+use featuregrid_actors::sinks::{HeldFrames, TriggerChunk};
 use featuregrid_protocol::control::ActivationPoint;
+use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::IDLE_FRAME_EVERY;
+use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::time::Timestamp;
 
 use super::{SimAction, SimGossip, SimMessage, SimNode, SimNodeContext, SimSchemas};
@@ -16,6 +19,7 @@ pub(crate) struct SimReader {
     pub(crate) feed: PartitionFeed,
     pub(super) commands: Vec<ReplicaCommand>,
     slot: BarrierSlot,
+    held: HeldFrames,
     /// The decoder and the end of each replay, and whether a chunk is requested.
     replays: BTreeMap<ReplayId, (PartitionDecoder, Offset, bool)>,
     ticked: Timestamp,
@@ -27,7 +31,10 @@ impl SimReader {
         for command in self.commands.drain(..) {
             match command {
                 ReplicaCommand::Attach { positions, .. } => self.feed.attach(now, &positions, 0, out),
-                ReplicaCommand::Detach(ranges) => self.feed.detach(now, &ranges, out),
+                ReplicaCommand::Detach(ranges) => {
+                    self.held.detach(&ranges);
+                    self.feed.detach(now, &ranges, out);
+                }
                 _ => {}
             }
         }
@@ -52,6 +59,7 @@ impl SimNode {
                 feed: PartitionFeed::new(self.me, context.log.topic(), partition, history.clone()).with_settle_ticks(3),
                 commands: vec![ReplicaCommand::Attach { id: RestoreId(0), positions: self.tasks.attached.clone() }],
                 slot: self.barrier.join(),
+                held: HeldFrames::default(),
                 replays: BTreeMap::new(),
                 ticked: context.feed,
             });
@@ -85,12 +93,14 @@ impl SimNode {
             reader.feed.activate(context.feed, history, &mut actions);
         }
         act(reader, context, (&self.schemas, &self.gossip), &mut actions);
+        let mut apply = |frame: &Frame, ranges: &RangeSet| {
+            self.visible.0.insert(partition, self.visible.get(partition).max(frame.chunk.to));
+            self.shard.as_mut().map(|shard| shard.apply(frame, ranges));
+        };
         for action in actions {
             match action {
-                FeedAction::Apply(frame, ranges) => {
-                    self.visible.0.insert(partition, self.visible.get(partition).max(frame.chunk.to));
-                    self.shard.as_mut().map(|shard| shard.apply(&frame, &ranges));
-                }
+                FeedAction::Apply(frame, ranges) if self.sinks.is_some() => reader.held.push(frame, ranges),
+                FeedAction::Apply(frame, ranges) => apply(&frame, &ranges),
                 FeedAction::Send(to, message) => context.send(to, SimMessage::Feed(message)),
                 FeedAction::Read | FeedAction::StopReading => {}
                 FeedAction::OpenReplay { id, from, until } => {
@@ -105,6 +115,12 @@ impl SimNode {
                 FeedAction::Halt(reason) => context.halt(reason),
                 FeedAction::Warn(fault) => context.halt(fault),
             }
+        }
+        while let Some(sinks) = &mut self.sinks
+            && let Some((frame, ranges)) = reader.held.pop(&mut sinks.feed, context.wall)
+        {
+            apply(&frame, &ranges);
+            sinks.feed.push(TriggerChunk::new(history, partition, &frame.chunk, Some(ranges)));
         }
     }
 }

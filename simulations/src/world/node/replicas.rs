@@ -33,6 +33,9 @@ impl SimNode {
             }
             ReplicaCommand::Attach { id, positions } => {
                 self.tasks.catching_up.extend(positions.keys().map(|range| (id, *range, self.visible.clone())));
+                if let Some(sinks) = &mut self.sinks {
+                    context.log.partitions().keys().for_each(|partition| sinks.feed.attach(*partition, &positions));
+                }
                 self.tasks.attached.extend(positions);
             }
             ReplicaCommand::Detach(ranges) => {

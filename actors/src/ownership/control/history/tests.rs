@@ -30,6 +30,7 @@ fn plan(index: u64) -> Arc<Plan> {
         views: Vec::new(),
         services: Vec::new(),
         coverage: Vec::new(),
+        sinks: Vec::new(),
     })
 }
 

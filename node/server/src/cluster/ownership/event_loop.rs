@@ -124,7 +124,8 @@ impl OwnershipEventLoop {
             return Err(OwnershipTaskError::Timeout("the control log is empty".to_owned()));
         };
         let v0 = event_loop.v0.clone();
-        Ok((event_loop, StartedIncarnation { me, plans, v0, ranges }))
+        let cluster = event_loop.cluster;
+        Ok((event_loop, StartedIncarnation { cluster, me, plans, v0, ranges }))
     }
 
     /// Runs until a stop is requested. Without a lease, only the replica table continues.

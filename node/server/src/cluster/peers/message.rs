@@ -3,6 +3,7 @@
 use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::ownership::OwnershipMessage;
 use featuregrid_actors::ownership::placement::MemberIntent;
+use featuregrid_actors::sinks::SinkStatus;
 use featuregrid_protocol::codec::StoredRecord;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation};
@@ -74,4 +75,25 @@ impl StoredRecord for SupportedLevel {
     const KIND: u16 = 35;
     const VERSION: u16 = 1;
     const NAME: &'static str = "format level of a node";
+}
+
+/// The request of `Peer.Sinks`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SinkQuery {
+    pub resend: Option<String>,
+}
+
+impl StoredRecord for SinkQuery {
+    const KIND: u16 = 42;
+    const VERSION: u16 = 1;
+    const NAME: &'static str = "request for sinks";
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SinkStatuses(pub(super) Vec<SinkStatus>);
+
+impl StoredRecord for SinkStatuses {
+    const KIND: u16 = 43;
+    const VERSION: u16 = 1;
+    const NAME: &'static str = "state of sinks";
 }

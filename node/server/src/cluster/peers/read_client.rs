@@ -1,4 +1,4 @@
-//! The client for forwarded reads and format levels. Requests and replies are encrypted with the cluster's keys.
+//! The client for forwarded reads, format levels and sinks. All messages are encrypted with the cluster's keys.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -16,6 +16,7 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::membership::Membership;
 use super::message::SupportedLevel;
+use super::message::{SinkQuery, SinkStatuses};
 use crate::cluster::gossip::ClusterKeyring;
 use crate::routing::{RemoteReply, RemoteRequest};
 use crate::tls::NodeDialer;
@@ -64,6 +65,12 @@ impl PeerReadClient {
             }
             Err(status) => anyhow::bail!("{}", status.message()),
         }
+    }
+
+    pub(super) async fn sinks(&self, node: NodeId, query: &SinkQuery) -> anyhow::Result<SinkStatuses> {
+        let (_, cluster) = self.membership.me().ok_or_else(|| anyhow::anyhow!("this node is still starting"))?;
+        let body = self.keyring.seal(cluster, &codec::encode(query)?);
+        self.open(cluster, &self.client(node)?.sinks(Sealed { body }).await?.into_inner().body)
     }
 
     fn open<T: StoredRecord>(&self, cluster: Nonce, body: &[u8]) -> anyhow::Result<T> {

@@ -13,6 +13,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::FeedHandler;
 use super::membership::Membership;
+use super::message::SinkStatuses;
 use super::message::{Envelope, PeerMessage, SupportedLevel};
 use super::read_client::MESSAGE_BYTES_MAX;
 use crate::cluster::gossip::ClusterKeyring;
@@ -45,6 +46,7 @@ pub(super) struct PeerService {
     pub(super) ownership: Arc<OnceLock<OwnershipHandle>>,
     pub(super) router: Arc<OnceLock<Weak<ReadRouter>>>,
     pub(super) feed_handler: Arc<OnceLock<FeedHandler>>,
+    pub(super) sink_handler: Arc<OnceLock<super::SinkHandler>>,
 }
 
 #[tonic::async_trait]
@@ -68,6 +70,15 @@ impl Peer for PeerService {
         self.open(cluster, &request.into_inner().body)?;
         let reply = codec::encode(&SupportedLevel { incarnation, newest: FormatLevel::NEWEST });
         let reply = reply.map_err(|error| Status::internal(error.to_string()))?;
+        Ok(Response::new(Sealed { body: self.keyring.seal(cluster, &reply) }))
+    }
+
+    async fn sinks(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
+        let started = self.membership.me().zip(self.sink_handler.get());
+        let ((_, cluster), handler) = started.ok_or_else(|| Status::unavailable("this node is still starting"))?;
+        let query = codec::decode(&self.open(cluster, &request.into_inner().body)?);
+        let reply = query.and_then(|query| codec::encode(&SinkStatuses(handler(&query))));
+        let reply = reply.map_err(|error| Status::invalid_argument(error.to_string()))?;
         Ok(Response::new(Sealed { body: self.keyring.seal(cluster, &reply) }))
     }
 

@@ -64,6 +64,7 @@ impl ReplicaContext {
         let stop_guard = StopGuard(Arc::default());
         let own = IngestContext {
             peers: None,
+            sinks: self.ingest.sinks.for_replay(),
             dead_letters: None,
             progress: Arc::clone(&progress),
             stop: Arc::clone(&stop_guard.0),

@@ -120,7 +120,11 @@ impl KafkaCluster {
 
     /// It has a polling thread of its own, because appends wait for its delivery reports.
     pub(super) fn producing_client(&self) -> Result<ProducerClient, KafkaError> {
-        KafkaClient::create(self, self.producer(), QueueServer::Owner)
+        self.producing_client_with(self.producer())
+    }
+
+    pub(super) fn producing_client_with(&self, config: ClientConfig) -> Result<ProducerClient, KafkaError> {
+        KafkaClient::create(self, config, QueueServer::Owner)
     }
 }
 

@@ -112,23 +112,36 @@ impl KafkaProducer {
         topic: &str,
         records: &[OutgoingRecord<'_>],
     ) -> Result<Vec<RecordDelivery>, LogError> {
-        let producer = self.client(cluster)?;
-        let reports = vec![Report::Unknown(RDKafkaErrorCode::MessageTimedOut); records.len()];
-        let call = Arc::new(PendingAppend {
-            state: Mutex::new(State { reports, open: records.len() }),
-            changed: Condvar::new(),
-        });
-        for (at, record) in records.iter().enumerate() {
-            if let Err(error) = send(&producer, topic, record, Box::new(DeliveryTag { at, call: Arc::clone(&call) })) {
-                // Records that were not enqueued get no delivery report.
-                (at..records.len()).for_each(|at| call.complete(at, Report::NotWritten(code_of(&error))));
-                break;
-            }
-        }
-        let mut state = call.state.lock();
-        call.changed.wait_while_for(&mut state, |state| state.open > 0, APPEND_TIMEOUT);
-        Ok(state.reports.iter().map(|report| outcome(&producer, topic, *report)).collect())
+        Ok(append_while(&*self.client(cluster)?, topic, records, &|| true))
     }
+}
+
+/// Like [`KafkaProducer::append`]. When `is_allowed` returns false, the remaining records fail without being sent.
+pub(super) fn append_while(
+    producer: &ProducerClient,
+    topic: &str,
+    records: &[OutgoingRecord<'_>],
+    is_allowed: &dyn Fn() -> bool,
+) -> Vec<RecordDelivery> {
+    let reports = vec![Report::Unknown(RDKafkaErrorCode::MessageTimedOut); records.len()];
+    let call =
+        Arc::new(PendingAppend { state: Mutex::new(State { reports, open: records.len() }), changed: Condvar::new() });
+    for (at, record) in records.iter().enumerate() {
+        let tag = Box::new(DeliveryTag { at, call: Arc::clone(&call) });
+        let sent = if is_allowed() {
+            send(producer, topic, record, tag).map_err(|error| code_of(&error))
+        } else {
+            Err(RDKafkaErrorCode::PurgeQueue)
+        };
+        if let Err(code) = sent {
+            // Records that were not enqueued get no delivery report.
+            (at..records.len()).for_each(|at| call.complete(at, Report::NotWritten(code)));
+            break;
+        }
+    }
+    let mut state = call.state.lock();
+    call.changed.wait_while_for(&mut state, |state| state.open > 0, APPEND_TIMEOUT);
+    state.reports.iter().map(|report| outcome(producer, topic, *report)).collect()
 }
 
 fn outcome(producer: &ProducerClient, topic: &str, report: Report) -> RecordDelivery {

@@ -33,10 +33,16 @@ pub async fn ensure_topic(
     partitions: u32,
     policy: OutagePolicy,
 ) -> Result<bool, LogError> {
-    policy.spawn_request(move || create_if_missing(&cluster, &topic, partitions)).await
+    policy.spawn_request(move || create_if_missing(&cluster, &topic, partitions, &[("retention.ms", "-1")])).await
 }
 
-fn create_if_missing(cluster: &KafkaCluster, topic: &str, partitions: u32) -> Result<bool, LogError> {
+/// Blocks.
+pub(crate) fn create_if_missing(
+    cluster: &KafkaCluster,
+    topic: &str,
+    partitions: u32,
+    config: &[(&str, &str)],
+) -> Result<bool, LogError> {
     // Kafka checks the right to create a topic before it looks whether the topic exists.
     let client = cluster.metadata_client().map_err(not_created)?;
     if describe_topic(&client, cluster, topic)?.is_some() {
@@ -44,7 +50,8 @@ fn create_if_missing(cluster: &KafkaCluster, topic: &str, partitions: u32) -> Re
     }
     let what = format!("the creation of topic `{topic}` at {}", cluster.brokers());
     let admin = cluster.admin_client().map_err(not_created)?;
-    let new = NewTopic::new(topic, partitions as i32, TopicReplication::Fixed(-1)).set("retention.ms", "-1");
+    let new =
+        NewTopic { config: config.to_vec(), ..NewTopic::new(topic, partitions as i32, TopicReplication::Fixed(-1)) };
     let options = AdminOptions::new().operation_timeout(Some(Duration::from_secs(30)));
     let results = tokio::runtime::Handle::current().block_on(admin.create_topics([&new], &options));
     match results.map_err(|error| admin.unavailable(what.clone(), &error))?.pop() {

@@ -142,6 +142,7 @@ async fn answer(state: &HandlerState, request: Request, deadline: Instant) -> Re
             }
             answered => answered?,
         };
+        state.node.sinks.log_read(&plan, crate::serve::groups::served(&query.groups, &answers));
         count(&state.node.metrics.feature_status(&plan), &query, &answers);
         return Ok((evaluation_time, reply::encode(&query, &answers)));
     }

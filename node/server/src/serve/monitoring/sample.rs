@@ -31,6 +31,7 @@ pub(super) async fn sample(node: &Node) {
     }
     let state = status(node).await;
     node.metrics.sampled.set(node, &state);
+    node.metrics.sinks.set(&node.sinks.statuses());
 }
 
 async fn refresh_log_ends(node: &Node) -> Result<(), LogError> {

@@ -1,6 +1,8 @@
 """A mock HTTP server."""
 
+import sys
 import threading
+import traceback
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 
@@ -18,7 +20,10 @@ def serve(servers, answer):
 
         do_GET = do_PUT = do_POST = do_DELETE = respond
 
+    ThreadingHTTPServer.request_queue_size = 256
     server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+    # A client that has timed out closes its connection.
+    server.handle_error = lambda *_: isinstance(sys.exc_info()[1], ConnectionError) or traceback.print_exc()
     threading.Thread(target=server.serve_forever, daemon=True).start()
     servers.callback(server.shutdown)
     return f"http://127.0.0.1:{server.server_port}"

@@ -1,0 +1,182 @@
+//! Trigger rows: one per accepted event and sink, with the entity's key and the fields that the sink needs.
+//!
+//! They travel in frames like other rows and count in no view. The number of a row is the id of a view that accepted
+//! the event. Its texts are `traceparent` and the inputs: empty for null, or `=` and the value. `bad` is set if they
+//! are too large.
+
+use std::fmt::{Display, Write};
+
+use featuregrid_protocol::expression::{ExpressionKind, ValueType};
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::limits::{SINK_FIELD_BYTES_MAX, TRIGGER_BYTES_MAX};
+use featuregrid_protocol::plan::sink::{EventInput, SinkPlan};
+use featuregrid_protocol::plan::{FieldSlot, JoinKey, Plan, ResultType};
+use featuregrid_protocol::row::{RowBatch, RowHead, TextBuffer};
+use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::value::Value;
+
+use super::RecordHeaders;
+use super::fault::FieldFaults;
+use super::project::{ProjectionInput, ViewProjector};
+use super::typed::{RecordCells, RequiredCells};
+use crate::expression::{CompiledExpression, ExpressionCell, ExpressionInputs};
+
+/// Twice the length of version 00.
+const TRACEPARENT_BYTES_MAX: usize = 110;
+
+/// How far the maximum event time may advance within one chunk of a source with sinks.
+#[must_use]
+pub fn chunk_span(slack: Span) -> Span {
+    Span(slack.0 / 4)
+}
+
+/// The inverse of what a trigger row stores for an input.
+#[must_use]
+pub fn parse_input(text: &str, of: ResultType) -> Value {
+    let (Some(text), ResultType::Scalar(of)) = (text.strip_prefix('='), of) else { return Value::Null };
+    let value = match of {
+        ValueType::Text => Some(Value::Text(text.into())),
+        ValueType::Bool => text.parse().ok().map(Value::Bool),
+        ValueType::Float => text.parse().ok().map(Value::Float),
+        ValueType::Int | ValueType::Timestamp => text.parse().ok().map(Value::Int),
+        ValueType::Decimal(scale) => text.parse().ok().map(|unscaled| Value::Decimal { unscaled, scale }),
+    };
+    value.unwrap_or(Value::Null)
+}
+
+/// The sinks of one source.
+#[derive(Debug)]
+pub(super) struct TriggerProjector {
+    sinks: Vec<CompiledInputs>,
+    cells: ExpressionInputs,
+    span: Span,
+    traceparent: String,
+    /// The maximum event time after the first event of the open chunk.
+    first_max: Option<Timestamp>,
+    /// Apart from the other rows of the open chunk, so that they count towards no limit on which state depends.
+    pub(super) rows: RowBatch,
+}
+
+#[derive(Debug)]
+struct CompiledInputs {
+    row_view: u16,
+    own_views: Vec<u16>,
+    inputs: Vec<CompiledInput>,
+}
+
+#[derive(Debug)]
+enum CompiledInput {
+    Key(FieldSlot),
+    /// Also takes numbers, since a field that is only passed on rarely has a declared type.
+    Text(FieldSlot),
+    Computed(RequiredCells, CompiledExpression),
+}
+
+impl TriggerProjector {
+    /// `None` if the source has no sinks.
+    pub(super) fn new(plan: &Plan, source: SourceId) -> Option<Box<Self>> {
+        let mut cells = ExpressionInputs::default();
+        let own = plan.sinks.iter().zip(plan.views.len()..).filter(|(it, _)| it.source == source && it.follows_log());
+        let sinks: Vec<_> =
+            own.map(|(sink, row_view)| CompiledInputs::new(sink, row_view as u16, &mut cells)).collect();
+        let span = chunk_span(plan.source(source).filter(|_| !sinks.is_empty())?.slack);
+        Some(Box::new(Self {
+            sinks,
+            cells,
+            span,
+            traceparent: String::new(),
+            first_max: None,
+            rows: RowBatch::default(),
+        }))
+    }
+
+    pub(super) fn begin_record(&mut self, headers: RecordHeaders<'_>) {
+        let header = headers
+            .last("traceparent")
+            .filter(|it| it.len() <= TRACEPARENT_BYTES_MAX && it.iter().all(u8::is_ascii_graphic));
+        self.traceparent = String::from_utf8_lossy(header.unwrap_or_default()).into_owned();
+    }
+
+    /// Whether the open chunk has room for an event after which the maximum event time is `max`.
+    pub(super) fn admits(&mut self, max: Timestamp) -> bool {
+        max - *self.first_max.get_or_insert(max) <= self.span && self.rows.bytes() < TRIGGER_BYTES_MAX
+    }
+
+    /// `accepted` are the rows that the views have just made of the event.
+    pub(super) fn project(&mut self, event: &ProjectionInput<'_>, views: &[ViewProjector], accepted: &[RowHead]) {
+        // A field of the wrong type is null here. Only views report it.
+        let mut faults = FieldFaults::default();
+        let mut cells = RecordCells::new(&self.cells, &mut faults);
+        for sink in &self.sinks {
+            let Some(head) = accepted.iter().find(|head| sink.own_views.contains(&head.view)) else { continue };
+            let Some(view) = views.iter().find(|view| view.index == head.view) else { continue };
+            let texts = self.texts(sink, event, &mut cells);
+            let texts = texts.filter(|it| self.rows.bytes() + it.texts().packed().len() <= 2 * TRIGGER_BYTES_MAX);
+            let head = RowHead { view: sink.row_view, present: 1, bad: texts.is_none().into(), ..*head };
+            self.rows.push(head, &view.key, &[view.view_id().0 as i64]);
+            self.rows.set_texts(texts.unwrap_or_default().texts());
+            event.id.into_iter().flatten().for_each(|id| self.rows.set_event_id(id));
+        }
+    }
+
+    fn texts<'r>(
+        &self,
+        sink: &CompiledInputs,
+        event: &ProjectionInput<'r>,
+        cells: &mut RecordCells<'r>,
+    ) -> Option<TextBuffer> {
+        let mut texts = TextBuffer::default();
+        texts.push(&self.traceparent);
+        let mut text = String::new();
+        for input in &sink.inputs {
+            text.clear();
+            let mut set = |value: &dyn Display| _ = write!(text, "={value}");
+            match input {
+                CompiledInput::Key(slot) => {
+                    event.fields[*slot].key(&event.source.fields[*slot]).iter().for_each(|key| set(key))
+                }
+                CompiledInput::Text(slot) => match &event.fields[*slot] {
+                    super::DecodedField::Bool(truth) => set(truth),
+                    field => field.text().iter().for_each(|text| set(text)),
+                },
+                CompiledInput::Computed(needs, program) => {
+                    let _ = cells.load(needs, &self.cells, event);
+                    program.run(&cells.row(event.ts), |cell| match cell {
+                        ExpressionCell::Null | ExpressionCell::Bad => {}
+                        ExpressionCell::Bool(truth) => set(&truth),
+                        ExpressionCell::Number(number) => set(&number),
+                        ExpressionCell::Float(number) => set(&number),
+                        ExpressionCell::Text(text) => set(&text),
+                        ExpressionCell::Timestamp(time) => set(&time.0),
+                    });
+                }
+            }
+            texts.push(Some(&text).filter(|text| text.len() <= 1 + SINK_FIELD_BYTES_MAX)?);
+        }
+        Some(texts)
+    }
+
+    /// Ends the open chunk, and returns its rows in order of place.
+    pub(super) fn merge(&mut self, of_views: &RowBatch) -> RowBatch {
+        let mut all: Vec<_> = of_views.iter().chain(&self.rows).collect();
+        all.sort_by_key(|row| row.head.place);
+        let mut merged = RowBatch::default();
+        all.iter().for_each(|row| merged.copy(row));
+        self.rows.clear();
+        self.first_max = None;
+        merged
+    }
+}
+
+impl CompiledInputs {
+    fn new(sink: &SinkPlan, row_view: u16, cells: &mut ExpressionInputs) -> Self {
+        let inputs = sink.inputs.iter().map(|(_, input)| match input {
+            EventInput::Key(JoinKey::Field(slot)) => CompiledInput::Key(*slot),
+            EventInput::Key(JoinKey::Computed(value)) | EventInput::Value(value) => match value.kind {
+                ExpressionKind::Input(slot) if value.of == ValueType::Text => CompiledInput::Text(slot),
+                _ => CompiledInput::Computed(RequiredCells::of(value, cells), CompiledExpression::new(value, cells)),
+            },
+        });
+        Self { row_view, own_views: sink.own_views().map(|view| view.view as u16).collect(), inputs: inputs.collect() }
+    }
+}

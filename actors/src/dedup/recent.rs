@@ -1,0 +1,33 @@
+//! The rows that a range has dropped as duplicates. A sink asks afterwards, when their ids may have expired.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use featuregrid_protocol::ids::{PartitionId, ViewId};
+use featuregrid_protocol::row::RowPlace;
+
+const DUPLICATES_MAX: usize = 1024;
+
+type DroppedRow = (PartitionId, ViewId, RowPlace);
+
+/// Not part of the canonical state.
+#[derive(Debug, Default)]
+pub(crate) struct RecentDuplicates {
+    rows: BTreeSet<DroppedRow>,
+    oldest_first: VecDeque<DroppedRow>,
+}
+
+impl RecentDuplicates {
+    pub(crate) fn insert(&mut self, row: DroppedRow) {
+        if self.oldest_first.len() == DUPLICATES_MAX
+            && let Some(oldest) = self.oldest_first.pop_front()
+        {
+            self.rows.remove(&oldest);
+        }
+        self.rows.insert(row);
+        self.oldest_first.push_back(row);
+    }
+
+    pub(crate) fn contains(&self, row: DroppedRow) -> bool {
+        self.rows.contains(&row)
+    }
+}

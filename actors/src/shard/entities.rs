@@ -1,0 +1,67 @@
+//! Lists the entities of a range, and tells which events they have.
+
+use std::ops::Range;
+
+use featuregrid_protocol::ids::{PartitionId, ViewId};
+use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::row::{EventId, RowHead};
+use featuregrid_protocol::snapshot::KnownId;
+use featuregrid_protocol::time::Timestamp;
+
+use super::Shard;
+use super::range::{find, ids_known_for, spread};
+use crate::dedup::DedupHorizon;
+use crate::entity::{EntityPage, key_in};
+
+impl Shard {
+    /// The `count` smallest key hashes from `from` on, ascending: those of the views, and of all evicted entities.
+    pub(crate) fn hashes_from(&self, range: RangeId, views: &[usize], from: KeyHash, count: usize) -> Vec<KeyHash> {
+        let Some(state) = self.find_range(range).map(|at| &self.ranges[at]) else { return Vec::new() };
+        let ladders = views.iter().filter_map(|view| state.layout.views.get(*view)).flat_map(|it| it.ladders.clone());
+        let resident = ladders.clone().flat_map(|ladder| &state.tables[ladder]).map(|entry| entry.hash);
+        let mut hashes: Vec<_> = resident.chain(state.evicted.hashes()).map(KeyHash).filter(|it| *it >= from).collect();
+        // A hash occurs in each ladder, and more often only if keys collide.
+        let enough = count * (ladders.count() + 1);
+        if hashes.len() > enough {
+            hashes.select_nth_unstable(enough);
+            hashes.truncate(enough);
+        }
+        hashes.sort_unstable();
+        hashes.dedup();
+        hashes.truncate(count);
+        hashes
+    }
+
+    /// The keys with this hash that have a page in memory, possibly repeated.
+    pub(crate) fn keys_of(&self, view: usize, hash: KeyHash) -> Vec<Vec<u8>> {
+        let Some(state) = self.find(hash).map(|at| &self.ranges[at]) else { return Vec::new() };
+        let of_ladder = |ladder: usize| {
+            let entries = state.tables[ladder].iter_hash(spread(hash.0)).filter(|entry| entry.hash == hash.0);
+            entries.map(move |entry| key_in(&state.layout.shapes[ladder], self.slab.words(entry.slot)))
+        };
+        state.layout.views[view].ladders.clone().flat_map(of_ladder).collect()
+    }
+
+    pub(crate) fn has_event_in(&mut self, view: usize, key: &[u8], times: &Range<Timestamp>) -> bool {
+        let hash = KeyHash::of(key);
+        let Some(state) = self.find(hash).map(|at| &mut self.ranges[at]) else { return false };
+        state.layout.views[view].ladders.clone().any(|ladder| {
+            let shape = &state.layout.shapes[ladder];
+            let table = &mut state.tables[ladder];
+            let entry = find(table, shape, &self.slab, hash, key).and_then(|bucket| table.get_bucket_mut(bucket));
+            entry.is_some_and(|entry| EntityPage::open(shape, &mut self.slab.lend(&mut entry.slot)).has_event_in(times))
+        })
+    }
+
+    /// Whether a row that the range has passed was a duplicate. For a row from before its snapshot, that is known only
+    /// while the id is retained (trace S12).
+    pub(crate) fn was_duplicate(&self, partition: PartitionId, view: ViewId, head: &RowHead, id: EventId) -> bool {
+        let Some(state) = self.find(head.hash).map(|at| &self.ranges[at]) else { return false };
+        let horizon =
+            DedupHorizon::of(id.max_before, head.place.offset(), ids_known_for(&state.layout.plan, partition));
+        let known = KnownId { key: head.hash, ts: head.ts, place: head.place, hash: id.hash };
+        state.duplicates.contains((partition, view, head.place))
+            || state.ids.has_earlier(partition, view, &known, horizon)
+    }
+}

@@ -1,0 +1,34 @@
+//! Sinks: which records leave the cluster, and how far each range has sent them (PROTOCOLS.md, G).
+//!
+//! ```text
+//! frames --> feed --> cursors --> evaluator --> predictor --> outbox --> destination
+//! log ------------------^                                       |-----> dead_letters
+//!                       '------------------ position_store <----'
+//! ```
+//!
+//! A record is evaluated after its event was applied, like a read at the time of the event. So there is one path,
+//! whether a trigger row has just arrived or is read from the log again, and shards never wait for a sink. Only
+//! `pacing` holds frames back, while a backlog would move the state out of a sink's reach.
+//!
+//! [`SinkEngine`] has a `runner` per sink, and returns each `command` for the caller to perform.
+
+mod command;
+mod dead_letters;
+pub mod encode;
+mod engine;
+mod evaluator;
+mod feed;
+mod outbox;
+mod pacing;
+mod position_store;
+mod predictor;
+mod retry;
+mod runner;
+mod status;
+
+pub use self::command::{DeliveryOutcome, RangeGrant, SinkBatch, SinkCommand, SinkError, SinkReply, SinkTicket};
+pub use self::engine::{SinkEngine, SinkEnvironment};
+pub use self::evaluator::{RangeEvaluation, RangeTask, SinkEvaluator, TriggerOutcome, including_time};
+pub use self::feed::{SinkFeed, SourcePartition, TriggerChunk};
+pub use self::pacing::HeldFrames;
+pub use self::status::{SinkCounts, SinkStatus};

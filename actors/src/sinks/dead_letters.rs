@@ -1,0 +1,116 @@
+//! Writes the dead letters of a sink to the object store, where every node finds them.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use featuregrid_protocol::codec;
+use featuregrid_protocol::limits::SINK_RECORD_BYTES_MAX;
+use featuregrid_protocol::sinks::{DeadLetterContent, SinkDeadLetter, SinkDeadLetters, SinkFailure, SinkRecord};
+use featuregrid_protocol::time::{Span, Timestamp};
+
+use super::SinkCommand;
+use super::encode::memory_bytes;
+use super::engine::TickContext;
+use crate::ports::write::ConditionalWrite;
+use crate::ports::{MonotonicTime, ObjectKey, PutCondition, StoreReply};
+
+/// Bounds the number of objects while a model is down.
+const WRITE_EVERY: Span = Span::seconds(1);
+/// The size at which an object ends. With one more record it is still far below the limit of the codec.
+const OBJECT_BYTES: usize = 1 << 20;
+
+/// A dead letter that only names the trigger of a record.
+pub(super) fn without_values(record: &SinkRecord, reason: SinkFailure, explanation: &str) -> SinkDeadLetter {
+    let content = match record.event {
+        Some(event) => DeadLetterContent::Events(event.partition, event.offset..event.offset + 1),
+        None => DeadLetterContent::Intervals(record.at - Span::TICK..record.at),
+    };
+    SinkDeadLetter { reason, explanation: explanation.to_owned(), content }
+}
+
+pub(super) fn of_record(record: &SinkRecord, reason: SinkFailure, explanation: String) -> SinkDeadLetter {
+    if memory_bytes(record) > SINK_RECORD_BYTES_MAX {
+        return without_values(record, reason, &explanation);
+    }
+    SinkDeadLetter { reason, explanation, content: DeadLetterContent::Record(Box::new(record.clone())) }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct DeadLetterQueue {
+    waiting: VecDeque<SinkDeadLetter>,
+    /// The write, and the number of dead letters in it.
+    writing: Option<(ConditionalWrite, u64)>,
+    last_write: Option<MonotonicTime>,
+    pub(super) bytes: usize,
+    /// A position may be recorded when `stored` has reached what `added` was before it.
+    pub(super) added: u64,
+    pub(super) stored: u64,
+    pub(super) last_error: Option<String>,
+}
+
+impl DeadLetterQueue {
+    /// Skipped events share one dead letter per partition and object.
+    pub(super) fn push(&mut self, new: SinkDeadLetter) {
+        self.last_error = Some(new.explanation.clone());
+        let mut alike =
+            self.waiting.iter_mut().filter(|it| it.reason == new.reason && it.explanation == new.explanation);
+        if new.reason != SinkFailure::Skipped || !alike.any(|known| widen(&mut known.content, &new.content)) {
+            self.added += 1;
+            self.bytes += bytes(&new);
+            self.waiting.push_back(new);
+        }
+    }
+
+    pub(super) fn tick(&mut self, sink: &str, context: &mut TickContext<'_>) {
+        let is_due = self.bytes >= OBJECT_BYTES || self.last_write.is_none_or(|last| context.now - last >= WRITE_EVERY);
+        if self.writing.is_none() && !self.waiting.is_empty() && is_due {
+            let mut object = SinkDeadLetters::default();
+            let rest = self.bytes.saturating_sub(OBJECT_BYTES);
+            while self.bytes > rest
+                && let Some(next) = self.waiting.pop_front()
+            {
+                self.bytes -= bytes(&next);
+                object.0.push(next);
+            }
+            let Ok(body) = codec::encode(&object) else {
+                unreachable!("an encoding is smaller than the value in memory")
+            };
+            let id = context.tickets.next_id();
+            let name = format!("{:020}-{:016x}-{}", context.wall.max(Timestamp(0)).0, id.engine_id, id.count);
+            let key = ObjectKey::SinkDeadLetters(sink.to_owned(), name);
+            self.writing = Some((ConditionalWrite::new(key, body.into(), PutCondition::Absent), object.0.len() as u64));
+            self.last_write = Some(context.now);
+        }
+        if let Some((write, _)) = &mut self.writing {
+            context.commands.extend(write.poll(context.now, context.tickets).map(SinkCommand::Store));
+        }
+    }
+
+    /// The name is unique, so any verdict means that the object was written.
+    pub(super) fn on_store(&mut self, now: MonotonicTime, reply: &StoreReply) {
+        if let Some((_, count)) =
+            self.writing.take_if(|(write, _)| write.accept(now, reply) && write.verdict().is_some())
+        {
+            self.stored += count;
+        }
+    }
+}
+
+fn widen(known: &mut DeadLetterContent, new: &DeadLetterContent) -> bool {
+    fn union<T: Copy + Ord>(one: &Range<T>, other: &Range<T>) -> Range<T> {
+        one.start.min(other.start)..one.end.max(other.end)
+    }
+    match (known, new) {
+        (DeadLetterContent::Events(one, known), DeadLetterContent::Events(other, new)) if one == other => {
+            *known = union(known, new)
+        }
+        (DeadLetterContent::Intervals(known), DeadLetterContent::Intervals(new)) => *known = union(known, new),
+        _ => return false,
+    }
+    true
+}
+
+fn bytes(dead: &SinkDeadLetter) -> usize {
+    let record = if let DeadLetterContent::Record(record) = &dead.content { memory_bytes(record) } else { 0 };
+    size_of::<SinkDeadLetter>() + dead.explanation.len() + record
+}

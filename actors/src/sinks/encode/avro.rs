@@ -1,0 +1,81 @@
+//! Records in Avro. Every column is optional, so adding and removing columns is compatible in both directions.
+
+use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::plan::ResultType;
+use featuregrid_protocol::plan::sink::{SinkPlan, SinkSlot};
+use featuregrid_protocol::value::Value;
+use featuregrid_protocol::varint;
+use serde_json::json;
+
+use super::{count_entries, to_i64};
+use crate::sinks::SinkError;
+
+#[must_use]
+pub fn schema(project: &str, sink: &SinkPlan) -> String {
+    let scalar = |of| match of {
+        ValueType::Bool => json!("boolean"),
+        ValueType::Int => json!("long"),
+        ValueType::Float => json!("double"),
+        ValueType::Text => json!("string"),
+        ValueType::Timestamp => json!({ "type": "long", "logicalType": "timestamp-micros" }),
+        ValueType::Decimal(scale) => {
+            json!({ "type": "bytes", "logicalType": "decimal", "precision": 38, "scale": scale })
+        }
+    };
+    let fields = sink.columns().iter().map(|column| {
+        let of = match column.of {
+            ResultType::Scalar(of) => scalar(of),
+            ResultType::List(of) => json!({ "type": "array", "items": scalar(of) }),
+            ResultType::Counts(_) => json!({ "type": "map", "values": "long" }),
+        };
+        json!({ "name": column.name, "type": ["null", of], "default": null })
+    });
+    json!({ "type": "record", "namespace": project, "name": sink.name, "fields": fields.collect::<Vec<_>>() })
+        .to_string()
+}
+
+pub fn write_record(columns: &[SinkSlot], values: &[Value], out: &mut Vec<u8>) -> Result<(), SinkError> {
+    columns.iter().zip(values).try_for_each(|(column, value)| {
+        let (ResultType::Scalar(of) | ResultType::List(of) | ResultType::Counts(of)) = column.of;
+        write_long((*value != Value::Null).into(), out);
+        write_value(of, value, out)
+    })
+}
+
+fn write_value(of: ValueType, value: &Value, out: &mut Vec<u8>) -> Result<(), SinkError> {
+    match value {
+        Value::Null => {}
+        Value::Bool(truth) => out.push((*truth).into()),
+        Value::Int(unscaled) | Value::Decimal { unscaled, .. } if matches!(of, ValueType::Decimal(_)) => {
+            // Two's complement, with one sign bit at least.
+            let redundant = (unscaled.leading_zeros().max(unscaled.leading_ones()) - 1) / 8;
+            write_bytes(&unscaled.to_be_bytes()[redundant as usize..], out);
+        }
+        Value::Int(int) | Value::Decimal { unscaled: int, .. } => write_long(to_i64(*int)?, out),
+        Value::Float(float) => out.extend(float.to_le_bytes()),
+        Value::Text(text) => write_bytes(text.as_bytes(), out),
+        Value::List(items) => {
+            write_long(items.len() as i64, out);
+            items.iter().try_for_each(|item| write_value(of, item, out))?;
+            out.extend((!items.is_empty()).then_some(0));
+        }
+        Value::Counts(counts) => {
+            for (name, count) in count_entries(counts) {
+                write_long(1, out);
+                write_bytes(name.as_bytes(), out);
+                write_long(count as i64, out);
+            }
+            out.push(0);
+        }
+    }
+    Ok(())
+}
+
+fn write_long(number: i64, out: &mut Vec<u8>) {
+    varint::put_signed(out, number.into());
+}
+
+fn write_bytes(bytes: &[u8], out: &mut Vec<u8>) {
+    write_long(bytes.len() as i64, out);
+    out.extend_from_slice(bytes);
+}

@@ -1,0 +1,112 @@
+//! Records in Protobuf. A field's number is a hash of its name, so it stays the same when other columns change.
+
+use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::plan::ResultType;
+use featuregrid_protocol::plan::sink::{SinkPlan, SinkSlot};
+use featuregrid_protocol::value::Value;
+use featuregrid_protocol::varint;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{count_entries, to_i64};
+use crate::sinks::SinkError;
+
+/// Above the reserved numbers, with tags of at most four bytes.
+const NUMBERS: std::ops::Range<u64> = 20_000..1 << 25;
+
+#[must_use]
+pub fn field_numbers(columns: &[SinkSlot]) -> Vec<u64> {
+    let mut numbers = Vec::new();
+    for column in columns {
+        let mut number = NUMBERS.start + xxh3_64(column.name.as_bytes()) % (NUMBERS.end - NUMBERS.start);
+        while numbers.contains(&number) {
+            number += 1;
+        }
+        numbers.push(number);
+    }
+    numbers
+}
+
+#[must_use]
+pub fn schema(project: &str, sink: &SinkPlan) -> String {
+    let scalar = |of| match of {
+        ValueType::Bool => "bool",
+        ValueType::Int => "int64",
+        ValueType::Float => "double",
+        ValueType::Text | ValueType::Decimal(_) => "string",
+        ValueType::Timestamp => "google.protobuf.Timestamp",
+    };
+    let fields =
+        sink.columns().iter().zip(field_numbers(sink.columns())).map(|(SinkSlot { name, of }, number)| match *of {
+            ResultType::Scalar(of) => format!("  optional {} {name} = {number};\n", scalar(of)),
+            ResultType::List(of) => format!("  repeated {} {name} = {number};\n", scalar(of)),
+            ResultType::Counts(_) => format!("  map<string, int64> {name} = {number};\n"),
+        });
+    let head = format!("syntax = \"proto3\";\npackage {project};\n\nimport \"google/protobuf/timestamp.proto\";\n");
+    format!("{head}\nmessage {} {{\n{}}}\n", sink.name, fields.collect::<String>())
+}
+
+pub fn write_record(
+    columns: &[SinkSlot],
+    numbers: &[u64],
+    values: &[Value],
+    out: &mut Vec<u8>,
+) -> Result<(), SinkError> {
+    columns.iter().zip(numbers).zip(values).try_for_each(|((column, number), value)| {
+        let (ResultType::Scalar(of) | ResultType::List(of) | ResultType::Counts(of)) = column.of;
+        write_field(*number, of, value, out)
+    })
+}
+
+fn write_field(number: u64, of: ValueType, value: &Value, out: &mut Vec<u8>) -> Result<(), SinkError> {
+    match value {
+        Value::Null => {}
+        Value::Bool(truth) => write_int(number, (*truth).into(), out),
+        Value::Int(int) | Value::Decimal { unscaled: int, .. } => match of {
+            ValueType::Decimal(scale) => {
+                let mut text = Vec::new();
+                super::json::write_decimal(*int, scale, &mut text);
+                write_bytes(number, &text, out);
+            }
+            ValueType::Timestamp => write_bytes(number, &timestamp(to_i64(*int)?), out),
+            _ => write_int(number, to_i64(*int)?, out),
+        },
+        Value::Float(float) => {
+            varint::put(out, u128::from(number << 3 | 1));
+            out.extend(float.to_le_bytes());
+        }
+        Value::Text(text) => write_bytes(number, text.as_bytes(), out),
+        Value::List(items) => items.iter().try_for_each(|item| write_field(number, of, item, out))?,
+        Value::Counts(counts) => {
+            for (name, count) in count_entries(counts) {
+                let mut entry = Vec::new();
+                write_bytes(1, name.as_bytes(), &mut entry);
+                write_int(2, count as i64, &mut entry);
+                write_bytes(number, &entry, out);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// A `google.protobuf.Timestamp`.
+#[must_use]
+pub fn timestamp(micros: i64) -> Vec<u8> {
+    let mut message = Vec::new();
+    let fields = [(1, micros.div_euclid(1_000_000)), (2, micros.rem_euclid(1_000_000) * 1000)];
+    fields
+        .into_iter()
+        .filter(|(_, value)| *value != 0)
+        .for_each(|(number, value)| write_int(number, value, &mut message));
+    message
+}
+
+fn write_int(number: u64, value: i64, out: &mut Vec<u8>) {
+    varint::put(out, u128::from(number << 3));
+    varint::put(out, u128::from(value as u64));
+}
+
+fn write_bytes(number: u64, bytes: &[u8], out: &mut Vec<u8>) {
+    varint::put(out, u128::from(number << 3 | 2));
+    varint::put(out, u128::from(bytes.len() as u64));
+    out.extend_from_slice(bytes);
+}

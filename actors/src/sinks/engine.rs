@@ -1,0 +1,230 @@
+//! All sinks of a node. The caller ticks it after replies and about every 10 ms, and performs its commands.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use featuregrid_protocol::ids::{NodeId, SourceId};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::sink::SinkPlan;
+use featuregrid_protocol::time::{Span, Timestamp};
+
+use super::pacing::PATIENCE;
+use super::position_store::PositionStore;
+use super::predictor::ModelPredictor;
+use super::runner::SinkRunner;
+use super::{SinkCommand, SinkEvaluator, SinkFeed, SinkReply, SinkStatus, SinkTicket, TriggerOutcome};
+use crate::ownership::control::ActivationHistory;
+use crate::ports::{MonotonicTime, RequestIdAllocator};
+use crate::replicas::ReplicaView;
+
+/// The node as a tick sees it.
+#[derive(Debug)]
+pub struct SinkEnvironment<'a> {
+    pub now: MonotonicTime,
+    pub wall: Timestamp,
+    pub history: &'a Arc<ActivationHistory>,
+    pub view: &'a ReplicaView,
+    pub feed: &'a mut SinkFeed,
+}
+
+pub(super) struct TickContext<'a> {
+    pub(super) me: NodeId,
+    pub(super) now: MonotonicTime,
+    pub(super) wall: Timestamp,
+    /// Since the last tick.
+    pub(super) elapsed: Span,
+    /// Whether ranges may still be taken over from the processes that ran before a start.
+    pub(super) is_starting: bool,
+    pub(super) is_stopping: bool,
+    pub(super) buffer_bytes: usize,
+    pub(super) view: &'a ReplicaView,
+    pub(super) feed: &'a SinkFeed,
+    pub(super) positions: &'a mut PositionStore,
+    pub(super) tickets: &'a mut RequestIdAllocator,
+    pub(super) receipts: &'a mut Vec<SinkTicket>,
+    pub(super) commands: Vec<SinkCommand>,
+}
+
+#[derive(Debug)]
+pub struct SinkEngine {
+    me: NodeId,
+    buffer_bytes: usize,
+    history: Option<Arc<ActivationHistory>>,
+    runners: BTreeMap<String, SinkRunner>,
+    /// By the sink that declares the model.
+    predictors: BTreeMap<String, ModelPredictor>,
+    positions: PositionStore,
+    tickets: RequestIdAllocator,
+    receipts: Vec<SinkTicket>,
+    ticked: Option<MonotonicTime>,
+    /// When the first replicas were restored.
+    started: Option<MonotonicTime>,
+    is_stopping: bool,
+}
+
+impl SinkEngine {
+    /// `seed` must be random. Each sink may buffer `buffer_bytes`, and one evaluation more.
+    #[must_use]
+    pub fn new(me: NodeId, seed: u64, buffer_bytes: usize) -> Self {
+        Self {
+            me,
+            buffer_bytes,
+            history: None,
+            runners: BTreeMap::new(),
+            predictors: BTreeMap::new(),
+            positions: PositionStore::new(me),
+            tickets: RequestIdAllocator::new(seed, 0),
+            receipts: Vec::new(),
+            ticked: None,
+            started: None,
+            is_stopping: false,
+        }
+    }
+
+    pub fn tick(&mut self, environment: SinkEnvironment<'_>) -> Vec<SinkCommand> {
+        let SinkEnvironment { now, wall, history, view, feed } = environment;
+        let plan = &history.latest().plan;
+        if self.history.replace(Arc::clone(history)).is_none_or(|known| known.latest().index != plan.index) {
+            self.redefine(plan);
+        }
+        self.started = self.started.or(view.has_started.then_some(now));
+        let mut context = TickContext {
+            me: self.me,
+            now,
+            wall,
+            elapsed: now - self.ticked.replace(now).unwrap_or(now),
+            is_starting: self.started.is_none_or(|started| now - started < PATIENCE),
+            is_stopping: self.is_stopping,
+            buffer_bytes: self.buffer_bytes,
+            view,
+            feed,
+            positions: &mut self.positions,
+            tickets: &mut self.tickets,
+            receipts: &mut self.receipts,
+            commands: Vec::new(),
+        };
+        self.predictors.values_mut().for_each(|predictor| predictor.tick(&mut context));
+        let pacing: Vec<_> = self.runners.values_mut().filter_map(|runner| runner.tick(&mut context)).collect();
+        let mut commands = context.commands;
+        for source in (0..plan.sources.len() as u16).map(SourceId) {
+            feed.sources.entry(source).or_default().sinks =
+                Some(pacing.iter().filter(|sink| sink.source == source).cloned().collect());
+        }
+        if self.is_stopping {
+            self.positions.hurry();
+        }
+        commands.extend(self.positions.poll(now, plan, &mut self.tickets).into_iter().map(SinkCommand::Store));
+        commands
+    }
+
+    fn redefine(&mut self, plan: &Arc<Plan>) {
+        self.runners.retain(|name, runner| plan.sink(name).is_some_and(|sink| sink.since == runner.sink().since));
+        self.predictors.retain(|name, known| {
+            plan.sink(name).is_some_and(|sink| sink.columns() == known.sink.columns() && sink.model == known.sink.model)
+        });
+        for sink in &plan.sinks {
+            let evaluator = Arc::new(SinkEvaluator::new(Arc::clone(plan), Arc::clone(sink)));
+            let runner = self.runners.entry(sink.name.clone());
+            runner
+                .and_modify(|runner| runner.redefine(Arc::clone(&evaluator)))
+                .or_insert_with(|| SinkRunner::new(evaluator));
+            if let Some(model) = sink.model.as_ref().filter(|model| model.sink == sink.name) {
+                self.predictors
+                    .entry(sink.name.clone())
+                    .or_insert_with(|| ModelPredictor::new(Arc::clone(sink), model.clone()));
+            }
+        }
+    }
+
+    pub fn reply(&mut self, now: MonotonicTime, reply: SinkReply) {
+        let mut runners = self.runners.values_mut();
+        match reply {
+            SinkReply::Store(reply) => {
+                self.positions.on_store(now, &reply);
+                runners.for_each(|runner| runner.outbox.dead_letters.on_store(now, &reply));
+            }
+            SinkReply::Fetched(ticket, chunks) => {
+                if let Some(history) = &self.history {
+                    runners.for_each(|runner| runner.on_fetched(now, ticket, history, &chunks));
+                }
+            }
+            SinkReply::Evaluated(ticket, evaluations) => {
+                if let Some(runner) = runners.find(|runner| runner.awaits_evaluation(ticket)) {
+                    let model = model_of(&mut self.predictors, runner.sink());
+                    runner.on_evaluated(now, evaluations, model);
+                }
+            }
+            SinkReply::Predicted(ticket, reply) => {
+                self.predictors.values_mut().for_each(|it| it.on_reply(now, ticket, &reply))
+            }
+            SinkReply::Opened(ticket, reply) => {
+                runners.for_each(|runner| runner.on_opened(now, ticket, &reply, &mut self.positions))
+            }
+            SinkReply::Sent(ticket, reply) => {
+                if let Some(runner) = runners.find(|runner| runner.outbox.awaits(ticket)) {
+                    runner.on_sent(now, reply);
+                }
+            }
+        }
+    }
+
+    /// Adds logged reads or replayed dead letters, which were made for `sink`. Returns whether there was room.
+    pub fn submit(&mut self, now: MonotonicTime, sink: &SinkPlan, outcomes: Vec<TriggerOutcome>) -> bool {
+        let runner = self.runners.get_mut(&sink.name);
+        let Some(runner) = runner.filter(|it| it.sink().slots == sink.slots && it.outbox.bytes() < self.buffer_bytes)
+        else {
+            return false;
+        };
+        let mut model = model_of(&mut self.predictors, runner.sink());
+        outcomes.into_iter().for_each(|outcome| runner.outbox.push(now, outcome, None, model.as_deref_mut()));
+        true
+    }
+
+    /// Counts logged reads for which there was no room.
+    pub fn count_dropped(&mut self, sink: &str, records: u64) {
+        self.runners.get_mut(sink).into_iter().for_each(|runner| runner.outbox.count_dropped(records));
+    }
+
+    /// [`Self::take_receipts`] returns the ticket when all that was submitted is delivered or stored as a dead letter,
+    /// and never if the sink restarts before.
+    pub fn request_receipt(&mut self, sink: &str) -> SinkTicket {
+        let ticket = self.tickets.next_id();
+        self.runners
+            .get_mut(sink)
+            .into_iter()
+            .for_each(|runner| runner.outbox.push_checkpoint(Vec::new(), Some(ticket)));
+        ticket
+    }
+
+    pub fn take_receipts(&mut self) -> Vec<SinkTicket> {
+        std::mem::take(&mut self.receipts)
+    }
+
+    /// Sends a record for each entity of this node's ranges.
+    pub fn resend(&mut self, sink: &str) {
+        self.runners.get_mut(sink).into_iter().for_each(SinkRunner::resend);
+    }
+
+    /// Evaluates nothing more, and sends what is buffered without delay. Returns whether that is done.
+    pub fn stop(&mut self) -> bool {
+        self.is_stopping = true;
+        self.positions.stored == self.positions.changes
+            && self.runners.values().all(|runner| runner.outbox.bytes() == 0)
+    }
+
+    /// The lag is left to the caller, who has the history of the log's ends.
+    pub fn statuses(&mut self, feed: &SinkFeed) -> Vec<SinkStatus> {
+        let status = |runner: &mut SinkRunner| {
+            let model = model_of(&mut self.predictors, runner.sink());
+            runner.status(&mut self.positions, feed, model.as_deref())
+        };
+        self.runners.values_mut().map(status).collect()
+    }
+}
+
+fn model_of<'p>(
+    predictors: &'p mut BTreeMap<String, ModelPredictor>,
+    sink: &SinkPlan,
+) -> Option<&'p mut ModelPredictor> {
+    predictors.get_mut(&sink.model.as_ref()?.sink)
+}

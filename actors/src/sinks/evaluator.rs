@@ -1,0 +1,195 @@
+//! Computes records from the state of a shard: `events` for trigger rows, `scan` for all entities of a range.
+
+mod events;
+mod scan;
+mod values;
+
+use std::sync::Arc;
+
+use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::limits::EVALUATION_TIME_STEP;
+use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::sink::SinkPlan;
+use featuregrid_protocol::position::{OffsetVector, offsets, t_max};
+use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::sinks::{SinkDeadLetter, SinkFailure, SinkPosition, SinkRecord};
+use featuregrid_protocol::time::{Span, Timestamp};
+
+pub(super) use self::events::EventTrigger;
+pub(super) use self::scan::EntityScan;
+use super::RangeGrant;
+use crate::expression::{CompiledFilter, ExpressionInputs};
+use crate::shard::Shard;
+use crate::window::AsOf;
+
+/// A sink with its compiled conditions.
+#[derive(Debug)]
+pub struct SinkEvaluator {
+    pub plan: Arc<Plan>,
+    pub sink: Arc<SinkPlan>,
+    conditions: Vec<(CompiledFilter, ExpressionInputs)>,
+}
+
+#[derive(Clone, Debug)]
+pub struct RangeTask {
+    pub grant: RangeGrant,
+    pub(super) sequence: u64,
+    /// The state must have reached its offsets.
+    pub(super) position: SinkPosition,
+    pub(super) work: RangeWork,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum RangeWork {
+    Events(Vec<EventTrigger>),
+    Scan(EntityScan),
+}
+
+impl RangeTask {
+    /// Whether it takes a whole turn of its shard.
+    #[must_use]
+    pub fn is_scan(&self) -> bool {
+        matches!(self.work, RangeWork::Scan(_))
+    }
+}
+
+#[derive(Debug)]
+pub struct RangeEvaluation {
+    pub(super) range: RangeId,
+    /// The position after these outcomes.
+    pub(super) position: SinkPosition,
+    pub outcomes: Vec<TriggerOutcome>,
+    /// Entities whose windows are empty at the end of the next interval, unless they get an event.
+    pub(super) expiring: Vec<Vec<u8>>,
+}
+
+#[derive(Debug)]
+pub enum TriggerOutcome {
+    Record(SinkRecord),
+    Filtered,
+    Failed(SinkDeadLetter),
+}
+
+impl TriggerOutcome {
+    #[must_use]
+    pub fn out_of_range(record: &SinkRecord) -> Self {
+        Self::Failed(super::dead_letters::without_values(record, SinkFailure::Skipped, BEHIND_SLACK))
+    }
+}
+
+const BEHIND_SLACK: &str =
+    "the state was more than the source's `slack` ahead; `featuregrid training-set` computes these values";
+
+/// The time to ask for if a read at `at` was rounded down, and so would lack the event just before it.
+#[must_use]
+pub fn including_time(at: Timestamp) -> Timestamp {
+    at.floor(EVALUATION_TIME_STEP) + EVALUATION_TIME_STEP
+}
+
+/// A range during one task.
+struct RangeContext<'a> {
+    shard: &'a mut Shard,
+    task: &'a RangeTask,
+    offsets: OffsetVector,
+    t_max: Timestamp,
+}
+
+impl RangeContext<'_> {
+    /// After all events and closed intervals, so that it never goes back (trace S11).
+    fn newest_time(&self) -> Timestamp {
+        let closed = self.task.position.interval.map(|it| it.closing.map_or(it.closed, |(end, _)| end));
+        closed.unwrap_or(Timestamp::MIN).max(self.t_max + Span::TICK)
+    }
+}
+
+impl SinkEvaluator {
+    #[must_use]
+    pub fn new(plan: Arc<Plan>, sink: Arc<SinkPlan>) -> Self {
+        let conditions = sink.conditions.iter().map(|condition| {
+            let mut inputs = ExpressionInputs::default();
+            (CompiledFilter::new(&condition.expression, &mut inputs), inputs)
+        });
+        Self { conditions: conditions.collect(), plan, sink }
+    }
+
+    /// The entities that must be in memory for [`Self::evaluate`].
+    #[must_use]
+    pub fn entities(&self, shard: &Shard, task: &RangeTask) -> Vec<KeyHash> {
+        match &task.work {
+            RangeWork::Events(triggers) => triggers.iter().map(|trigger| trigger.row.head.hash).collect(),
+            RangeWork::Scan(scan) => {
+                let views: Vec<usize> = self.sink.own_views().map(|view| view.view).collect();
+                shard.hashes_from(task.grant.range, &views, scan.from, scan::SLICE_ENTITIES + 1)
+            }
+        }
+    }
+
+    /// `None` if the range is absent, behind or under other definitions.
+    pub fn evaluate(&self, shard: &mut Shard, task: &RangeTask, entities: &[KeyHash]) -> Option<RangeEvaluation> {
+        let range = task.grant.range;
+        let positions = shard.positions(range).filter(|_| shard.index(range) == Some(self.plan.index))?;
+        let mut offsets = offsets(positions);
+        offsets.0.retain(|partition, _| partition.source() == self.sink.source);
+        // A partition is missing from the state until its first frame.
+        if task
+            .position
+            .cursors
+            .iter()
+            .any(|(id, cursor)| cursor.max > Timestamp::MIN && offsets.get(*id) < cursor.next)
+        {
+            return None;
+        }
+        let mut context = RangeContext { t_max: t_max(positions, self.sink.source), shard, task, offsets };
+        let mut evaluation =
+            RangeEvaluation { range, position: task.position.clone(), outcomes: Vec::new(), expiring: Vec::new() };
+        match &task.work {
+            RangeWork::Events(triggers) => {
+                evaluation.outcomes.extend(triggers.iter().filter_map(|it| self.evaluate_event(&mut context, it)))
+            }
+            RangeWork::Scan(scan) => self.scan(&mut context, scan, entities, &mut evaluation),
+        }
+        Some(evaluation)
+    }
+
+    /// Adds the features of the sink's own views at `record.at`.
+    fn complete(&self, context: &mut RangeContext<'_>, mut record: SinkRecord) -> TriggerOutcome {
+        record.offsets.clone_from(&context.offsets);
+        record.epoch = context.task.grant.epoch;
+        record.sequence = context.task.sequence;
+        if self.sink.is_cache() && !enabled(Mutation::S11CacheAtEventTime) {
+            record.at = context.newest_time();
+        }
+        let before = record.at - Span::TICK;
+        let mut read = |record: &mut SinkRecord, at: Timestamp, is_previous: bool| {
+            let mut earliest = at;
+            for view in self.sink.own_views() {
+                let wanted = if is_previous { &view.previous } else { &view.current };
+                if !wanted.results.is_empty() {
+                    let sent = self.request_values(view, &[record]);
+                    let reading = context.shard.read_results(
+                        view.view,
+                        &wanted.results,
+                        &record.key,
+                        AsOf::At(at),
+                        sent.row(0),
+                    )?;
+                    earliest = earliest.min(reading.evaluation_time);
+                    Self::fill(record, wanted, reading)?;
+                }
+            }
+            Some(earliest)
+        };
+        let mut read_all = || {
+            let at = record.at;
+            if read(&mut record, at, false)? < at {
+                record.at = read(&mut record, including_time(at), false)?;
+            }
+            read(&mut record, before, true)
+        };
+        match read_all() {
+            Some(_) => TriggerOutcome::Record(record),
+            None => TriggerOutcome::out_of_range(&record),
+        }
+    }
+}

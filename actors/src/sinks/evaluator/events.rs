@@ -1,0 +1,85 @@
+//! The record of one event, or the correction of the interval that contains it.
+
+use std::sync::Arc;
+
+use featuregrid_protocol::ids::TopicId;
+use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::plan::sink::{ConditionStage, SinkSlot};
+use featuregrid_protocol::row::{PackedTexts, Position};
+use featuregrid_protocol::sinks::{SinkFailure, SinkRecord};
+use featuregrid_protocol::time::{Span, Timestamp};
+
+use super::{RangeContext, SinkEvaluator, TriggerOutcome};
+use crate::decode::trigger::parse_input;
+use crate::sinks::dead_letters::without_values;
+use crate::sinks::encode::{event_id, interval_id};
+use crate::sinks::feed::TriggerRow;
+
+#[derive(Clone, Debug)]
+pub(in crate::sinks) struct EventTrigger {
+    pub(in crate::sinks) row: Arc<TriggerRow>,
+    pub(in crate::sinks) topic: TopicId,
+    /// The end of an interval that was sent before the event.
+    pub(in crate::sinks) corrects: Option<Timestamp>,
+}
+
+impl SinkEvaluator {
+    /// `None` for a duplicate.
+    pub(super) fn evaluate_event(
+        &self,
+        context: &mut RangeContext<'_>,
+        trigger: &EventTrigger,
+    ) -> Option<TriggerOutcome> {
+        let TriggerRow { partition, head, key, view, id, .. } = &*trigger.row;
+        if id.is_some_and(|id| context.shard.was_duplicate(*partition, *view, head, id))
+            && !enabled(Mutation::S12CopiesTrigger)
+        {
+            return None;
+        }
+        let mut record = match trigger.corrects {
+            Some(end) => SinkRecord { is_correction: true, ..self.new_record(interval_id(key, end), key.clone(), end) },
+            None => {
+                let id = event_id(trigger.topic, *partition, head.place);
+                SinkRecord { at: head.ts + Span::TICK, ..self.new_record(id, key.clone(), head.ts) }
+            }
+        };
+        record.event = Some(Position { partition: *partition, offset: head.place.offset() });
+        if !record.is_correction
+            && let Err((reason, why)) = self.fill_inputs(&trigger.row, &mut record)
+        {
+            return Some(TriggerOutcome::Failed(without_values(&record, reason, &why)));
+        }
+        Some(if self.passes(&record, ConditionStage::Event) {
+            self.complete(context, record)
+        } else {
+            TriggerOutcome::Filtered
+        })
+    }
+
+    /// Inputs are matched by name, because the row may be of earlier definitions (trace S9).
+    fn fill_inputs(&self, row: &TriggerRow, record: &mut SinkRecord) -> Result<(), (SinkFailure, String)> {
+        if row.head.bad != 0 {
+            return Err((
+                SinkFailure::TooLarge,
+                "a field is longer than 1 KiB, or the fields of one log record than 256 KiB".to_owned(),
+            ));
+        }
+        let mut texts = PackedTexts::of(&row.texts);
+        record.traceparent = texts.next().filter(|text| !text.is_empty()).map(str::to_owned);
+        let is_same = |one: &SinkSlot, other: &SinkSlot| {
+            one.of == other.of && one.name.trim_start_matches("event.") == other.name.trim_start_matches("event.")
+        };
+        for (at, _) in &self.sink.inputs {
+            let slot = &self.sink.slots[*at];
+            let mut carried = row.sink.inputs.iter().zip(texts);
+            let Some((_, text)) = carried.find(|((at, _), _)| is_same(&row.sink.slots[*at], slot)) else {
+                return Err((
+                    SinkFailure::Redefined,
+                    format!("the event was decoded before the sink needed `{}`", slot.name),
+                ));
+            };
+            record.values[*at] = parse_input(text, slot.of);
+        }
+        Ok(())
+    }
+}

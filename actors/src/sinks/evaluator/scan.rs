@@ -1,0 +1,112 @@
+//! The records of a slice of a range's entities, in order of key hash: for an interval, or for `sinks resend`.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+
+use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::plan::sink::{ConditionStage, SinkView};
+use featuregrid_protocol::plan::{FormulaInput, ViewPlan};
+use featuregrid_protocol::sinks::{DeadLetterContent, IntervalProgress, SinkDeadLetter, SinkFailure};
+use featuregrid_protocol::time::{Span, Timestamp};
+
+use super::{BEHIND_SLACK, RangeContext, RangeEvaluation, SinkEvaluator, TriggerOutcome};
+use crate::sinks::encode::interval_id;
+
+/// About a millisecond of the shard's time.
+pub(super) const SLICE_ENTITIES: usize = 256;
+
+#[derive(Clone, Debug)]
+pub(in crate::sinks) struct EntityScan {
+    pub(in crate::sinks) from: KeyHash,
+    /// From the end of the last closed interval to that of this one; `None` for a resend.
+    pub(in crate::sinks) interval: Option<Range<Timestamp>>,
+    /// Entities that are due for their last record, although their pages may be gone.
+    pub(in crate::sinks) expired: Arc<BTreeSet<(KeyHash, Vec<u8>)>>,
+}
+
+impl SinkEvaluator {
+    pub(super) fn scan(
+        &self,
+        context: &mut RangeContext<'_>,
+        scan: &EntityScan,
+        hashes: &[KeyHash],
+        out: &mut RangeEvaluation,
+    ) {
+        let expired = scan.expired.range((scan.from, Vec::new())..).take(SLICE_ENTITIES + 1);
+        let ends = hashes.get(SLICE_ENTITIES).into_iter().chain(expired.clone().nth(SLICE_ENTITIES).map(|it| &it.0));
+        let next = ends.min().copied();
+        let mut keys: BTreeSet<_> = expired.cloned().collect();
+        for (hash, view) in hashes.iter().flat_map(|hash| self.sink.own_views().map(move |view| (*hash, view))) {
+            keys.extend(context.shard.keys_of(view.view, hash).into_iter().map(|key| (hash, key)));
+        }
+        keys.retain(|(hash, _)| next.is_none_or(|next| *hash < next));
+        let Some((Range { start, end }, interval)) = scan.interval.clone().zip(self.sink.interval) else {
+            out.position.resend = next;
+            let at = context.newest_time();
+            return out.outcomes.extend(keys.into_iter().map(|(_, key)| self.entity_record(context, key, at)));
+        };
+        let oldest = context.t_max - self.sink.slack;
+        if end <= oldest && !self.sink.is_cache() {
+            let closed = oldest.floor(interval.every).max(end);
+            out.position.interval = Some(IntervalProgress { closed, closing: None });
+            let content = DeadLetterContent::Intervals(start..closed);
+            let skipped =
+                SinkDeadLetter { reason: SinkFailure::Skipped, explanation: BEHIND_SLACK.to_owned(), content };
+            return out.outcomes.push(TriggerOutcome::Failed(skipped));
+        }
+        let closing = next.map(|next| (end, next));
+        out.position.interval = Some(IntervalProgress { closed: if next.is_some() { start } else { end }, closing });
+        let windows = |at, until| {
+            self.sink.own_views().map(|view| (view.view, self.window_start(view, at)..until)).collect::<Vec<_>>()
+        };
+        // A cache has also got the values of events since the last interval.
+        let before = windows(start, if self.sink.is_cache() { Timestamp::MAX } else { start });
+        let current = windows(end, end);
+        let later = windows(end + interval.every, Timestamp::MAX);
+        for entity in keys {
+            let mut has_event = |windows: &[(usize, Range<Timestamp>)]| {
+                windows.iter().any(|(view, times)| context.shard.has_event_in(*view, &entity.1, times))
+            };
+            let is_active = has_event(&current);
+            if is_active && !has_event(&later) {
+                out.expiring.push(entity.1.clone());
+            }
+            if is_active || has_event(&before) || scan.expired.contains(&entity) {
+                out.outcomes.push(self.entity_record(context, entity.1, end));
+            }
+        }
+    }
+
+    fn entity_record(&self, context: &mut RangeContext<'_>, key: Vec<u8>, at: Timestamp) -> TriggerOutcome {
+        let record = self.new_record(interval_id(&key, at), key, at);
+        if self.passes(&record, ConditionStage::Event) {
+            self.complete(context, record)
+        } else {
+            TriggerOutcome::Filtered
+        }
+    }
+
+    /// Where the longest listed window of a view begins.
+    #[must_use]
+    pub fn window_start(&self, view: &SinkView, at: Timestamp) -> Timestamp {
+        view.current
+            .results
+            .iter()
+            .map(|result| start_of(&self.plan.views[view.view], *result, at))
+            .fold(at, Timestamp::min)
+    }
+}
+
+fn start_of(view: &ViewPlan, result: usize, at: Timestamp) -> Timestamp {
+    let Some(feature) = view.features.get(result) else {
+        let inputs = view.derived[result - view.features.len()].formula.inputs().into_iter();
+        let start = |(input, _)| match view.formula_input(input) {
+            FormulaInput::Result(used) => start_of(view, used, at),
+            FormulaInput::Request(_) => at,
+        };
+        return inputs.map(start).fold(at, Timestamp::min);
+    };
+    let tail = feature.window.tail();
+    tail.map_or(Timestamp::MIN, |tail| (at - feature.shift.reach(tail.span).max(Span::TICK)).floor(tail.hop))
+}

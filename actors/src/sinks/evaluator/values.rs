@@ -1,0 +1,91 @@
+//! Fills the slots of a record, and checks the conditions on them.
+
+use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::key;
+use featuregrid_protocol::plan::ResultType;
+use featuregrid_protocol::plan::sink::{ConditionStage, ResultSlots, SinkTrigger, SinkView};
+use featuregrid_protocol::request::{RawRequestValue, TypedRequestColumns, TypedRequestValue};
+use featuregrid_protocol::sinks::SinkRecord;
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::value::{Value, ValueStatus};
+use smallvec::SmallVec;
+
+use super::SinkEvaluator;
+use crate::expression::{ExpressionCell, ExpressionRow, of_result};
+use crate::shard::ViewReading;
+
+impl SinkEvaluator {
+    /// A record with only its keys and its time.
+    #[must_use]
+    pub fn new_record(&self, id: String, key: Vec<u8>, time: Timestamp) -> SinkRecord {
+        let mut values = vec![Value::Null; self.sink.slots.len()];
+        Self::fill_keys(&mut values, &self.sink.views[0], &key);
+        values[self.sink.columns - 1] = Value::Int(time.0.into());
+        SinkRecord { id, key, values, at: time, index: self.plan.index, ..SinkRecord::default() }
+    }
+
+    pub fn fill_keys(values: &mut [Value], view: &SinkView, key: &[u8]) {
+        view.keys.iter().zip(key::parts(key)).for_each(|(slot, part)| values[*slot] = Value::Text(part.into()));
+    }
+
+    /// `None` if the evaluation time is out of range.
+    pub fn fill(record: &mut SinkRecord, wanted: &ResultSlots, reading: ViewReading) -> Option<()> {
+        for (slot, feature) in wanted.slots.iter().zip(reading.readings) {
+            record.values[*slot] = (feature.status != ValueStatus::OutOfRange).then_some(feature.value)?;
+        }
+        Some(())
+    }
+
+    /// The key of the record's entity in a view; `None` if a part is null.
+    #[must_use]
+    pub fn key_in(&self, view: &SinkView, record: &SinkRecord) -> Option<Vec<u8>> {
+        let part = |slot: &usize| if let Value::Text(text) = &record.values[*slot] { Some(&**text) } else { None };
+        let parts = view.keys.iter().map(part).collect::<Option<Vec<_>>>()?;
+        Some(self.plan.encode_read_key(&self.plan.views[view.view], parts.into_iter()))
+    }
+
+    /// One row per record. A field that does not fit the declared type is null.
+    #[must_use]
+    pub fn request_values(&self, view: &SinkView, records: &[&SinkRecord]) -> TypedRequestColumns {
+        let raw = |slot: usize, value: &Value| match (value, self.sink.slots[slot].of) {
+            (Value::Null, _) => RawRequestValue::Null,
+            (Value::Int(micros), ResultType::Scalar(ValueType::Timestamp)) => {
+                RawRequestValue::Timestamp(Timestamp(*micros as i64))
+            }
+            (Value::Text(text), _) => RawRequestValue::Text(text.to_string().into()),
+            (value, _) => RawRequestValue::Text(value.to_string().into()),
+        };
+        let columns = view.request.iter().zip(&self.plan.views[view.view].request).map(|(slot, declared)| {
+            let typed =
+                |record: &SinkRecord| TypedRequestValue::read(&raw((*slot)?, &record.values[(*slot)?]), declared.kind);
+            records.iter().map(|record| typed(record).unwrap_or_default()).collect()
+        });
+        columns.collect()
+    }
+
+    #[must_use]
+    pub fn passes(&self, record: &SinkRecord, stage: ConditionStage) -> bool {
+        let cell = |slot: usize, of: ValueType| match (&record.values[slot], of) {
+            (Value::Int(micros), ValueType::Timestamp) => ExpressionCell::Timestamp(Timestamp(*micros as i64)),
+            (value, _) => of_result(value),
+        };
+        let event_time = crate::sinks::encode::event_time(&self.sink, record);
+        let mut conditions = self.sink.conditions.iter().zip(&self.conditions).filter(|(it, _)| it.stage == stage);
+        let holds = conditions.all(|(condition, (filter, inputs))| {
+            let cells: SmallVec<[_; 8]> = inputs.cells().iter().map(|(slot, of)| cell(*slot, *of)).collect();
+            filter.holds(&ExpressionRow { cells: &cells, event_time }) == condition.must_hold
+        });
+        holds && (stage != ConditionStage::Features || !self.is_unchanged(record))
+    }
+
+    /// A cache is written at every event: one that changes nothing at its own time may still change the newest values.
+    fn is_unchanged(&self, record: &SinkRecord) -> bool {
+        let compares = self.sink.trigger == SinkTrigger::Change && !self.sink.is_cache();
+        let pairs = self.sink.views.iter().flat_map(|view| view.current.slots.iter().zip(&view.previous.slots));
+        let mut listed = pairs.filter(|(now, _)| **now < self.sink.columns);
+        compares
+            && record.event.is_some()
+            && !record.is_correction
+            && listed.all(|(now, before)| record.values[*now] == record.values[*before])
+    }
+}

@@ -1,0 +1,159 @@
+//! What the log readers of a node share with its sinks: recent trigger rows, and the offsets of each range.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use featuregrid_protocol::frame::DecodedChunk;
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId, ViewId};
+use featuregrid_protocol::plan::sink::SinkPlan;
+use featuregrid_protocol::position::RangePositions;
+use featuregrid_protocol::range::{RangeId, RangeSet};
+use featuregrid_protocol::row::{EventId, RowHead};
+use featuregrid_protocol::sinks::LogCursor;
+use featuregrid_protocol::time::Timestamp;
+
+use super::pacing::SourcePace;
+use crate::ownership::control::ActivationHistory;
+
+/// Enough for a takeover at 10,000 trigger rows per second. Older rows are read from the log.
+const RECENT_BYTES_MAX: usize = 16 << 20;
+/// Includes the entries in the indexes.
+const CHUNK_BYTES: usize = 256;
+
+#[derive(Debug)]
+pub(super) struct TriggerRow {
+    /// As it was defined when the event was decoded.
+    pub(super) sink: Arc<SinkPlan>,
+    pub(super) partition: PartitionId,
+    pub(super) head: RowHead,
+    pub(super) key: Vec<u8>,
+    pub(super) view: ViewId,
+    pub(super) id: Option<EventId>,
+    pub(super) texts: String,
+}
+
+/// All trigger rows of an interval of offsets.
+#[derive(Debug)]
+pub struct TriggerChunk {
+    partition: PartitionId,
+    pub(super) from: Offset,
+    pub(super) end: LogCursor,
+    /// `None` is all ranges.
+    ranges: Option<Arc<RangeSet>>,
+    pub(super) rows: Vec<Arc<TriggerRow>>,
+}
+
+impl TriggerChunk {
+    #[must_use]
+    pub fn new(
+        history: &ActivationHistory,
+        partition: PartitionId,
+        chunk: &DecodedChunk,
+        ranges: Option<Arc<RangeSet>>,
+    ) -> Self {
+        let plan = history.plan_at(partition, chunk.from);
+        let rows = chunk.rows.iter().filter_map(|row| {
+            let sink = plan.sinks.get(usize::from(row.head.view).checked_sub(plan.views.len())?)?;
+            Some(Arc::new(TriggerRow {
+                sink: Arc::clone(sink),
+                partition,
+                head: *row.head,
+                key: row.key.to_vec(),
+                view: ViewId(*row.numbers.first()? as u64),
+                id: row.id.copied(),
+                texts: row.texts.packed().to_owned(),
+            }))
+        });
+        let end = LogCursor { next: chunk.to, max: chunk.max_after };
+        Self { partition, from: chunk.from, end, ranges, rows: rows.collect() }
+    }
+
+    /// Stands for records that the log has deleted.
+    pub(super) fn gap(partition: PartitionId, from: Offset, end: LogCursor) -> Self {
+        Self { partition, from, end, ranges: None, rows: Vec::new() }
+    }
+
+    pub(super) fn covers(&self, range: RangeId, next: Offset) -> bool {
+        (self.from..self.end.next).contains(&next) && self.ranges.as_ref().is_none_or(|ranges| ranges.contains(range))
+    }
+
+    fn bytes(&self) -> usize {
+        let rows = self.rows.iter().map(|row| size_of::<TriggerRow>() + row.key.len() + row.texts.len());
+        CHUNK_BYTES + rows.sum::<usize>()
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SourcePartition {
+    pub topic: TopicId,
+    /// The first offset that belongs to the state.
+    pub start: Offset,
+    /// Where the log ended at `sampled_at`, a time of the wall clock.
+    pub end: Offset,
+    pub sampled_at: Timestamp,
+    pub is_halted: bool,
+}
+
+/// Partition, end offset and a serial number.
+type ChunkKey = (PartitionId, Offset, u64);
+
+#[derive(Debug, Default)]
+pub struct SinkFeed {
+    /// The caller updates them before each tick.
+    pub partitions: BTreeMap<PartitionId, SourcePartition>,
+    pub(super) sources: BTreeMap<SourceId, SourcePace>,
+    /// How far frames were handed to the shards.
+    applied: BTreeMap<(RangeId, PartitionId), LogCursor>,
+    recent: BTreeMap<ChunkKey, TriggerChunk>,
+    oldest_first: VecDeque<ChunkKey>,
+    bytes: usize,
+}
+
+impl SinkFeed {
+    /// A reader begins to feed these ranges from `partition`.
+    pub fn attach(&mut self, partition: PartitionId, ranges: &RangePositions) {
+        for (range, positions) in ranges {
+            match positions.get(&partition) {
+                Some(at) => self.applied.insert((*range, partition), LogCursor { next: at.next, max: at.max }),
+                None => self.applied.remove(&(*range, partition)),
+            };
+        }
+    }
+
+    /// Call it after the frame was handed to the shards.
+    pub fn push(&mut self, chunk: TriggerChunk) {
+        if chunk.from == chunk.end.next {
+            return;
+        }
+        for range in chunk.ranges.iter().flat_map(|ranges| ranges.iter()) {
+            self.applied.insert((range, chunk.partition), chunk.end);
+        }
+        let key = (chunk.partition, chunk.end.next, self.oldest_first.back().map_or(0, |last| last.2 + 1));
+        self.bytes += chunk.bytes();
+        self.oldest_first.push_back(key);
+        self.recent.insert(key, chunk);
+        while self.bytes > RECENT_BYTES_MAX
+            && let Some(oldest) = self.oldest_first.pop_front().and_then(|key| self.recent.remove(&key))
+        {
+            self.bytes -= oldest.bytes();
+        }
+    }
+
+    pub(super) fn of_source(&self, source: SourceId) -> impl Iterator<Item = (PartitionId, &SourcePartition)> {
+        self.partitions.iter().map(|(id, partition)| (*id, partition)).filter(move |(id, _)| id.source() == source)
+    }
+
+    pub(super) fn applied(&self, range: RangeId, partition: PartitionId) -> LogCursor {
+        self.applied.get(&(range, partition)).copied().unwrap_or(LogCursor { next: 0, max: Timestamp::MIN })
+    }
+
+    /// T(v) of a range.
+    pub(super) fn applied_time(&self, range: RangeId, source: SourceId) -> Timestamp {
+        self.of_source(source).map(|(partition, _)| self.applied(range, partition).max).max().unwrap_or(Timestamp::MIN)
+    }
+
+    /// The recent chunks that end after `next`, in order of their ends.
+    pub(super) fn chunks_after(&self, partition: PartitionId, next: Offset) -> impl Iterator<Item = &TriggerChunk> {
+        self.recent.range((partition, next, u64::MAX)..=(partition, Offset::MAX, u64::MAX)).map(|(_, chunk)| chunk)
+    }
+}

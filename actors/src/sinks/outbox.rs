@@ -1,0 +1,183 @@
+//! The records of a sink from evaluation to acknowledgement, in order, with checkpoints between them.
+//!
+//! An entry passes four queues: it waits for its prediction, for a batch (`batch`), for the destination, and, if it is
+//! a checkpoint, for the dead letters before it.
+
+mod batch;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use featuregrid_protocol::plan::sink::{ConditionStage, ModelErrorPolicy};
+use featuregrid_protocol::sinks::{SinkDeadLetter, SinkFailure, SinkRecord};
+use featuregrid_protocol::value::Value;
+
+use self::batch::OpenBatch;
+use super::dead_letters::{DeadLetterQueue, of_record};
+use super::encode::memory_bytes;
+use super::engine::TickContext;
+use super::position_store::SinkCheckpoint;
+use super::predictor::{ModelPredictor, PendingPrediction};
+use super::retry::RetryState;
+use super::{RangeGrant, SinkCounts, SinkEvaluator, SinkTicket, TriggerOutcome};
+use crate::ports::MonotonicTime;
+
+#[derive(Debug)]
+enum Entry {
+    /// Logged reads and replayed dead letters belong to no range.
+    Record { record: Arc<SinkRecord>, grant: Option<RangeGrant>, prediction: Option<PendingPrediction> },
+    /// With the receipt of a caller that waits for the records before it.
+    Checkpoint(SinkCheckpoint, Option<SinkTicket>),
+}
+
+impl Entry {
+    fn record(&self) -> Option<&Arc<SinkRecord>> {
+        if let Self::Record { record, .. } = self { Some(record) } else { None }
+    }
+
+    fn checkpoint(&self) -> Option<&SinkCheckpoint> {
+        if let Self::Checkpoint(checkpoint, _) = self { Some(checkpoint) } else { None }
+    }
+
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Record { record, .. } => memory_bytes(record),
+            Self::Checkpoint(checkpoint, _) => {
+                let distinct = checkpoint.chunk_by(|one, other| Arc::ptr_eq(&one.1, &other.1));
+                size_of_val(&checkpoint[..]) + distinct.map(|run| 256 + 32 * run[0].1.cursors.len()).sum::<usize>()
+            }
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct SinkOutbox {
+    scoring: VecDeque<Entry>,
+    ready: VecDeque<Entry>,
+    batch: Option<OpenBatch>,
+    /// Each with the number of dead letters that must be stored first.
+    delivered: VecDeque<(Entry, u64)>,
+    /// The time of the last batch, or up to which the rate limit is used.
+    paced_until: Option<MonotonicTime>,
+    bytes: usize,
+    counts: SinkCounts,
+    pub(super) dead_letters: DeadLetterQueue,
+    pub(super) retry: RetryState,
+}
+
+impl SinkOutbox {
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes + self.dead_letters.bytes
+    }
+
+    pub(super) fn counts(&self) -> SinkCounts {
+        let entries = self.scoring.iter().chain(&self.ready).chain(self.batch.iter().flat_map(|batch| &batch.entries));
+        SinkCounts { waiting: entries.filter_map(Entry::record).count() as u64, ..self.counts }
+    }
+
+    pub(super) fn push(
+        &mut self,
+        now: MonotonicTime,
+        outcome: TriggerOutcome,
+        grant: Option<RangeGrant>,
+        model: Option<&mut ModelPredictor>,
+    ) {
+        self.counts.triggered += 1;
+        match outcome {
+            TriggerOutcome::Filtered => self.counts.filtered += 1,
+            TriggerOutcome::Failed(dead) => self.fail(dead),
+            TriggerOutcome::Record(record) => {
+                let record = Arc::new(record);
+                let prediction = model.map(|model| model.request(now, &record, grant));
+                self.bytes += memory_bytes(&record);
+                self.scoring.push_back(Entry::Record { record, grant, prediction });
+            }
+        }
+    }
+
+    pub(super) fn push_checkpoint(&mut self, checkpoint: SinkCheckpoint, receipt: Option<SinkTicket>) {
+        let entry = Entry::Checkpoint(checkpoint, receipt);
+        self.bytes += entry.bytes();
+        self.scoring.push_back(entry);
+    }
+
+    /// Counts records for which there was no room, and that cannot be triggered again.
+    pub(super) fn count_dropped(&mut self, records: u64) {
+        self.counts.triggered += records;
+        self.counts.skipped += records;
+    }
+
+    fn fail(&mut self, dead: SinkDeadLetter) {
+        *if dead.reason == SinkFailure::Skipped { &mut self.counts.skipped } else { &mut self.counts.dead } += 1;
+        self.dead_letters.push(dead);
+    }
+
+    /// Drops what belongs to other grants. A batch in flight is left to finish; call this again after it has failed.
+    pub(super) fn retain(&mut self, is_valid: impl Fn(&RangeGrant) -> bool) {
+        let unsent = self.batch.as_mut().filter(|batch| batch.ticket.is_none()).map(|batch| &mut batch.entries);
+        for queue in [&mut self.scoring, &mut self.ready].into_iter().chain(unsent) {
+            queue.retain_mut(|entry| {
+                if matches!(entry, Entry::Record { grant, .. } if grant.as_ref().is_none_or(&is_valid)) {
+                    return true;
+                }
+                self.bytes -= entry.bytes();
+                let Entry::Checkpoint(checkpoint, _) = entry else {
+                    self.counts.triggered -= 1;
+                    return false;
+                };
+                checkpoint.retain(|(grant, _)| is_valid(grant));
+                self.bytes += entry.bytes();
+                true
+            });
+        }
+    }
+
+    /// Drops everything but dead letters.
+    pub(super) fn clear(&mut self) {
+        self.counts.triggered -= self.counts().waiting;
+        self.scoring.clear();
+        self.ready.clear();
+        self.batch = None;
+        self.delivered.clear();
+        self.bytes = 0;
+    }
+
+    /// Moves entries on that no longer wait for a model or for the store.
+    pub(super) fn advance(&mut self, evaluator: &SinkEvaluator, context: &mut TickContext<'_>) {
+        let waits = |entry: &Entry| matches!(entry, Entry::Record { prediction: Some(it), .. } if it.get().is_none());
+        while let Some(mut entry) = self.scoring.pop_front_if(|entry| !waits(entry)) {
+            if self.apply_prediction(evaluator, &mut entry) {
+                self.ready.push_back(entry);
+            } else {
+                self.bytes -= entry.bytes();
+            }
+        }
+        self.dead_letters.tick(&evaluator.sink.name, context);
+        while let Some((entry, _)) = self.delivered.pop_front_if(|(_, needed)| *needed <= self.dead_letters.stored) {
+            self.bytes -= entry.bytes();
+            if let Entry::Checkpoint(checkpoint, receipt) = entry {
+                context.positions.record(&evaluator.sink, &checkpoint);
+                context.receipts.extend(receipt);
+            }
+        }
+    }
+
+    /// Returns whether the entry remains.
+    fn apply_prediction(&mut self, evaluator: &SinkEvaluator, entry: &mut Entry) -> bool {
+        let (Entry::Record { record, prediction: Some(prediction), .. }, Some(model)) = (entry, &evaluator.sink.model)
+        else {
+            return true;
+        };
+        match prediction.get() {
+            Some(Ok(value)) => Arc::make_mut(record).values[model.prediction] = Value::Float(*value),
+            Some(Err(why)) if model.on_error == ModelErrorPolicy::DeadLetter => {
+                self.fail(of_record(record, SinkFailure::Model, why.clone()));
+                return false;
+            }
+            _ => {}
+        }
+        let passes = evaluator.passes(record, ConditionStage::Prediction);
+        self.counts.filtered += u64::from(!passes);
+        passes
+    }
+}

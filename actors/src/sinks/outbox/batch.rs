@@ -1,0 +1,164 @@
+//! One batch of a sink is in flight at a time. That keeps the records of a key in order, also across retries.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use featuregrid_protocol::plan::sink::{HttpDestination, SinkDestination, SinkPlan};
+use featuregrid_protocol::time::Span;
+
+use super::{Entry, SinkOutbox};
+use crate::ports::MonotonicTime;
+use crate::sinks::dead_letters::of_record;
+use crate::sinks::engine::TickContext;
+use crate::sinks::{DeliveryOutcome, SinkBatch, SinkCommand, SinkError, SinkTicket};
+
+/// Few enough to be acknowledged well within the lease.
+const BATCH_RECORDS: usize = 4096;
+const TRANSACTION_EVERY: Span = Span::millis(100);
+/// Requests of a batch per parallel HTTP request, so that one slow answer does not idle the others.
+const HTTP_ROUNDS: usize = 4;
+/// How much unused time of a rate limit carries over.
+const BURST: Span = Span::millis(100);
+
+#[derive(Debug)]
+pub(super) struct OpenBatch {
+    pub(super) entries: VecDeque<Entry>,
+    /// Set while it is in flight.
+    pub(super) ticket: Option<SinkTicket>,
+    /// How many dead letters must be stored before its checkpoints count.
+    dead_letters: u64,
+}
+
+impl SinkOutbox {
+    pub(in crate::sinks) fn send(&mut self, sink: &Arc<SinkPlan>, context: &mut TickContext<'_>) {
+        if self.batch.is_none() {
+            let entries: VecDeque<Entry> = self.ready.drain(..self.batch_length(sink, context)).collect();
+            self.batch = (!entries.is_empty()).then_some(OpenBatch {
+                entries,
+                ticket: None,
+                dead_letters: self.dead_letters.added,
+            });
+        }
+        let Some(open) = self.batch.as_mut().filter(|open| open.ticket.is_none()) else { return };
+        let records: Vec<_> = open.entries.iter().filter_map(Entry::record).cloned().collect();
+        if records.is_empty() && !sink.is_transactional() {
+            return self.finish_batch();
+        }
+        let awaits_store = sink.is_transactional() && open.dead_letters > self.dead_letters.stored;
+        if awaits_store || !self.retry.is_due(context.now) || self.paced_until > Some(context.now) {
+            return;
+        }
+        let mut grants = BTreeSet::new();
+        for entry in &open.entries {
+            match entry {
+                Entry::Record { grant, .. } => grants.extend(*grant),
+                Entry::Checkpoint(checkpoint, _) if sink.is_transactional() => {
+                    grants.extend(checkpoint.iter().map(|(grant, _)| *grant))
+                }
+                Entry::Checkpoint(..) => {}
+            }
+        }
+        let positions = sink
+            .is_transactional()
+            .then(|| context.positions.preview(sink, open.entries.iter().filter_map(Entry::checkpoint)));
+        self.paced_until = Some(match &sink.destination {
+            SinkDestination::Http(http) if let Some(spacing) = spacing(http, context) => {
+                let unused = self.paced_until.map_or(Span(0), |until| (context.now - until).min(BURST));
+                context.now + Span(spacing.0 * records.len().div_ceil(http.batch) as i64 - unused.0)
+            }
+            _ => context.now,
+        });
+        let ticket = *open.ticket.insert(context.tickets.next_id());
+        context
+            .commands
+            .push(SinkCommand::Send(ticket, SinkBatch { sink: Arc::clone(sink), records, grants, positions }));
+    }
+
+    /// How many of the ready entries form the next batch.
+    fn batch_length(&self, sink: &SinkPlan, context: &TickContext<'_>) -> usize {
+        let idle = self.paced_until.map_or(Span(i64::MAX), |until| context.now - until);
+        let is_urgent = context.is_stopping || self.bytes >= context.buffer_bytes / 2;
+        let most = match &sink.destination {
+            _ if idle < Span(0) => 0,
+            SinkDestination::Parquet { every } if idle >= *every || is_urgent => usize::MAX,
+            SinkDestination::Parquet { .. } => 0,
+            SinkDestination::Http(http) => match spacing(http, context) {
+                Some(spacing) => http.batch * (1 + (idle.min(BURST).0 / spacing.0) as usize),
+                None => http.batch * http.in_flight * HTTP_ROUNDS,
+            },
+            _ if sink.is_transactional() && idle < TRANSACTION_EVERY && self.ready.len() < BATCH_RECORDS => return 0,
+            SinkDestination::Kafka(_) | SinkDestination::Redis(_) => BATCH_RECORDS,
+        };
+        let mut records = self.ready.iter().enumerate().filter(|(_, entry)| entry.record().is_some());
+        let length = records.nth(most).map_or(self.ready.len(), |(at, _)| at);
+        if !sink.is_transactional() {
+            return length;
+        }
+        // A transaction ends at a checkpoint, so that its positions cover exactly its records.
+        let is_checkpoint = |entry: &Entry| entry.checkpoint().is_some();
+        let end =
+            self.ready.range(..length).rposition(is_checkpoint).or_else(|| self.ready.iter().position(is_checkpoint));
+        end.map_or(0, |at| at + 1)
+    }
+
+    pub(in crate::sinks) fn awaits(&self, ticket: SinkTicket) -> bool {
+        self.batch.as_ref().is_some_and(|batch| batch.ticket == Some(ticket))
+    }
+
+    /// Returns whether a part of the batch remains.
+    pub(in crate::sinks) fn on_sent(
+        &mut self,
+        now: MonotonicTime,
+        sink: &SinkPlan,
+        reply: Result<Vec<DeliveryOutcome>, String>,
+    ) -> bool {
+        let Some(mut batch) = self.batch.take() else { return false };
+        let mut error = reply.as_ref().err().cloned();
+        let outcomes = reply.unwrap_or_default();
+        let is_aborted = sink.is_transactional() && outcomes.iter().any(Result::is_err);
+        let mut outcomes = outcomes.into_iter();
+        // Later records of a failed key are sent again too, so that the newest arrives last.
+        let mut failed_keys = BTreeSet::new();
+        batch.entries.retain(|entry| {
+            let Some(record) = entry.record() else { return true };
+            match outcomes.next() {
+                Some(Ok(())) if !is_aborted && !failed_keys.contains(&record.key) => self.counts.sent += 1,
+                Some(Err(SinkError::Permanent(reason, why))) => {
+                    self.fail(of_record(record, reason, why));
+                    batch.dead_letters = self.dead_letters.added;
+                }
+                Some(Err(SinkError::Unavailable(why))) => {
+                    failed_keys.insert(record.key.clone());
+                    error.get_or_insert(why);
+                    return true;
+                }
+                Some(Ok(())) | None => return true,
+            }
+            self.bytes -= entry.bytes();
+            false
+        });
+        self.batch = Some(OpenBatch { ticket: None, ..batch });
+        match error {
+            Some(why) => self.retry.fail(now, why),
+            None if is_aborted => {}
+            None => {
+                self.retry.succeed();
+                self.finish_batch();
+            }
+        }
+        self.batch.is_some()
+    }
+
+    fn finish_batch(&mut self) {
+        if let Some(OpenBatch { entries, dead_letters, .. }) = self.batch.take() {
+            debug_assert!(entries.iter().all(|entry| entry.record().is_none()), "each record has an outcome");
+            self.delivered.extend(entries.into_iter().map(|entry| (entry, dead_letters)));
+        }
+    }
+}
+
+/// A node's share of the rate limit is its share of the ranges.
+fn spacing(http: &HttpDestination, context: &TickContext<'_>) -> Option<Span> {
+    let spacing = http.spacing?.0 * context.view.states().len() as i64 / context.view.owned.len().max(1) as i64;
+    Some(Span(spacing.max(1)))
+}

@@ -1,0 +1,192 @@
+//! Paces a backlog. Values can be computed only within `slack` of the newest applied event, so a frame waits while it
+//! is more than half of that ahead of events that a sink has still to evaluate (trace S7).
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use featuregrid_protocol::frame::Frame;
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
+use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::range::RangeSet;
+use featuregrid_protocol::sinks::LogCursor;
+use featuregrid_protocol::time::{Span, Timestamp};
+
+use super::SinkFeed;
+use crate::decode::trigger::chunk_span;
+use crate::feed::{FeedMessage, ToReceiver};
+
+/// How long a sink may hold ingest without progress.
+pub(super) const PATIENCE: Span = Span::seconds(15);
+/// How much faster than real time a sink must work off a backlog.
+const SPEED_MIN: i64 = 10;
+/// An older sample of the log's ends may hide a backlog.
+const SAMPLE_AGE_MAX: Span = Span::seconds(2);
+/// With this many, a partition takes no more input.
+const HELD_FRAMES_MAX: usize = 256;
+
+/// What a sink has evaluated in all its ranges on this node.
+#[derive(Clone, Debug)]
+pub(super) struct EvaluatedUpTo {
+    pub(super) source: SourceId,
+    pub(super) slack: Span,
+    pub(super) cursors: BTreeMap<PartitionId, LogCursor>,
+    /// The end of the oldest interval that is not sent.
+    pub(super) interval: Timestamp,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct SourcePace {
+    /// The sinks that frames wait for; `None` before the first tick of the engine.
+    pub(super) sinks: Option<Vec<EvaluatedUpTo>>,
+    /// The least and the greatest maximum event time of the admitted frames.
+    pub(super) admitted: Option<(Timestamp, Timestamp)>,
+    /// The end offset of those frames.
+    ends: BTreeMap<PartitionId, Offset>,
+    /// The first offset and the maximum event time of the first frame that waits.
+    pub(super) held: BTreeMap<PartitionId, (Offset, Timestamp)>,
+}
+
+impl SourcePace {
+    fn has_reached(&self, time: Timestamp) -> bool {
+        time <= self.admitted.map_or(Timestamp::MIN, |(_, newest)| newest)
+    }
+
+    pub(super) fn newest(&self) -> Timestamp {
+        let held = self.held.values().map(|(_, time)| *time);
+        held.chain(self.admitted.map(|(_, newest)| newest)).max().unwrap_or(Timestamp::MIN)
+    }
+}
+
+impl SinkFeed {
+    /// Whether the next frame of a partition may be applied now.
+    pub fn admit(&mut self, frame: &Frame, wall: Timestamp) -> bool {
+        let Frame { partition, chunk, .. } = frame;
+        let source = partition.source();
+        // An event from the future is no backlog.
+        let time = chunk.max_after.min(wall);
+        self.sources.entry(source).or_default().held.insert(*partition, (chunk.from, time));
+        let pace = &self.sources[&source];
+        let is_within = |sinks: &Vec<EvaluatedUpTo>| sinks.iter().all(|sink| time <= self.time_limit(sink, wall));
+        if !(pace.has_reached(time) || pace.sinks.as_ref().is_some_and(is_within) || enabled(Mutation::S7NoPacing)) {
+            return false;
+        }
+        let pace = self.sources.entry(source).or_default();
+        pace.held.remove(partition);
+        pace.ends.entry(*partition).and_modify(|end| *end = chunk.to.max(*end)).or_insert(chunk.to);
+        if time > Timestamp::MIN {
+            pace.admitted =
+                Some(pace.admitted.map_or((time, time), |(oldest, newest)| (oldest.min(time), newest.max(time))));
+        }
+        true
+    }
+
+    /// For a frame of other ranges than those that wait: it may do what these have done.
+    #[must_use]
+    pub fn may_follow(&self, frame: &Frame) -> bool {
+        let pace = self.sources.get(&frame.partition.source());
+        pace.is_none_or(|pace| pace.held.is_empty() || pace.has_reached(frame.chunk.max_after))
+    }
+
+    /// The maximum event time of the frame that waits at `next`.
+    pub(super) fn held_at(&self, partition: PartitionId, next: Offset) -> Option<Timestamp> {
+        let (from, time) = self.sources.get(&partition.source())?.held.get(&partition)?;
+        (*from <= next).then_some(*time)
+    }
+
+    /// The newest event time that leaves a sink's work within reach. The earliest waiting frame is always within it
+    /// when all before it is evaluated, so pacing cannot deadlock.
+    pub(super) fn time_limit(&self, sink: &EvaluatedUpTo, wall: Timestamp) -> Timestamp {
+        let pending = sink.cursors.iter().filter_map(|(id, cursor)| {
+            let log = self.partitions.get(id).filter(|log| !log.is_halted)?;
+            let admitted = self.sources.get(&sink.source).and_then(|pace| pace.ends.get(id)).copied().unwrap_or(0);
+            let is_at_end = cursor.next >= log.end.max(admitted) && wall - log.sampled_at <= SAMPLE_AGE_MAX;
+            let applied = self.chunks_after(*id, cursor.next).next().filter(|chunk| chunk.from <= cursor.next);
+            let next = applied.map(|chunk| chunk.end.max).or_else(|| self.held_at(*id, cursor.next));
+            next.or((!is_at_end).then_some(cursor.max))
+        });
+        pending.fold(sink.interval + chunk_span(sink.slack), Timestamp::min) + Span(sink.slack.0 / 2)
+    }
+}
+
+/// For how long a sink may still hold ingest. On a live stream, a slow sink uses it up before any frame has to wait.
+#[derive(Debug)]
+pub(super) struct PacingCredit {
+    left: Span,
+    limit: Timestamp,
+    /// For how long frames have been close to the limit without waiting.
+    near_limit: Span,
+}
+
+impl PacingCredit {
+    pub(super) const FULL: Self = Self { left: PATIENCE, limit: Timestamp::MAX, near_limit: Span(0) };
+    pub(super) const NONE: Self = Self { left: Span(0), limit: Timestamp::MAX, near_limit: Span(0) };
+
+    /// Returns whether any is left. When it is used up, it returns only after the sink has caught up.
+    pub(super) fn update(&mut self, elapsed: Span, limit: Timestamp, newest: Timestamp, slack: Span) -> bool {
+        // A backlog arrives in jumps. A sink that falls behind gradually is slower than the stream.
+        let is_live = limit >= newest && self.near_limit >= Span(slack.0 / 16);
+        self.near_limit =
+            if (newest..newest + Span(slack.0 / 8)).contains(&limit) { self.near_limit + elapsed } else { Span(0) };
+        if limit >= newest + Span(slack.0 / 8) {
+            self.left = PATIENCE;
+        } else if is_live {
+            self.left = Span(0);
+        } else if self.left > Span(0) {
+            let earned = (limit - self.limit).0.max(0) / SPEED_MIN;
+            self.left = Span(self.left.0 + earned - elapsed.0).min(PATIENCE);
+        }
+        self.limit = limit;
+        self.left > Span(0)
+    }
+}
+
+/// The frames of one partition between the replication feed and the shards.
+#[derive(Debug, Default)]
+pub struct HeldFrames(VecDeque<(Frame, Arc<RangeSet>)>);
+
+impl HeldFrames {
+    pub fn push(&mut self, frame: Frame, ranges: Arc<RangeSet>) {
+        self.0.push_back((frame, ranges));
+    }
+
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.0.len() >= HELD_FRAMES_MAX
+    }
+
+    /// Whether a message is one frame too many, and must be dropped as if the network had lost it.
+    #[must_use]
+    pub fn refuses(&self, message: &FeedMessage) -> bool {
+        let FeedMessage::ToReceiver { message: ToReceiver::Frame(frame), .. } = message else { return false };
+        self.is_full() && self.0.front().is_some_and(|(first, _)| first.chunk.from <= frame.chunk.from)
+    }
+
+    /// The next frame to apply. One for ranges that are catching up overtakes those of other ranges.
+    pub fn pop(&mut self, feed: &mut SinkFeed, wall: Timestamp) -> Option<(Frame, Arc<RangeSet>)> {
+        if feed.admit(&self.0.front()?.0, wall) {
+            return self.0.pop_front();
+        }
+        self.pop_following(feed)
+    }
+
+    /// Like [`Self::pop`], for the separate replay of a new replica, which no sink reads yet.
+    pub fn pop_following(&mut self, feed: &SinkFeed) -> Option<(Frame, Arc<RangeSet>)> {
+        let at = self.0.iter().enumerate().position(|(at, (frame, ranges))| {
+            let overlaps = |(_, earlier): &(Frame, Arc<RangeSet>)| ranges.iter().any(|range| earlier.contains(range));
+            feed.may_follow(frame) && !self.0.range(..at).any(overlaps)
+        })?;
+        self.0.remove(at)
+    }
+
+    /// These ranges get no more frames from before this call.
+    pub fn detach(&mut self, detached: &RangeSet) {
+        for (_, ranges) in &mut self.0 {
+            *ranges = Arc::new(ranges.iter().filter(|range| !detached.contains(*range)).collect());
+        }
+    }
+}

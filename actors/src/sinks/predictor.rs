@@ -1,0 +1,131 @@
+//! Asks a model for predictions, in batches and in any order. Sinks that share the model share its answers.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, OnceLock};
+
+use featuregrid_protocol::plan::sink::{ModelPlan, SinkPlan};
+use featuregrid_protocol::row::Position;
+use featuregrid_protocol::sinks::SinkRecord;
+
+use super::engine::TickContext;
+use super::retry::RetryState;
+use super::{RangeGrant, SinkBatch, SinkCommand, SinkError, SinkTicket};
+use crate::ports::MonotonicTime;
+
+/// A sink that is further behind the other asks again.
+const SHARED_MAX: usize = 1 << 15;
+
+/// Set when the model has answered, or with the last error when `retry_for` has passed.
+pub(super) type PendingPrediction = Arc<OnceLock<Result<f64, String>>>;
+/// Id and revision.
+type RecordIdentity = (String, Option<Position>);
+
+#[derive(Debug)]
+struct Question {
+    record: Arc<SinkRecord>,
+    grant: Option<RangeGrant>,
+    deadline: MonotonicTime,
+    answer: PendingPrediction,
+}
+
+#[derive(Debug)]
+pub(super) struct ModelPredictor {
+    pub(super) sink: Arc<SinkPlan>,
+    model: ModelPlan,
+    waiting: VecDeque<Question>,
+    /// Whole batches, so that a retry has the same idempotency key.
+    failed: VecDeque<Vec<Question>>,
+    in_flight: BTreeMap<SinkTicket, Vec<Question>>,
+    shared: BTreeMap<RecordIdentity, PendingPrediction>,
+    oldest_first: VecDeque<RecordIdentity>,
+    pub(super) retry: RetryState,
+}
+
+impl ModelPredictor {
+    pub(super) fn new(sink: Arc<SinkPlan>, model: ModelPlan) -> Self {
+        Self {
+            sink,
+            model,
+            waiting: VecDeque::new(),
+            failed: VecDeque::new(),
+            in_flight: BTreeMap::new(),
+            shared: BTreeMap::new(),
+            oldest_first: VecDeque::new(),
+            retry: RetryState::default(),
+        }
+    }
+
+    pub(super) fn request(
+        &mut self,
+        now: MonotonicTime,
+        record: &Arc<SinkRecord>,
+        grant: Option<RangeGrant>,
+    ) -> PendingPrediction {
+        let identity = (record.id.clone(), record.event);
+        if let Some(known) = self.shared.get(&identity).filter(|known| known.get().is_none_or(Result::is_ok)) {
+            return Arc::clone(known);
+        }
+        if self.oldest_first.len() == SHARED_MAX
+            && let Some(oldest) = self.oldest_first.pop_front()
+        {
+            self.shared.remove(&oldest);
+        }
+        let answer = PendingPrediction::default();
+        self.oldest_first.push_back(identity.clone());
+        self.shared.insert(identity, Arc::clone(&answer));
+        let deadline = now + self.model.retry_for;
+        self.waiting.push_back(Question { record: Arc::clone(record), grant, deadline, answer: Arc::clone(&answer) });
+        answer
+    }
+
+    pub(super) fn tick(&mut self, context: &mut TickContext<'_>) {
+        let now = context.now;
+        let rights = &context.view.rights;
+        let error = self.retry.error.as_deref().unwrap_or("the model is too slow; raise `batch` or `in_flight`");
+        let is_open = |question: &Question| {
+            let is_owned = question.grant.is_none_or(|grant| rights.epoch_if_leased(grant.range) == Some(grant.epoch));
+            if !is_owned || question.deadline <= now {
+                question.answer.get_or_init(|| Err(error.to_owned()));
+            }
+            question.answer.get().is_none()
+        };
+        self.failed.iter_mut().for_each(|batch| batch.retain(is_open));
+        self.failed.retain(|batch| !batch.is_empty());
+        while self.waiting.pop_front_if(|question| !is_open(question)).is_some() {}
+        while self.in_flight.len() < self.model.in_flight && self.retry.is_due(now) {
+            let next =
+                || std::iter::from_fn(|| self.waiting.pop_front()).filter(is_open).take(self.model.batch).collect();
+            let questions: Vec<Question> = self.failed.pop_front().unwrap_or_else(next);
+            if questions.is_empty() {
+                return;
+            }
+            let batch = SinkBatch {
+                sink: Arc::clone(&self.sink),
+                records: questions.iter().map(|question| Arc::clone(&question.record)).collect(),
+                grants: questions.iter().filter_map(|question| question.grant).collect(),
+                positions: None,
+            };
+            let ticket = context.tickets.next_id();
+            context.commands.push(SinkCommand::Predict(ticket, batch));
+            self.in_flight.insert(ticket, questions);
+        }
+    }
+
+    pub(super) fn on_reply(&mut self, now: MonotonicTime, ticket: SinkTicket, reply: &Result<Vec<f64>, SinkError>) {
+        let Some(mut questions) = self.in_flight.remove(&ticket) else { return };
+        match reply {
+            Ok(predictions) => {
+                debug_assert_eq!(predictions.len(), questions.len());
+                self.retry.succeed();
+                questions.iter().zip(predictions).for_each(|(question, value)| _ = question.answer.set(Ok(*value)));
+            }
+            Err(SinkError::Unavailable(why)) => {
+                self.retry.fail(now, why.clone());
+                self.failed.push_back(questions);
+            }
+            Err(SinkError::Permanent(_, why)) if questions.len() == 1 => _ = questions[0].answer.set(Err(why.clone())),
+            // One bad record must not take the others with it.
+            Err(SinkError::Permanent(..)) => self.failed.extend([questions.split_off(questions.len() / 2), questions]),
+        }
+    }
+}

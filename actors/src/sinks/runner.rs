@@ -1,0 +1,215 @@
+//! One sink on one node: a cursor per owned range, and one evaluation in flight for all of them.
+//!
+//! `start` begins ranges at their positions, `events` and `intervals` plan the next tasks, and `progress` reports how
+//! far they are.
+
+mod events;
+mod intervals;
+mod progress;
+mod start;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::plan::sink::{ConditionStage, SinkPlan};
+use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::sinks::{LogCursor, SinkPosition};
+use featuregrid_protocol::time::{Span, Timestamp};
+
+use self::events::LogFetch;
+use self::start::ProducerSession;
+use super::engine::TickContext;
+use super::evaluator::RangeWork;
+use super::outbox::SinkOutbox;
+use super::pacing::{EvaluatedUpTo, PacingCredit};
+use super::position_store::SinkCheckpoint;
+use super::predictor::ModelPredictor;
+use super::{
+    DeliveryOutcome, RangeEvaluation, RangeGrant, RangeTask, SinkCommand, SinkEvaluator, SinkFeed, SinkTicket,
+    TriggerOutcome,
+};
+use crate::ports::MonotonicTime;
+
+/// Collects the events of a quiet stream, so that shards are not woken for each.
+const EVALUATE_EVERY: Span = Span::millis(10);
+
+#[derive(Debug)]
+struct RangeCursor {
+    grant: RangeGrant,
+    /// How far it is evaluated. The stored position follows when the records are delivered.
+    position: Arc<SinkPosition>,
+    wants_resend: bool,
+    /// The entities that get their last record in the next interval, and in the one after it.
+    expired: Arc<BTreeSet<(KeyHash, Vec<u8>)>>,
+    expiring: BTreeSet<(KeyHash, Vec<u8>)>,
+    /// The intervals up to here were closed before this grant.
+    inherited: Timestamp,
+}
+
+#[derive(Debug)]
+struct PendingEvaluation {
+    ticket: SinkTicket,
+    began: MonotonicTime,
+    /// Ranges that advance without a task.
+    unchanged: Vec<RangeEvaluation>,
+}
+
+#[derive(Debug)]
+pub(super) struct SinkRunner {
+    evaluator: Arc<SinkEvaluator>,
+    grants: BTreeMap<RangeId, RangeGrant>,
+    /// Those of the granted ranges whose position is known.
+    cursors: BTreeMap<RangeId, RangeCursor>,
+    session: ProducerSession,
+    fetches: BTreeMap<PartitionId, LogFetch>,
+    evaluation: Option<PendingEvaluation>,
+    next_evaluation: MonotonicTime,
+    /// Events and scans take turns.
+    scans_next: bool,
+    pub(super) outbox: SinkOutbox,
+    credit: PacingCredit,
+    holds_ingest: bool,
+}
+
+/// The position of a range after some work.
+type PlannedStep = (RangeGrant, SinkPosition, Option<RangeWork>);
+
+impl SinkRunner {
+    pub(super) fn new(evaluator: Arc<SinkEvaluator>) -> Self {
+        Self {
+            evaluator,
+            grants: BTreeMap::new(),
+            cursors: BTreeMap::new(),
+            session: ProducerSession::Closed,
+            fetches: BTreeMap::new(),
+            evaluation: None,
+            next_evaluation: MonotonicTime::MIN,
+            scans_next: false,
+            outbox: SinkOutbox::default(),
+            credit: PacingCredit::FULL,
+            holds_ingest: false,
+        }
+    }
+
+    pub(super) fn sink(&self) -> &Arc<SinkPlan> {
+        &self.evaluator.sink
+    }
+
+    /// Waiting records go to the new destination if they have the right slots. Otherwise they are evaluated again.
+    pub(super) fn redefine(&mut self, evaluator: Arc<SinkEvaluator>) {
+        let shape =
+            |sink: &SinkPlan| (sink.slots.clone(), sink.model.clone(), sink.is_transactional(), sink.is_cache());
+        if shape(self.sink()) != shape(&evaluator.sink) {
+            let lost = if self.sink().follows_log() { 0 } else { self.outbox.counts().waiting };
+            self.restart();
+            self.outbox.count_dropped(lost);
+        }
+        self.evaluator = evaluator;
+    }
+
+    pub(super) fn resend(&mut self) {
+        self.cursors.values_mut().for_each(|cursor| cursor.wants_resend = true);
+    }
+
+    /// Returns how far it has evaluated, if frames must wait for it.
+    pub(super) fn tick(&mut self, context: &mut TickContext<'_>) -> Option<EvaluatedUpTo> {
+        if !self.sink().follows_log() {
+            self.outbox.advance(&self.evaluator, context);
+            self.outbox.send(&self.evaluator.sink, context);
+            return None;
+        }
+        self.follow_rights(context);
+        self.outbox.advance(&self.evaluator, context);
+        if context.view.rights.is_leased(context.now) && self.start_ranges(context) {
+            self.outbox.send(&self.evaluator.sink, context);
+            let has_room = self.outbox.bytes() < context.buffer_bytes && !context.is_stopping;
+            if has_room && self.evaluation.is_none() && self.next_evaluation <= context.now {
+                self.evaluate(context);
+            }
+        }
+        self.pace(context)
+    }
+
+    fn evaluate(&mut self, context: &mut TickContext<'_>) {
+        let mut steps = Vec::new();
+        for _ in 0..2 {
+            if steps.is_empty() {
+                steps = if self.scans_next { self.plan_scans(context) } else { self.plan_events(context) };
+                self.scans_next = !self.scans_next;
+            }
+        }
+        let mut tasks = Vec::new();
+        let mut unchanged = Vec::new();
+        for (grant, position, work) in steps {
+            match work {
+                Some(work) => tasks.push(RangeTask { grant, sequence: context.now.0.unsigned_abs(), position, work }),
+                None => unchanged.push(RangeEvaluation {
+                    range: grant.range,
+                    position,
+                    outcomes: Vec::new(),
+                    expiring: Vec::new(),
+                }),
+            }
+        }
+        let ticket = context.tickets.next_id();
+        self.evaluation = Some(PendingEvaluation { ticket, began: context.now, unchanged });
+        if tasks.is_empty() {
+            self.on_evaluated(context.now, Vec::new(), None);
+        } else {
+            context.commands.push(SinkCommand::Evaluate { ticket, evaluator: Arc::clone(&self.evaluator), tasks });
+        }
+    }
+
+    pub(super) fn awaits_evaluation(&self, ticket: SinkTicket) -> bool {
+        self.evaluation.as_ref().is_some_and(|pending| pending.ticket == ticket)
+    }
+
+    pub(super) fn on_evaluated(
+        &mut self,
+        now: MonotonicTime,
+        evaluations: Vec<RangeEvaluation>,
+        mut model: Option<&mut ModelPredictor>,
+    ) {
+        let Some(PendingEvaluation { began, unchanged, .. }) = self.evaluation.take() else { return };
+        let has_scanned = !self.scans_next && !evaluations.is_empty();
+        self.next_evaluation = if has_scanned { now } else { began + EVALUATE_EVERY };
+        let mut checkpoint = SinkCheckpoint::new();
+        for RangeEvaluation { range, position, outcomes, expiring } in evaluations.into_iter().chain(unchanged) {
+            let Some(cursor) = self.cursors.get_mut(&range).filter(|cursor| cursor.grant.since <= began) else {
+                continue;
+            };
+            for outcome in outcomes {
+                let is_dropped = matches!(&outcome, TriggerOutcome::Record(it) if !self.evaluator.passes(it, ConditionStage::Features));
+                let outcome = if is_dropped { TriggerOutcome::Filtered } else { outcome };
+                self.outbox.push(now, outcome, Some(cursor.grant), model.as_deref_mut());
+            }
+            cursor.expiring.extend(expiring.into_iter().map(|key| (KeyHash::of(&key), key)));
+            if position.interval.map(|it| it.closed) != cursor.position.interval.map(|it| it.closed) {
+                cursor.expired = Arc::new(std::mem::take(&mut cursor.expiring));
+            }
+            let shared = checkpoint.last().map(|(_, last)| last).filter(|last| ***last == position).cloned();
+            cursor.position = shared.unwrap_or_else(|| Arc::new(position));
+            checkpoint.push((cursor.grant, Arc::clone(&cursor.position)));
+        }
+        if !checkpoint.is_empty() {
+            self.outbox.push_checkpoint(checkpoint, None);
+        }
+    }
+
+    pub(super) fn on_sent(&mut self, now: MonotonicTime, reply: Result<Vec<DeliveryOutcome>, String>) {
+        let is_undecided = reply.is_err() && self.sink().is_transactional();
+        if self.outbox.on_sent(now, &self.evaluator.sink, reply) {
+            self.outbox.retain(|grant| self.grants.get(&grant.range) == Some(grant));
+        }
+        if is_undecided {
+            self.restart();
+        }
+    }
+}
+
+fn cursor_in(position: &SinkPosition, partition: PartitionId, feed: &SinkFeed) -> LogCursor {
+    let start = || LogCursor { next: feed.partitions.get(&partition).map_or(0, |it| it.start), max: Timestamp::MIN };
+    position.cursors.get(&partition).copied().unwrap_or_else(start)
+}

@@ -1,0 +1,174 @@
+//! Finds the trigger rows between the cursors and the state: in recent frames, or else in the log.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use featuregrid_protocol::frame::DecodedChunk;
+use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::plan::sink::SinkTrigger;
+use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::sinks::{DeadLetterContent, LogCursor, SinkDeadLetter, SinkFailure, SinkPosition};
+use featuregrid_protocol::time::Timestamp;
+
+use super::{PlannedStep, SinkRunner, cursor_in};
+use crate::ownership::control::ActivationHistory;
+use crate::ports::MonotonicTime;
+use crate::sinks::engine::TickContext;
+use crate::sinks::evaluator::{EventTrigger, RangeWork};
+use crate::sinks::feed::TriggerRow;
+use crate::sinks::{SinkCommand, SinkFeed, SinkTicket, TriggerChunk, TriggerOutcome};
+
+/// An evaluation takes chunks until it has this many rows, but one of each partition at least.
+const EVALUATION_ROWS: usize = 2048;
+/// Each has a consumer of its own.
+const FETCHES_MAX: usize = 4;
+
+#[derive(Debug)]
+pub(super) enum LogFetch {
+    Pending { ticket: SinkTicket, from: LogCursor, until: LogCursor },
+    Done(Vec<TriggerChunk>),
+}
+
+type RangeSteps = BTreeMap<RangeId, (SinkPosition, Vec<EventTrigger>)>;
+
+impl SinkRunner {
+    pub(super) fn plan_events(&mut self, context: &mut TickContext<'_>) -> Vec<PlannedStep> {
+        let feed = context.feed;
+        let mut steps = RangeSteps::new();
+        let mut missing = Vec::new();
+        let rows = EVALUATION_ROWS / feed.of_source(self.sink().source).count().max(1);
+        for (partition, _) in feed.of_source(self.sink().source) {
+            if let Some(LogFetch::Done(chunks)) = self.fetches.get(&partition) {
+                let mut cursors =
+                    self.cursors.iter().map(|(range, it)| (*range, cursor_in(&it.position, partition, feed).next));
+                if !cursors.any(|(range, next)| {
+                    chunks.iter().any(|it| it.covers(range, next) && it.end.next <= feed.applied(range, partition).next)
+                }) {
+                    self.fetches.remove(&partition);
+                }
+            }
+            missing
+                .extend(self.collect(partition, rows, feed, &mut steps).map(|(from, until)| (partition, from, until)));
+        }
+        missing.sort_by_key(|(_, from, _)| from.max);
+        for (partition, from, until) in missing {
+            if self.fetches.len() < FETCHES_MAX && !self.fetches.contains_key(&partition) {
+                let ticket = context.tickets.next_id();
+                self.fetches.insert(partition, LogFetch::Pending { ticket, from, until });
+                context.commands.push(SinkCommand::Fetch { ticket, partition, from, until: until.next });
+            }
+        }
+        let step = |(range, (position, triggers)): (RangeId, (_, Vec<_>))| {
+            (self.cursors[&range].grant, position, (!triggers.is_empty()).then_some(RangeWork::Events(triggers)))
+        };
+        steps.into_iter().map(step).collect()
+    }
+
+    /// Advances the ranges through one partition. Returns the first offsets that no chunk covers.
+    fn collect(
+        &self,
+        partition: PartitionId,
+        most_rows: usize,
+        feed: &SinkFeed,
+        steps: &mut RangeSteps,
+    ) -> Option<(LogCursor, LogCursor)> {
+        // Ranges at one cursor advance together, each up to its state.
+        let mut groups: BTreeMap<LogCursor, Vec<(RangeId, LogCursor)>> = BTreeMap::new();
+        for (range, cursor) in &self.cursors {
+            let member = (*range, feed.applied(*range, partition));
+            groups.entry(cursor_in(&cursor.position, partition, feed)).or_default().push(member);
+        }
+        let fetched = if let Some(LogFetch::Done(chunks)) = self.fetches.get(&partition) { &chunks[..] } else { &[] };
+        let mut missing = None;
+        let mut rows = 0;
+        while rows <= most_rows
+            && let Some((at, mut group)) = groups.pop_first()
+        {
+            group.retain(|(_, applied)| applied.next > at.next);
+            let Some(until) = group.iter().map(|(_, applied)| *applied).min() else { continue };
+            let serves = |chunk: &TriggerChunk, (range, applied): &(RangeId, LogCursor)| {
+                chunk.covers(*range, at.next) && chunk.end.next <= applied.next
+            };
+            let mut chunks = fetched.iter().chain(feed.chunks_after(partition, at.next));
+            let Some(chunk) = chunks.find(|chunk| chunk.from <= at.next && group.iter().any(|it| serves(chunk, it)))
+            else {
+                missing.get_or_insert((at, until));
+                continue;
+            };
+            let (mut served, rest): (Vec<_>, Vec<_>) = group.into_iter().partition(|member| serves(chunk, member));
+            served.sort_unstable();
+            for (range, _) in &served {
+                let step = steps
+                    .entry(*range)
+                    .or_insert_with(|| (SinkPosition::clone(&self.cursors[range].position), Vec::new()));
+                step.0.cursors.insert(partition, chunk.end);
+            }
+            rows += 1;
+            for row in chunk.rows.iter().filter(|row| row.head.place.offset() >= at.next && self.is_triggered_by(row)) {
+                let range = RangeId::of(row.head.hash, served[0].0.bits);
+                if served.binary_search_by_key(&range, |(range, _)| *range).is_ok()
+                    && let Some((_, triggers)) = steps.get_mut(&range)
+                {
+                    let topic = feed.partitions[&partition].topic;
+                    triggers.extend(self.records_of(range, row).map(|corrects| EventTrigger {
+                        row: Arc::clone(row),
+                        topic,
+                        corrects,
+                    }));
+                    rows += 1;
+                }
+            }
+            groups.insert(at, rest);
+            groups.entry(chunk.end).or_default().extend(served);
+        }
+        missing
+    }
+
+    fn is_triggered_by(&self, row: &TriggerRow) -> bool {
+        let sink = self.sink();
+        Arc::ptr_eq(&row.sink, sink)
+            || row.sink.name == sink.name && row.sink.since == sink.since && !enabled(Mutation::S9OlderRowsIgnored)
+    }
+
+    /// `None` for the record of the event, and the end of its interval if that was sent before it (trace S10).
+    fn records_of(&self, range: RangeId, row: &TriggerRow) -> impl Iterator<Item = Option<Timestamp>> {
+        let sink = self.sink();
+        let cursor = &self.cursors[&range];
+        let corrected = sink.interval.zip(cursor.position.interval).and_then(|(interval, progress)| {
+            let end = row.head.ts.floor(interval.every) + interval.every;
+            let is_sent =
+                end <= progress.closed || progress.closing.is_some_and(|(at, next)| end <= at && row.head.hash < next);
+            (is_sent && !(enabled(Mutation::S10NoCorrection) && end <= cursor.inherited)).then_some(Some(end))
+        });
+        let own = (sink.trigger != SinkTrigger::Interval).then_some(None);
+        own.into_iter().chain(corrected).take(if sink.is_cache() { 1 } else { 2 })
+    }
+
+    pub(in crate::sinks) fn on_fetched(
+        &mut self,
+        now: MonotonicTime,
+        awaited: SinkTicket,
+        history: &ActivationHistory,
+        reply: &Result<Vec<DecodedChunk>, Offset>,
+    ) {
+        for (&partition, fetch) in &mut self.fetches {
+            let (from, until) = match *fetch {
+                LogFetch::Pending { ticket, from, until } if ticket == awaited => (from, until),
+                _ => continue,
+            };
+            *fetch = LogFetch::Done(match reply {
+                Ok(chunks) => chunks.iter().map(|chunk| TriggerChunk::new(history, partition, chunk, None)).collect(),
+                Err(earliest) => {
+                    // Lateness after the gap depends on the records in it, so decoding resumes at the state (trace S13).
+                    let explanation =
+                        format!("the topic no longer has the offsets before {earliest}; raise its retention");
+                    let content = DeadLetterContent::Events(partition, from.next..until.next);
+                    let skipped = SinkDeadLetter { reason: SinkFailure::Skipped, explanation, content };
+                    self.outbox.push(now, TriggerOutcome::Failed(skipped), None, None);
+                    vec![TriggerChunk::gap(partition, from.next, until)]
+                }
+            });
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Decides when an interval closes, and which ranges are scanned next. There are no timers, so nothing is restored.
+
+use std::sync::Arc;
+
+use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::plan::sink::SinkInterval;
+use featuregrid_protocol::sinks::{IntervalProgress, SinkPosition};
+use featuregrid_protocol::time::{Span, Timestamp};
+
+use super::{PlannedStep, RangeCursor, SinkRunner, cursor_in};
+use crate::decode::trigger::chunk_span;
+use crate::sinks::SinkFeed;
+use crate::sinks::engine::TickContext;
+use crate::sinks::evaluator::{EntityScan, RangeWork};
+
+/// Slices per evaluation.
+const SCANS_MAX: usize = 16;
+
+impl SinkRunner {
+    pub(super) fn plan_scans(&mut self, context: &TickContext<'_>) -> Vec<PlannedStep> {
+        let mut steps = Vec::new();
+        // A step of its own, so that the request is soon part of the stored position.
+        for cursor in self.cursors.values_mut().filter(|cursor| cursor.wants_resend) {
+            cursor.wants_resend = false;
+            steps.push((
+                cursor.grant,
+                SinkPosition { resend: Some(KeyHash(0)), ..SinkPosition::clone(&cursor.position) },
+                None,
+            ));
+        }
+        if steps.is_empty() {
+            let has_caught_up = |cursor: &&RangeCursor| {
+                let mut cursors = cursor.position.cursors.iter().filter(|(_, at)| at.max > Timestamp::MIN);
+                cursors.all(|(partition, at)| at.next <= context.feed.applied(cursor.grant.range, *partition).next)
+            };
+            let cursors =
+                self.cursors.values().filter(|it| self.sink().interval.is_some() || it.position.resend.is_some());
+            steps.extend(
+                cursors.filter(has_caught_up).filter_map(|it| self.close(it, context.feed).or_else(|| resend(it))),
+            );
+            steps.sort_by_key(|(_, position, work)| (work.is_some(), position.interval.map(|it| it.closed)));
+            steps.truncate(steps.partition_point(|(_, _, work)| work.is_none()) + SCANS_MAX);
+        }
+        steps
+    }
+
+    fn close(&self, cursor: &RangeCursor, feed: &SinkFeed) -> Option<PlannedStep> {
+        let sink = self.sink();
+        let SinkInterval { every, wait } = sink.interval?;
+        let step = |closed, closing, work| {
+            let interval = Some(IntervalProgress { closed, closing });
+            Some((cursor.grant, SinkPosition { interval, ..SinkPosition::clone(&cursor.position) }, work))
+        };
+        let newest = feed.applied_time(cursor.grant.range, sink.source);
+        let Some(IntervalProgress { closed, closing }) = cursor.position.interval else {
+            return step(self.first_time(newest, feed)?.floor(every), None, None);
+        };
+        let (end, from) = match closing {
+            Some(closing) => closing,
+            None => {
+                let next = closed.floor(every) + every;
+                let last = Some(self.passed(cursor, feed)? - wait).filter(|passed| *passed >= next)?.floor(every);
+                if sink.own_views().all(|view| newest < self.evaluator.window_start(view, closed)) {
+                    return step(last, None, None);
+                }
+                (if sink.is_cache() { last } else { next }, KeyHash(0))
+            }
+        };
+        let scan = EntityScan { from, interval: Some(closed..end), expired: Arc::clone(&cursor.expired) };
+        step(closed, Some((end, from)), Some(RangeWork::Scan(scan)))
+    }
+
+    /// A time in the first interval: that of the sink's activation, or else one before the first events. `None` until
+    /// there is an event.
+    fn first_time(&self, newest: Timestamp, feed: &SinkFeed) -> Option<Timestamp> {
+        let sink = self.sink();
+        let oldest = feed.sources.get(&sink.source).and_then(|pace| pace.admitted).map_or(newest, |(oldest, _)| oldest);
+        let activated = sink.start.max_event_time(sink.source).filter(|time| *time > Timestamp::MIN);
+        let first = activated.or((newest > Timestamp::MIN).then(|| oldest - Span(sink.slack.0 / 2)))?;
+        Some(first.max(newest - sink.slack))
+    }
+
+    /// The time that all partitions have passed: by their events, or by the clock if they have no more.
+    fn passed(&self, cursor: &RangeCursor, feed: &SinkFeed) -> Option<Timestamp> {
+        let times = feed.of_source(self.sink().source).filter(|(_, log)| !log.is_halted).map(|(partition, log)| {
+            let at = cursor_in(&cursor.position, partition, feed);
+            let held = feed.held_at(partition, at.next).map(|time| time - chunk_span(self.sink().slack));
+            held.into_iter().chain((at.next >= log.end).then_some(log.sampled_at)).fold(at.max, Timestamp::max)
+        });
+        times.min()
+    }
+}
+
+fn resend(cursor: &RangeCursor) -> Option<PlannedStep> {
+    let scan = EntityScan { from: cursor.position.resend?, interval: None, expired: Arc::default() };
+    Some((cursor.grant, SinkPosition::clone(&cursor.position), Some(RangeWork::Scan(scan))))
+}

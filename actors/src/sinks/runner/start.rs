@@ -1,0 +1,168 @@
+//! Starts ranges at their positions: after a claim, a transfer, a restart of the shard or an undecided transaction.
+//!
+//! With transactions, the previous writer of a range is fenced first (PROTOCOLS G5). A node records itself as the
+//! writer before it sends, so its successor finds it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::plan::sink::SinkPlan;
+use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::sinks::{LogCursor, PositionTable, SinkPosition, SinkPositions};
+use featuregrid_protocol::time::{Span, Timestamp};
+
+use super::{RangeCursor, SinkRunner};
+use crate::ports::MonotonicTime;
+use crate::sinks::engine::TickContext;
+use crate::sinks::position_store::PositionStore;
+use crate::sinks::{RangeGrant, SinkCommand, SinkTicket};
+
+/// The time that the previous owner gets to finish its requests and to store its position (trace S5).
+const HANDOVER_WAIT: Span = Span::millis(500);
+
+#[derive(Debug)]
+pub(super) enum ProducerSession {
+    Closed,
+    Opening(SinkTicket, Vec<RangeGrant>),
+    /// Until this many changes of the positions are stored.
+    Registering(u64, Vec<RangeGrant>),
+    Open(MonotonicTime),
+}
+
+impl SinkRunner {
+    /// Forgets all that the positions do not cover.
+    pub(super) fn restart(&mut self) {
+        self.cursors.clear();
+        self.evaluation = None;
+        self.outbox.clear();
+        self.session = ProducerSession::Closed;
+    }
+
+    pub(super) fn follow_rights(&mut self, context: &mut TickContext<'_>) {
+        let rights = &context.view.rights;
+        let before = self.grants.len();
+        self.grants.retain(|range, grant| rights.epoch_if_leased(*range) == Some(grant.epoch));
+        if self.grants.len() < before {
+            self.cursors.retain(|range, _| self.grants.contains_key(range));
+            self.outbox.retain(|grant| self.grants.contains_key(&grant.range));
+            context.positions.hurry();
+        }
+        for range in context.view.owned.iter() {
+            if let Some(epoch) = rights.epoch_if_leased(range) {
+                self.grants.entry(range).or_insert(RangeGrant { range, epoch, since: context.now });
+            }
+        }
+        context.positions.needs_load |= context.positions.loaded_from.is_none();
+    }
+
+    /// Returns whether records may be sent.
+    pub(super) fn start_ranges(&mut self, context: &mut TickContext<'_>) -> bool {
+        let loaded_from = context.positions.loaded_from;
+        let is_loaded = |grant: &RangeGrant| loaded_from >= Some(grant.since + HANDOVER_WAIT);
+        let waiting = self.grants.values().filter(|grant| !self.cursors.contains_key(&grant.range));
+        let (loaded, others): (Vec<RangeGrant>, Vec<_>) = waiting.copied().partition(is_loaded);
+        context.positions.needs_load |= others.iter().any(|grant| grant.since + HANDOVER_WAIT <= context.now);
+        if !self.sink().is_transactional() {
+            self.begin(&loaded, context);
+            return true;
+        }
+        match &mut self.session {
+            ProducerSession::Open(since) if !loaded.is_empty() && context.now - *since >= HANDOVER_WAIT => {
+                self.restart()
+            }
+            ProducerSession::Closed
+                if self.outbox.retry.is_due(context.now) && (others.is_empty() || !loaded.is_empty()) =>
+            {
+                let table = context.positions.table(&self.evaluator.sink);
+                let writers = loaded.iter().filter_map(|grant| Some(table.0.get(&grant.range)?.0.writer));
+                let fence =
+                    writers.filter(|writer| *writer != context.me && !enabled(Mutation::S16NoFencing)).collect();
+                let ticket = context.tickets.next_id();
+                context.commands.push(SinkCommand::Open { ticket, sink: Arc::clone(self.sink()), fence });
+                self.session = ProducerSession::Opening(ticket, loaded);
+            }
+            ProducerSession::Registering(changes, grants) if *changes <= context.positions.stored => {
+                let grants: Vec<_> = grants.drain(..).filter(|grant| loaded.contains(grant)).collect();
+                self.begin(&grants, context);
+                self.session = ProducerSession::Open(context.now);
+            }
+            _ => {}
+        }
+        matches!(self.session, ProducerSession::Open(_))
+    }
+
+    pub(in crate::sinks) fn on_opened(
+        &mut self,
+        now: MonotonicTime,
+        ticket: SinkTicket,
+        reply: &Result<SinkPositions, String>,
+        positions: &mut PositionStore,
+    ) {
+        let grants = match &mut self.session {
+            ProducerSession::Opening(awaited, grants) if *awaited == ticket => std::mem::take(grants),
+            _ => return,
+        };
+        self.session = match reply {
+            Ok(committed) => {
+                positions.known.merge(committed.clone());
+                let table = positions.table(self.sink());
+                let unchanged =
+                    grants.iter().map(|grant| (*grant, position_of(self.sink(), table, grant.range))).collect();
+                positions.record(self.sink(), &unchanged);
+                positions.hurry();
+                self.outbox.retry.error = None;
+                ProducerSession::Registering(positions.changes, grants)
+            }
+            Err(why) => {
+                self.outbox.retry.fail(now, why.clone());
+                ProducerSession::Closed
+            }
+        };
+    }
+
+    fn begin(&mut self, grants: &[RangeGrant], context: &mut TickContext<'_>) {
+        for &grant in grants {
+            let position = self.start_position(grant, context);
+            self.stop_pacing_if_overtaken(grant.range, &position, context.feed);
+            let inherited = position.interval.map_or(Timestamp::MIN, |interval| interval.closed);
+            let cursor = RangeCursor {
+                grant,
+                position,
+                wants_resend: false,
+                expired: Arc::default(),
+                expiring: BTreeSet::new(),
+                inherited,
+            };
+            self.cursors.insert(grant.range, cursor);
+        }
+    }
+
+    fn start_position(
+        &self,
+        RangeGrant { range, epoch, .. }: RangeGrant,
+        context: &mut TickContext<'_>,
+    ) -> Arc<SinkPosition> {
+        let table = context.positions.table(self.sink());
+        let mut position = position_of(self.sink(), table, range);
+        if enabled(Mutation::S1StartsAtState) && table.0.get(&range).is_some_and(|(it, _)| it.epoch < epoch) {
+            Arc::make_mut(&mut position).cursors.iter_mut().for_each(|(id, it)| *it = context.feed.applied(range, *id));
+        } else if enabled(Mutation::S4PositionOfOtherRange) {
+            position = table.0.values().map(|(_, other)| Arc::clone(other)).fold(position, Ord::max);
+        } else if enabled(Mutation::S6StartsAtSnapshot) {
+            let rewind = |(id, it): (&_, &mut LogCursor)| *it = context.feed.applied(range, *id).min(*it);
+            Arc::make_mut(&mut position).cursors.iter_mut().for_each(rewind);
+        }
+        position
+    }
+}
+
+/// A range without a position starts where the sink was added.
+pub(super) fn position_of(sink: &SinkPlan, table: &PositionTable, range: RangeId) -> Arc<SinkPosition> {
+    table.0.get(&range).map(|(_, position)| Arc::clone(position)).unwrap_or_else(|| {
+        let offsets = sink.start.offsets.0.iter().filter(|(partition, _)| partition.source() == sink.source);
+        let max = |partition| sink.start.maxima.get(partition).copied().unwrap_or(Timestamp::MIN);
+        let cursors = offsets.map(|(partition, next)| (*partition, LogCursor { next: *next, max: max(partition) }));
+        Arc::new(SinkPosition { cursors: cursors.collect(), ..SinkPosition::default() })
+    })
+}

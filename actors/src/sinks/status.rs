@@ -1,0 +1,45 @@
+//! What a node reports about a sink. Counts begin with its process.
+
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::time::Span;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SinkCounts {
+    /// Without waiting records that were dropped, to be triggered again from the position.
+    pub triggered: u64,
+    pub sent: u64,
+    pub filtered: u64,
+    pub dead: u64,
+    pub skipped: u64,
+    pub waiting: u64,
+}
+
+impl SinkCounts {
+    /// Law 6, the equation of a sink.
+    #[must_use]
+    pub fn is_balanced(&self) -> bool {
+        self.triggered == self.sent + self.filtered + self.dead + self.skipped + self.waiting
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SinkStatus {
+    pub name: String,
+    /// The ranges for which this node sends.
+    pub ranges: u32,
+    pub resending_ranges: u32,
+    pub counts: SinkCounts,
+    pub retries: u64,
+    pub buffer_bytes: u64,
+    /// For how long the log has held events that are not delivered.
+    pub lag: Span,
+    /// The lowest position of those ranges.
+    pub offsets: OffsetVector,
+    /// Whether frames wait for it.
+    pub holds_ingest: bool,
+    /// Why it makes no progress.
+    pub obstacle: Option<String>,
+    /// The latest obstacle or reason for a dead letter.
+    pub last_error: Option<String>,
+}

@@ -1,0 +1,81 @@
+//! What a sink adds to the CPU time of an event: trigger row, evaluation, outbox, JSON and headers. The client of the
+//! destination is not included.
+
+use std::hint::black_box;
+use std::sync::Arc;
+
+use anyhow::{bail, ensure};
+use featuregrid_actors::ports::MonotonicTime;
+use featuregrid_actors::sinks::encode::{headers, json, message_key};
+use featuregrid_actors::sinks::{SinkCommand, SinkReply};
+use featuregrid_protocol::definition;
+use featuregrid_protocol::ids::{ControlIndex, NodeId};
+use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_simulations::environment::store::SimStore;
+use featuregrid_simulations::random::RandomStream;
+use featuregrid_simulations::sinks::rig::SinkRig;
+use featuregrid_simulations::workload::w1::{DEFINITIONS, W1Parameters, W1Workload};
+
+use super::cpu;
+
+const SINK: &str =
+    "sinks: { out: { trigger: event, fields: [amount], features: [user_spend], kafka: { topic: out } } }";
+const EVENTS_PER_TICK: usize = 256;
+/// Before and after the events, for the sink to start and to finish.
+const IDLE_TICKS: usize = 100;
+
+#[derive(Clone, Copy, Debug)]
+pub struct SinkBenchReport {
+    pub records: u64,
+    pub features: usize,
+    pub micros_per_record: f64,
+    /// Decoding and applying an event without the sink.
+    pub micros_per_event: f64,
+}
+
+pub fn sinks(events: u64) -> anyhow::Result<SinkBenchReport> {
+    let parameters =
+        W1Parameters { partitions: 1, span: Span::millis(10 * events as i64), late: 0, ..W1Parameters::new(1, events) };
+    let payloads: Vec<_> = W1Workload::new(parameters).filter_map(|record| record.payload).collect();
+    let (without, _) = run("", &payloads)?;
+    let (with, records) = run(SINK, &payloads)?;
+    ensure!(records >= events * 9 / 10, "only {records} of {events} events have a record");
+    let features = super::plan()?.views[0].results().count();
+    Ok(SinkBenchReport {
+        records,
+        features,
+        micros_per_record: (with - without) / records as f64,
+        micros_per_event: without / events as f64,
+    })
+}
+
+/// Returns microseconds of CPU time, and the number of records.
+fn run(sinks: &str, payloads: &[Vec<u8>]) -> anyhow::Result<(f64, u64)> {
+    let plan = Arc::new(definition::compile(&[DEFINITIONS, sinks].concat(), "W1", None, ControlIndex(0))?);
+    let mut rig = SinkRig::new(&plan, NodeId(0), 64, 64 << 20);
+    let mut store = SimStore::new(RandomStream::new(0));
+    let mut records = 0;
+    let idle = || std::iter::repeat_n(&[][..], IDLE_TICKS);
+    let began = cpu::used();
+    for (payloads, tick) in idle().chain(payloads.chunks(EVENTS_PER_TICK)).chain(idle()).zip(0..) {
+        let now = MonotonicTime(tick * 10_000);
+        payloads.iter().for_each(|payload| rig.append(payload));
+        for command in rig.tick(now, Timestamp::MAX) {
+            let reply = match command {
+                SinkCommand::Store(request) => SinkReply::Store(store.perform(now.0, &request)),
+                SinkCommand::Send(ticket, batch) => {
+                    for record in &batch.records {
+                        let mut payload = Vec::with_capacity(32 * batch.sink.columns);
+                        json::write_record(batch.sink.columns(), &record.values, &mut payload);
+                        black_box((payload, message_key(record), headers(&plan, &batch.sink, record)));
+                    }
+                    records += batch.records.len() as u64;
+                    SinkReply::Sent(ticket, Ok(vec![Ok(()); batch.records.len()]))
+                }
+                other => bail!("unexpected {other:?}"),
+            };
+            rig.engine.reply(now, reply);
+        }
+    }
+    Ok(((cpu::used() - began).as_secs_f64() * 1e6, records))
+}

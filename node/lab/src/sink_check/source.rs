@@ -1,0 +1,109 @@
+//! The events of a sink's source. Their fields are decoded as the server does it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use anyhow::Context;
+use featuregrid_actors::decode::RawRecord;
+use featuregrid_actors::decode::trigger::parse_input;
+use featuregrid_actors::feed::PartitionDecoder;
+use featuregrid_actors::ownership::control::ActivationHistory;
+use featuregrid_actors::sinks::SinkEvaluator;
+use featuregrid_oracle::{ReferenceModel, ReferenceRecord};
+use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
+use featuregrid_protocol::plan::sink::{ConditionStage, SinkPlan};
+use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
+use featuregrid_protocol::sinks::SinkRecord;
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_server::ingest::kafka::{KafkaCluster, read_topic};
+
+/// Number of the partition, offset and row.
+pub(super) type EventPlace = (u32, Offset, u64);
+
+pub(super) struct SourceEvent {
+    key: Vec<u8>,
+    ts: Timestamp,
+    pub(super) logged_at: Timestamp,
+    /// The definitions at its offset, and the texts of their inputs.
+    index: ControlIndex,
+    inputs: Vec<String>,
+}
+
+pub(super) struct SourceEvents {
+    pub(super) reference: ReferenceModel,
+    /// Each version of the sink.
+    pub(super) versions: BTreeMap<ControlIndex, SinkEvaluator>,
+    pub(super) events: BTreeMap<EventPlace, SourceEvent>,
+}
+
+impl SourceEvents {
+    pub(super) fn read(cluster: &KafkaCluster, history: &ActivationHistory, sink: &SinkPlan) -> anyhow::Result<Self> {
+        let mut reference = ReferenceModel::new();
+        history.iter().for_each(|it| reference.activate(it.index, it.at.clone(), Arc::clone(&it.plan)));
+        let versions = history.iter().filter(|it| it.index >= sink.since);
+        let versions = versions.filter_map(|it| {
+            Some((it.index, SinkEvaluator::new(Arc::clone(&it.plan), Arc::clone(it.plan.sink(&sink.name)?))))
+        });
+        let versions: BTreeMap<_, _> = versions.collect();
+        let mut decoders = BTreeMap::new();
+        let mut decoded = BTreeMap::new();
+        let mut pushed = Ok(());
+        read_topic(
+            cluster,
+            &history.latest().plan.source(sink.source).context("no source")?.topic,
+            |number, record| {
+                let Some(partition) = PartitionId::of(sink.source, number) else { return };
+                let RawRecord { offset, log_timestamp, admit, payload, .. } = *record;
+                let copy = ReferenceRecord { offset, log_timestamp, admit, payload: payload.map(<[u8]>::to_vec) };
+                pushed = pushed.clone().and(reference.push(partition, copy));
+                let new =
+                    || PartitionDecoder::new(Arc::new(history.clone()), partition, PartitionPosition::start(offset));
+                let decoder: &mut PartitionDecoder = decoders.entry(partition).or_insert_with(new);
+                decoder.record(record);
+                decoder.cut();
+                let plan = history.plan_at(partition, offset);
+                let row_view = plan.sinks.iter().position(|it| it.name == sink.name).map(|at| plan.views.len() + at);
+                for row in decoder
+                    .take()
+                    .iter()
+                    .flat_map(|chunk| &chunk.rows)
+                    .filter(|row| Some(row.head.view.into()) == row_view)
+                {
+                    let inputs = row.texts.skip(1).map(str::to_owned).collect();
+                    decoded.insert((number, offset, row.head.place.row().unwrap_or(0)), (log_timestamp, inputs));
+                }
+            },
+        )?;
+        pushed?;
+        let ends = OffsetVector(decoders.iter().map(|(partition, decoder)| (*partition, decoder.next())).collect());
+        let mut events = BTreeMap::new();
+        for (&index, view) in versions.iter().flat_map(|(index, it)| it.sink.own_views().map(move |view| (index, view)))
+        {
+            let accepted = reference.state_at(index, &ends)?.events(&view.name)?.into_iter();
+            for event in accepted.filter(|event| history.index_at(event.partition, event.offset) == index) {
+                let place = (event.partition.number(), event.offset, event.row as u64);
+                let (logged_at, inputs) = decoded.remove(&place).unwrap_or_default();
+                events.entry(place).or_insert(SourceEvent { key: event.key, ts: event.ts, logged_at, index, inputs });
+            }
+        }
+        Ok(Self { reference, versions, events })
+    }
+
+    pub(super) fn passes(&self, event: &SourceEvent) -> bool {
+        let evaluator = &self.versions[&event.index];
+        evaluator.passes(&self.record(evaluator, event), ConditionStage::Event)
+    }
+
+    /// Its keys, fields and time.
+    pub(super) fn record(&self, evaluator: &SinkEvaluator, event: &SourceEvent) -> SinkRecord {
+        let mut record = evaluator.new_record(String::new(), event.key.clone(), event.ts);
+        let decoded_for = &self.versions[&event.index].sink;
+        for ((slot, _), text) in decoded_for.inputs.iter().zip(&event.inputs) {
+            let slot = &decoded_for.slots[*slot];
+            if let Some(at) = evaluator.sink.slots.iter().position(|known| known == slot) {
+                record.values[at] = parse_input(text, slot.of);
+            }
+        }
+        record
+    }
+}

@@ -1,0 +1,23 @@
+//! The settings of the section `sinks`, and those of each entry of `connections`.
+
+use super::{SettingKind, SettingSpec};
+
+pub(super) const SETTINGS: &[SettingSpec] = &[SettingSpec {
+    name: "sinks.buffer",
+    kind: SettingKind::Size,
+    default: Some("64MiB"),
+    meaning: "Memory per sink for records that wait for a model or a destination. Further events wait in the log.",
+    range: "a size",
+    flag: None,
+}];
+
+/// Key, kind and meaning.
+pub(in crate::config) const CONNECTION_KEYS: [(&str, SettingKind, &str); 7] = [
+    ("url", SettingKind::Secret, "http://, https://, redis://, rediss:// or kafka://HOST:PORT,HOST:PORT"),
+    ("user", SettingKind::Text, "For HTTP basic authentication, or for Redis"),
+    ("password", SettingKind::Secret, "That of the user"),
+    ("token", SettingKind::Secret, "For HTTP and gRPC: a bearer token"),
+    ("ca", SettingKind::Text, "PEM file with the authorities to trust, instead of those of the system"),
+    ("cluster", SettingKind::Switch, "Whether the URL is that of a Redis cluster"),
+    ("settings", SettingKind::Secret, "For Kafka: settings of librdkafka as NAME=VALUE, one per line"),
+];

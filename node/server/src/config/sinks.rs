@@ -1,0 +1,75 @@
+//! Converts the sections `sinks` and `connections`.
+
+use super::{ConfigError, EffectiveSettings, size};
+use crate::ingest::kafka::settings::KafkaSettings;
+use crate::sinks::SinkSettings;
+use crate::sinks::connection::{ConnectionSettings, SCHEMES};
+
+pub(super) fn sink_settings(effective: &EffectiveSettings) -> Result<SinkSettings, ConfigError> {
+    let connections = effective.connections().map(|name| Ok((name.to_owned(), connection(effective, name)?)));
+    Ok(SinkSettings {
+        buffer_bytes: size(effective.get("sinks.buffer").unwrap_or_default()).map_err(|why| ConfigError(vec![why]))?,
+        connections: connections.collect::<Result<_, _>>()?,
+    })
+}
+
+fn connection(effective: &EffectiveSettings, name: &str) -> Result<ConnectionSettings, ConfigError> {
+    let setting = |key: &str| format!("connections.{name}.{key}");
+    // A secret that was made from a file often ends with a line break.
+    let text = |key| effective.get(&setting(key)).map(|text| text.trim_end_matches(['\r', '\n']).to_owned());
+    let refused =
+        |key, why: &str| ConfigError(vec![format!("{}: {}: {why}", effective.origin(&setting(key)), setting(key))]);
+    let url = text("url").ok_or_else(|| ConfigError(vec![format!("{} is not set; set it", setting("url"))]))?;
+    let Some((scheme, rest)) = url.split_once("://").filter(|(scheme, _)| SCHEMES.contains(scheme)) else {
+        return Err(refused("url", &format!("write a URL that begins with one of {}://", SCHEMES.join("://, "))));
+    };
+    if scheme.starts_with("http") && rest.split('/').next().is_some_and(|host| host.contains('@')) {
+        return Err(refused("url", "remove the credentials from the URL, and set `user` and `password`"));
+    }
+    let kafka = KafkaSettings::parse(text("settings").unwrap_or_default().lines());
+    Ok(ConnectionSettings {
+        user: text("user"),
+        password: text("password"),
+        token: text("token"),
+        ca: text("ca").map(Into::into),
+        is_cluster: text("cluster").as_deref() == Some("true"),
+        kafka: kafka.map_err(|error| refused("settings", &error.to_string()))?,
+        url,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn resolve(file: &str, token: &str) -> Result<EffectiveSettings, ConfigError> {
+        let environment = [("FEATUREGRID_CONNECTIONS__MY_PAGER__TOKEN".to_owned(), token.to_owned())];
+        EffectiveSettings::resolve(Some(("node.yaml", file)), environment, &[])
+    }
+
+    #[test]
+    fn file_and_environment_are_merged_and_secrets_are_not_printed() {
+        let effective = resolve("connections: { my_pager: { url: 'https://pager/secret' } }", "secret\n").unwrap();
+        let settings = sink_settings(&effective).unwrap();
+        let pager = &settings.connections["my_pager"];
+        assert_eq!((pager.url.as_str(), pager.token.as_deref()), ("https://pager/secret", Some("secret")));
+        assert_eq!(settings.buffer_bytes, SinkSettings::default().buffer_bytes);
+        let printed: String = effective.iter().map(|(_, value)| value.display()).collect();
+        assert!(!format!("{printed} {settings:?}").contains("secret"));
+    }
+
+    #[test]
+    fn errors_name_the_setting_but_not_its_value() {
+        for (connection, expected) in [
+            ("secret", "a connection has the keys url"),
+            ("{ uri: secret }", "no setting `connections.a.uri`"),
+            ("{ token: secret }", "connections.a.url is not set"),
+            ("{ url: secret }", "node.yaml:1: connections.a.url: write a URL"),
+            ("{ url: 'http://me:secret@host' }", "remove the credentials"),
+        ] {
+            let error = resolve(&format!("connections: {{ a: {connection} }}"), "").and_then(|it| sink_settings(&it));
+            let error = error.unwrap_err().to_string();
+            assert!(error.contains(expected) && !error.contains("secret"), "{error}");
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! The `featuregrid.v1.Sinks` service.
+
+use std::collections::BTreeSet;
+use std::pin::pin;
+use std::sync::Arc;
+
+use featuregrid_actors::sinks::SinkEvaluator;
+use featuregrid_actors::sinks::encode::json;
+use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
+use featuregrid_protocol::sinks::SinkFailure;
+use featuregrid_protocol::value::Value;
+use featuregrid_protocol::wire::v1::{self, sinks_server::Sinks};
+use futures_util::TryStreamExt;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status};
+
+use super::service::read_status;
+use crate::clock;
+use crate::cluster::peers::SinkQuery;
+use crate::node::Node;
+
+pub(super) struct SinkService(pub(super) Arc<Node>);
+
+type Reply<T> = Result<Response<T>, Status>;
+
+#[tonic::async_trait]
+impl Sinks for SinkService {
+    async fn list_sinks(&self, _: Request<v1::ListSinksRequest>) -> Reply<v1::ListSinksResponse> {
+        Ok(Response::new(self.0.sinks.summarize(&SinkQuery::default()).await))
+    }
+
+    async fn show_sink_record(&self, request: Request<v1::ShowSinkRecordRequest>) -> Reply<v1::ShowSinkRecordResponse> {
+        let v1::ShowSinkRecordRequest { sink, keys } = request.into_inner();
+        let evaluator = self.evaluator(&sink)?;
+        let sink = &evaluator.sink;
+        let slots: BTreeSet<usize> = sink.views.iter().flat_map(|view| view.keys.clone()).collect();
+        let names: Vec<&str> = slots.iter().map(|slot| sink.slots[*slot].name.as_str()).collect();
+        let mut record = evaluator.new_record(String::new(), Vec::new(), clock::wall());
+        for (slot, name) in slots.iter().zip(&names) {
+            let key = keys.get(*name).filter(|key| key.len() <= KEY_PART_BYTES_MAX && keys.len() == names.len());
+            let usage = || format!("sink `{}` needs exactly these keys: {}=VALUE", sink.name, names.join("=VALUE "));
+            record.values[*slot] = Value::Text(key.ok_or_else(|| Status::invalid_argument(usage()))?.as_str().into());
+        }
+        self.0.sinks.fill_current(&evaluator, &mut record).await.map_err(read_status)?;
+        Ok(Response::new(v1::ShowSinkRecordResponse { record: json::to_string(sink.columns(), &record.values) }))
+    }
+
+    async fn resend_sink(&self, request: Request<v1::ResendSinkRequest>) -> Reply<v1::ResendSinkResponse> {
+        let name = request.into_inner().sink;
+        if !self.evaluator(&name)?.sink.follows_log() {
+            return Err(Status::invalid_argument(format!("sink `{name}` logs reads, which cannot be sent again")));
+        }
+        let sinks = self.0.sinks.summarize(&SinkQuery { resend: Some(name.clone()) }).await.sinks;
+        if sinks.iter().any(|sink| sink.name == name && sink.offsets.is_empty()) {
+            return Err(Status::unavailable(
+                "some ranges are changing their owner and were left out; run the command again",
+            ));
+        }
+        Ok(Response::new(v1::ResendSinkResponse {}))
+    }
+
+    type ListSinkDeadLettersStream = ReceiverStream<Result<v1::UndeliveredRecord, Status>>;
+
+    async fn list_sink_dead_letters(
+        &self,
+        request: Request<v1::SinkDeadLetterFilter>,
+    ) -> Reply<Self::ListSinkDeadLettersStream> {
+        let filter = checked(request)?;
+        if !self.0.plans.history().iter().any(|activation| activation.plan.sink(&filter.sink).is_some()) {
+            self.evaluator(&filter.sink)?;
+        }
+        let sinks = Arc::clone(&self.0.sinks);
+        let (sender, receiver) = mpsc::channel(256);
+        tokio::spawn(async move {
+            let forward = async {
+                let mut objects = pin!(sinks.dead_letters(&filter).await?);
+                while let Some(object) = objects.try_next().await? {
+                    for dead in object {
+                        sender.send(Ok(dead)).await?;
+                    }
+                }
+                anyhow::Ok(())
+            };
+            if let Err(error) = forward.await {
+                let _ = sender.send(Err(Status::unavailable(format!("{error:#}")))).await;
+            }
+        });
+        Ok(Response::new(receiver.into()))
+    }
+
+    async fn replay_sink_dead_letters(
+        &self,
+        request: Request<v1::SinkDeadLetterFilter>,
+    ) -> Reply<v1::ReplaySinkDeadLettersResponse> {
+        let filter = checked(request)?;
+        let replayed = self.0.sinks.replay(&self.evaluator(&filter.sink)?, &filter).await;
+        replayed.map(Response::new).map_err(|error| Status::unavailable(format!("{error:#}")))
+    }
+}
+
+impl SinkService {
+    fn evaluator(&self, name: &str) -> Result<SinkEvaluator, Status> {
+        self.0
+            .sinks
+            .evaluator(name)
+            .ok_or_else(|| Status::not_found(format!("there is no sink `{name}`; `featuregrid sinks` lists them")))
+    }
+}
+
+fn checked(request: Request<v1::SinkDeadLetterFilter>) -> Result<v1::SinkDeadLetterFilter, Status> {
+    match &request.get_ref().reason {
+        Some(reason) if !SinkFailure::NAMES.contains(&reason.as_str()) => Err(Status::invalid_argument(format!(
+            "sinks have no reason `{reason}`; write one of {}",
+            SinkFailure::NAMES.join(", ")
+        ))),
+        _ => Ok(request.into_inner()),
+    }
+}

@@ -1,0 +1,134 @@
+//! The I/O of sinks. `task` ticks the [`SinkEngine`] and performs its commands through `evaluation`, `model` and
+//! `destination`. `reads` logs served values, `dead_letters` and `summary` serve the commands of operators.
+
+pub mod connection;
+pub mod dead_letters;
+mod destination;
+mod evaluation;
+mod http_endpoint;
+mod model;
+mod reads;
+pub mod summary;
+mod task;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use featuregrid_actors::sinks::{SinkBatch, SinkEngine, SinkError, SinkEvaluator, SinkStatus, SinkTicket};
+use featuregrid_protocol::ids::Nonce;
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use self::connection::ConnectionSettings;
+pub use self::reads::ServedViews;
+pub use self::task::SinkTask;
+use crate::cluster::peers::{ClusterMembers, SinkQuery};
+use crate::ingest::context::IngestContext;
+use crate::ingest::kafka::KafkaCluster;
+use crate::object_store::object::ObjectStore;
+use crate::routing::ReadRouter;
+use crate::schemas::RegistryClient;
+use crate::{clock, entropy};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SinkSettings {
+    /// `sinks.buffer`
+    pub buffer_bytes: usize,
+    pub connections: BTreeMap<String, ConnectionSettings>,
+}
+
+impl Default for SinkSettings {
+    fn default() -> Self {
+        Self { buffer_bytes: 64 << 20, connections: BTreeMap::new() }
+    }
+}
+
+/// The parts of the node that sinks use.
+pub struct SinkContext {
+    pub settings: SinkSettings,
+    /// Keeps the guards in Redis and the positions in Kafka apart from those of an earlier cluster.
+    pub cluster: Nonce,
+    pub ingest: IngestContext,
+    pub router: Arc<ReadRouter>,
+    pub members: Option<Arc<ClusterMembers>>,
+    pub objects: Arc<dyn ObjectStore>,
+    /// That of the sources; `None` with the embedded log.
+    pub kafka: Option<KafkaCluster>,
+    pub registry: Option<RegistryClient>,
+}
+
+impl SinkContext {
+    /// The check at the point of effect.
+    fn check_rights(&self, batch: &SinkBatch) -> Result<(), SinkError> {
+        let is_allowed = batch.is_allowed(&self.router.replicas().view().rights, clock::monotonic());
+        is_allowed
+            .then_some(())
+            .ok_or_else(|| SinkError::Unavailable("the lease has lapsed, or a range has moved".to_owned()))
+    }
+}
+
+/// The sinks of a node.
+pub struct NodeSinks {
+    context: Arc<SinkContext>,
+    /// Locked before the feed, and never by a read.
+    engine: Mutex<SinkEngine>,
+    reads: reads::ReadLog,
+    receipts: Mutex<BTreeMap<SinkTicket, oneshot::Sender<()>>>,
+}
+
+impl NodeSinks {
+    #[must_use]
+    pub fn new(context: SinkContext) -> Arc<Self> {
+        let engine = SinkEngine::new(context.ingest.me.node, entropy::number(), context.settings.buffer_bytes);
+        let sinks = Arc::new(Self {
+            context: Arc::new(context),
+            engine: Mutex::new(engine),
+            reads: reads::ReadLog::default(),
+            receipts: Mutex::default(),
+        });
+        if let Some(members) = &sinks.context.members {
+            let weak = Arc::downgrade(&sinks);
+            members
+                .set_sink_handler(Box::new(move |query| weak.upgrade().map(|it| it.answer(query)).unwrap_or_default()));
+        }
+        sinks
+    }
+
+    #[must_use]
+    pub fn statuses(&self) -> Vec<SinkStatus> {
+        let IngestContext { sinks, progress, plans, .. } = &self.context.ingest;
+        let mut statuses = self.engine.lock().statuses(&sinks.feed.lock());
+        let plan = plans.latest();
+        for status in statuses.iter_mut().filter(|status| status.ranges > 0) {
+            let lag = plan.sink(&status.name).and_then(|sink| progress.staleness(sink.source, &status.offsets));
+            let oldest_sample = || Some(clock::monotonic() - progress.log_end_samples().first()?.at);
+            status.lag = lag.or_else(oldest_sample).unwrap_or_default();
+        }
+        statuses
+    }
+
+    fn answer(&self, query: &SinkQuery) -> Vec<SinkStatus> {
+        query.resend.iter().for_each(|sink| self.engine.lock().resend(sink));
+        self.statuses()
+    }
+
+    /// `None` if the definitions in force have no such sink.
+    #[must_use]
+    pub fn evaluator(&self, name: &str) -> Option<SinkEvaluator> {
+        let plan = self.context.ingest.plans.latest();
+        Some(SinkEvaluator::new(Arc::clone(&plan), Arc::clone(plan.sink(name)?)))
+    }
+}
+
+fn unavailable(error: impl std::fmt::Display) -> SinkError {
+    SinkError::Unavailable(excerpt(&format!("{error:#}")))
+}
+
+/// Bounds a text from another system, which is repeated in each dead letter.
+fn excerpt(text: &str) -> String {
+    text.chars().take(300).map(|character| if character.is_control() { ' ' } else { character }).collect()
+}
+
+fn duration(span: featuregrid_protocol::time::Span) -> std::time::Duration {
+    std::time::Duration::from_micros(span.0.unsigned_abs())
+}

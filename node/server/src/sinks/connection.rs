@@ -1,0 +1,51 @@
+//! The address and the credentials behind the name of a connection. Messages contain only the name.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use anyhow::{Context, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine};
+
+use super::SinkSettings;
+use crate::ingest::kafka::settings::KafkaSettings;
+
+pub const SCHEMES: [&str; 5] = ["http", "https", "redis", "rediss", "kafka"];
+
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct ConnectionSettings {
+    pub url: String,
+    pub user: Option<String>,
+    pub password: Option<String>,
+    pub token: Option<String>,
+    pub ca: Option<PathBuf>,
+    pub is_cluster: bool,
+    pub kafka: KafkaSettings,
+}
+
+impl fmt::Debug for ConnectionSettings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ConnectionSettings").finish_non_exhaustive()
+    }
+}
+
+impl ConnectionSettings {
+    /// The value of the header `authorization`.
+    pub(super) fn authorization(&self) -> Option<String> {
+        let basic = |user| BASE64_STANDARD.encode(format!("{user}:{}", self.password.as_deref().unwrap_or_default()));
+        let bearer = self.token.as_ref().map(|token| format!("Bearer {token}"));
+        bearer.or_else(|| Some(format!("Basic {}", basic(self.user.as_ref()?))))
+    }
+
+    pub(super) fn read_authorities(&self) -> anyhow::Result<Option<Vec<u8>>> {
+        self.ca.as_ref().map(|path| std::fs::read(path).with_context(|| path.display().to_string())).transpose()
+    }
+}
+
+impl SinkSettings {
+    pub(super) fn connection(&self, name: &str, scheme: &str) -> anyhow::Result<&ConnectionSettings> {
+        let missing = || format!("this node has no connection `{name}`; set connections.{name}.url and restart it");
+        let connection = self.connections.get(name).with_context(missing)?;
+        ensure!(connection.url.starts_with(scheme), "connections.{name}.url must begin with {scheme}:// for this sink");
+        Ok(connection)
+    }
+}

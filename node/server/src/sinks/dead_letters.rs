@@ -1,0 +1,161 @@
+//! Lists and replays the dead letters of a sink.
+
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use featuregrid_actors::ports::{DeleteOutcome, ObjectKey, ObjectPrefix, RequestIdAllocator, StoreReply, StoreRequest};
+use featuregrid_actors::sinks::encode::json;
+use featuregrid_actors::sinks::{SinkEvaluator, TriggerOutcome};
+use featuregrid_protocol::codec;
+use featuregrid_protocol::sinks::{DeadLetterContent, SinkDeadLetter, SinkDeadLetters, SinkRecord};
+use featuregrid_protocol::wire::v1;
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use tokio::sync::oneshot;
+
+use super::{NodeSinks, duration};
+use crate::object_store::{read, write_once};
+use crate::{clock, entropy};
+
+/// Each has up to 2 MiB.
+const OBJECTS_AT_A_TIME: usize = 4;
+/// In addition to `retry_for` of a model.
+const REPLAY_TIMEOUT: Duration = Duration::from_secs(300);
+
+impl NodeSinks {
+    /// Also those of a sink that was removed.
+    pub async fn dead_letters(
+        &self,
+        filter: &v1::SinkDeadLetterFilter,
+    ) -> anyhow::Result<impl Stream<Item = anyhow::Result<Vec<v1::UndeliveredRecord>>>> {
+        let matching = move |key| async move {
+            let all = self.load(&key).await?.into_iter().map(|dead| self.describe(&filter.sink, &dead));
+            Ok(all.filter(|dead| matches(filter, dead)).collect())
+        };
+        Ok(stream::iter(self.objects_of(&filter.sink).await?).map(matching).buffered(OBJECTS_AT_A_TIME))
+    }
+
+    pub async fn replay(
+        &self,
+        evaluator: &SinkEvaluator,
+        filter: &v1::SinkDeadLetterFilter,
+    ) -> anyhow::Result<v1::ReplaySinkDeadLettersResponse> {
+        let objects = stream::iter(self.objects_of(&filter.sink).await?);
+        let counts: Vec<_> = objects
+            .map(|key| self.replay_object(evaluator, filter, key))
+            .buffered(OBJECTS_AT_A_TIME)
+            .try_collect()
+            .await?;
+        let (matched, replayed) = counts.into_iter().fold((0, 0), |sum, counts| (sum.0 + counts.0, sum.1 + counts.1));
+        Ok(v1::ReplaySinkDeadLettersResponse { matched, replayed })
+    }
+
+    /// The object is deleted last, so an interruption repeats records and loses none.
+    async fn replay_object(
+        &self,
+        evaluator: &SinkEvaluator,
+        filter: &v1::SinkDeadLetterFilter,
+        key: ObjectKey,
+    ) -> anyhow::Result<(u64, u64)> {
+        let sink = &evaluator.sink;
+        let mut remaining = self.load(&key).await?;
+        let mut matched = 0;
+        let mut records = Vec::new();
+        remaining.retain(|dead| {
+            let is_match = matches(filter, &self.describe(&sink.name, dead));
+            matched += u64::from(is_match);
+            let record = self.with_current_slots(evaluator, dead).filter(|_| is_match);
+            record.map(|record| records.push(TriggerOutcome::Record(record))).is_none()
+        });
+        let replayed = records.len() as u64;
+        if replayed == 0 {
+            return Ok((matched, 0));
+        }
+        let (done, delivered) = oneshot::channel();
+        {
+            let mut engine = self.engine.lock();
+            ensure!(
+                engine.submit(clock::monotonic(), sink, records),
+                "the buffer of the sink is full; try again when it runs"
+            );
+            self.receipts.lock().insert(engine.request_receipt(&sink.name), done);
+        }
+        let timeout = REPLAY_TIMEOUT + sink.model.as_ref().map_or(Duration::ZERO, |model| duration(model.retry_for));
+        tokio::time::timeout(timeout, delivered)
+            .await
+            .context("the records were not delivered in time; see `featuregrid sinks`")??;
+        if let ObjectKey::SinkDeadLetters(_, name) = &key
+            && !remaining.is_empty()
+        {
+            let name = format!("{}-{:016x}", name.split('-').next().unwrap_or_default(), entropy::number());
+            let rest = ObjectKey::SinkDeadLetters(sink.name.clone(), name);
+            write_once::get_or_create(&*self.context.objects, rest, &SinkDeadLetters(remaining)).await?;
+        }
+        let id = RequestIdAllocator::new(entropy::number(), 0).next_id();
+        let reply = self.context.objects.perform(StoreRequest::Delete { id, key: key.clone() }).await;
+        ensure!(
+            matches!(reply, StoreReply::Delete { outcome: DeleteOutcome::Done, .. }),
+            "{key} was replayed, but not deleted; delete it"
+        );
+        Ok((matched, replayed))
+    }
+
+    /// `None` without values, or if the sink has gained a slot since.
+    fn with_current_slots(&self, evaluator: &SinkEvaluator, dead: &SinkDeadLetter) -> Option<SinkRecord> {
+        let DeadLetterContent::Record(record) = &dead.content else { return None };
+        let history = self.context.ingest.plans.history();
+        let slots = &history.plan(record.index)?.sink(&evaluator.sink.name)?.slots;
+        let value = |slot| record.values.get(slots.iter().position(|known| known == slot)?).cloned();
+        let values = evaluator.sink.slots.iter().map(value).collect::<Option<_>>()?;
+        let index = if *slots == evaluator.sink.slots { record.index } else { evaluator.plan.index };
+        Some(SinkRecord { values, index, ..SinkRecord::clone(record) })
+    }
+
+    async fn objects_of(&self, sink: &str) -> anyhow::Result<Vec<ObjectKey>> {
+        let keys =
+            read::list(&*self.context.objects, ObjectPrefix::SinkDeadLetters).await?.into_iter().map(|it| it.key);
+        Ok(keys.filter(|key| matches!(key, ObjectKey::SinkDeadLetters(name, _) if name == sink)).collect())
+    }
+
+    async fn load(&self, key: &ObjectKey) -> anyhow::Result<Vec<SinkDeadLetter>> {
+        let Some(object) = read::get(&*self.context.objects, key, None).await? else { return Ok(Vec::new()) };
+        Ok(codec::decode::<SinkDeadLetters>(&object.bytes).with_context(|| key.to_string())?.0)
+    }
+
+    fn describe(&self, sink: &str, dead: &SinkDeadLetter) -> v1::UndeliveredRecord {
+        let mut described = v1::UndeliveredRecord {
+            reason: dead.reason.name().to_owned(),
+            explanation: dead.explanation.clone(),
+            ..Default::default()
+        };
+        let events = match &dead.content {
+            DeadLetterContent::Events(partition, offsets) => Some((*partition, offsets.clone())),
+            DeadLetterContent::Intervals(times) => {
+                described.from_micros = Some(times.start.0);
+                described.until_micros = Some(times.end.0);
+                None
+            }
+            DeadLetterContent::Record(record) => {
+                described.id = format!("{sink}/{}", record.id);
+                if let Some(sink) =
+                    self.context.ingest.plans.history().plan(record.index).and_then(|plan| plan.sink(sink))
+                {
+                    described.record = json::to_string(sink.columns(), &record.values);
+                }
+                record.event.map(|event| (event.partition, event.offset..event.offset + 1))
+            }
+        };
+        let Some((partition, offsets)) = events else { return described };
+        v1::UndeliveredRecord {
+            partition: Some(partition.number()),
+            offset: offsets.start,
+            end_offset: offsets.end,
+            ..described
+        }
+    }
+}
+
+fn matches(filter: &v1::SinkDeadLetterFilter, dead: &v1::UndeliveredRecord) -> bool {
+    filter.reason.as_ref().is_none_or(|reason| *reason == dead.reason)
+        && filter.partition.is_none_or(|partition| dead.partition == Some(partition))
+        && filter.offset.is_none_or(|offset| (dead.offset..dead.end_offset).contains(&offset))
+}

@@ -1,0 +1,95 @@
+//! Posts records as JSON. Requests run in parallel, but those of one key one after the other.
+
+use featuregrid_actors::sinks::encode::{headers, json, revision};
+use featuregrid_actors::sinks::{DeliveryOutcome, SinkBatch, SinkError};
+use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::plan::sink::{HttpDestination, SinkPlan};
+use featuregrid_protocol::sinks::SinkRecord;
+use futures_util::future::join_all;
+use tokio::sync::OnceCell;
+
+use super::check_size;
+use crate::sinks::SinkContext;
+use crate::sinks::http_endpoint::{HttpEndpoint, idempotency_key};
+
+#[derive(Default)]
+pub(super) struct HttpSink(OnceCell<HttpEndpoint>);
+
+impl HttpSink {
+    pub(super) async fn send(
+        &self,
+        context: &SinkContext,
+        to: &HttpDestination,
+        batch: &SinkBatch,
+    ) -> anyhow::Result<Vec<DeliveryOutcome>> {
+        let endpoint = self
+            .0
+            .get_or_try_init(|| async { HttpEndpoint::new(&context.settings, &to.connection, &to.path, to.timeout) })
+            .await?;
+        let bodies: Vec<_> = batch.records.iter().map(|record| encode(&batch.sink, record, to.batch > 1)).collect();
+        let mut outcomes: Vec<_> = bodies.iter().map(|body| check_size(body.len())).collect();
+        // The rate limit counts full requests.
+        let parallel = if to.spacing.is_some() && to.batch > 1 { 1 } else { to.in_flight };
+        let mut queues = vec![Vec::new(); parallel];
+        for (at, record) in batch.records.iter().enumerate().filter(|(at, _)| outcomes[*at].is_ok()) {
+            queues[KeyHash::of(&record.key).0 as usize % parallel].push(at);
+        }
+        let requests = Requests { context, endpoint, to, batch, bodies };
+        for (at, outcome) in
+            join_all(queues.into_iter().map(|queue| requests.post_in_order(queue))).await.into_iter().flatten()
+        {
+            outcomes[at] = outcome;
+        }
+        Ok(outcomes)
+    }
+}
+
+struct Requests<'a> {
+    context: &'a SinkContext,
+    endpoint: &'a HttpEndpoint,
+    to: &'a HttpDestination,
+    batch: &'a SinkBatch,
+    bodies: Vec<Vec<u8>>,
+}
+
+impl Requests<'_> {
+    /// After a failure that will be retried, the later requests are not made.
+    async fn post_in_order(&self, queue: Vec<usize>) -> Vec<(usize, DeliveryOutcome)> {
+        let mut outcomes = Vec::new();
+        let mut last = Ok(());
+        for records in queue.chunks(self.to.batch) {
+            if !matches!(last, Err(SinkError::Unavailable(_))) {
+                last = self.post(records).await;
+            }
+            outcomes.extend(records.iter().map(|at| (*at, last.clone())));
+        }
+        outcomes
+    }
+
+    async fn post(&self, indexes: &[usize]) -> DeliveryOutcome {
+        let SinkBatch { sink, records, .. } = self.batch;
+        let mut all_headers = vec![idempotency_key(&sink.name, indexes.iter().map(|at| &*records[*at]))];
+        let mut body = indexes.iter().map(|at| &self.bodies[*at][..]).collect::<Vec<_>>().join(&b',');
+        if self.to.batch > 1 {
+            body = [b"[", &body[..], b"]"].concat();
+        } else {
+            all_headers.extend(headers(&self.context.router.plan(), sink, &records[indexes[0]]));
+        }
+        self.context.check_rights(self.batch)?;
+        self.endpoint.post(all_headers, body).await.map(drop)
+    }
+}
+
+/// An element of an array has no headers, so it contains its id and revision.
+fn encode(sink: &SinkPlan, record: &SinkRecord, is_element: bool) -> Vec<u8> {
+    let mut body = Vec::new();
+    json::write_record(sink.columns(), &record.values, &mut body);
+    if is_element {
+        body.pop();
+        let revision = serde_json::json!(revision(record));
+        body.extend(
+            format!(r#","featuregrid-id":"{}/{}","featuregrid-revision":{revision}}}"#, sink.name, record.id).bytes(),
+        );
+    }
+    body
+}

@@ -1,0 +1,163 @@
+//! Sends records to a topic. With `exactly_once`, each batch is a transaction that also holds the positions.
+
+mod format;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use anyhow::Context;
+use featuregrid_actors::sinks::{DeliveryOutcome, SinkBatch, SinkError};
+use featuregrid_protocol::codec;
+use featuregrid_protocol::ids::NodeId;
+use featuregrid_protocol::plan::sink::{KafkaDestination, SinkDestination, SinkPlan};
+use featuregrid_protocol::sinks::{SinkFailure, SinkPositions};
+use parking_lot::Mutex;
+use tokio::sync::OnceCell;
+
+use self::format::MessageFormat;
+use crate::ingest::kafka::sink_producer::{SinkMessage, SinkProducer};
+use crate::ingest::kafka::{KafkaCluster, create_if_missing, read_topic};
+use crate::ingest::{LogError, RecordRefusal};
+use crate::sinks::{SinkContext, unavailable};
+
+/// Short segments let compaction keep the topic small: each start of a range reads all of it.
+const POSITIONS_CONFIG: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("segment.ms", "600000")];
+
+#[derive(Default)]
+pub(in crate::sinks) struct KafkaSink {
+    format: OnceCell<Arc<MessageFormat>>,
+    /// With whether its last batch was delivered.
+    producer: Mutex<Option<(SinkProducer, bool)>>,
+}
+
+impl KafkaSink {
+    /// Blocks. See [`featuregrid_actors::sinks::SinkCommand::Open`].
+    pub(in crate::sinks) fn open(
+        &self,
+        context: &SinkContext,
+        sink: &SinkPlan,
+        fence: &BTreeSet<NodeId>,
+    ) -> anyhow::Result<SinkPositions> {
+        let cluster = cluster(context, None)?;
+        let topic = positions_topic(context);
+        let mut current = self.producer.lock();
+        *current = None;
+        let initialize =
+            |node: &NodeId| SinkProducer::new(&cluster, Some(&format!("{}{node}", id_prefix(context, sink))));
+        let producer = std::thread::scope(|scope| {
+            let others: Vec<_> = fence.iter().map(|node| scope.spawn(move || initialize(node).map(drop))).collect();
+            let own = initialize(&context.ingest.me.node);
+            others
+                .into_iter()
+                .try_for_each(|it| it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+                .and(own)
+        })?;
+        if let SinkDestination::Kafka(to) = &sink.destination {
+            producer.check_topic(&to.topic)?;
+        }
+        if producer.check_topic(&topic).is_err() {
+            create_if_missing(&cluster, &topic, 1, &POSITIONS_CONFIG)?;
+        }
+        let prefix = id_prefix(context, sink);
+        let mut latest = BTreeMap::new();
+        read_topic(&cluster, &topic, |_, record| {
+            let own = record.key.filter(|key| key.starts_with(prefix.as_bytes()));
+            latest.extend(own.zip(record.payload).map(|(key, payload)| (key.to_vec(), payload.to_vec())));
+        })?;
+        let mut positions = SinkPositions::default();
+        for payload in latest.values() {
+            positions.merge(codec::decode(payload).with_context(|| format!("topic `{topic}`"))?);
+        }
+        *current = Some((producer, true));
+        Ok(positions)
+    }
+
+    pub(super) async fn send(
+        self: &Arc<Self>,
+        context: &Arc<SinkContext>,
+        to: &KafkaDestination,
+        batch: SinkBatch,
+    ) -> anyhow::Result<Vec<DeliveryOutcome>> {
+        let format = match self.format.get_or_try_init(|| MessageFormat::register(context, to, &batch.sink)).await {
+            Ok(format) => Arc::clone(format),
+            Err(error) => return Ok(vec![Err(error); batch.records.len()]),
+        };
+        let this = Arc::clone(self);
+        let context = Arc::clone(context);
+        let to = to.clone();
+        tokio::task::spawn_blocking(move || this.deliver(&context, &to, &format, &batch)).await?
+    }
+
+    fn deliver(
+        &self,
+        context: &SinkContext,
+        to: &KafkaDestination,
+        format: &MessageFormat,
+        batch: &SinkBatch,
+    ) -> anyhow::Result<Vec<DeliveryOutcome>> {
+        let plan = context.router.plan();
+        let messages: Vec<_> = batch.records.iter().map(|record| format.encode(&plan, &batch.sink, record)).collect();
+        let mut current = self.producer.lock();
+        if !to.is_exactly_once && current.as_ref().is_none_or(|(producer, _)| producer.is_broken()) {
+            *current = Some((SinkProducer::new(&cluster(context, to.connection.as_deref())?, None)?, false));
+        }
+        let (producer, is_healthy) = current.as_mut().context("the transactional producer is not initialized")?;
+        if !*is_healthy {
+            producer.check_topic(&to.topic)?;
+        }
+        if let Err(error) = context.check_rights(batch) {
+            return Ok(vec![Err(error); messages.len()]);
+        }
+        let is_allowed = || to.is_exactly_once || batch.grants.is_empty() || context.router.replicas().is_leased();
+        if to.is_exactly_once {
+            producer.begin()?;
+        }
+        let mut sent =
+            producer.send(&to.topic, &messages.iter().flatten().collect::<Vec<_>>(), &is_allowed).into_iter();
+        let outcomes: Vec<_> =
+            messages.into_iter().filter_map(|it| it.err().map(Err).or_else(|| sent.next().map(outcome))).collect();
+        *is_healthy = outcomes.iter().all(Result::is_ok);
+        if let Some(positions) = &batch.positions {
+            if *is_healthy {
+                let key = format!("{}{}", id_prefix(context, &batch.sink), context.ingest.me.node);
+                let message = SinkMessage { key, payload: codec::encode(positions)?, headers: Vec::new() };
+                producer
+                    .send(&positions_topic(context), &[&message], &is_allowed)
+                    .into_iter()
+                    .collect::<Result<(), _>>()?;
+            }
+            producer.end(*is_healthy)?;
+        }
+        Ok(outcomes)
+    }
+}
+
+fn outcome(sent: Result<(), LogError>) -> DeliveryOutcome {
+    sent.map_err(|error| match error {
+        LogError::Refused { refusal: RecordRefusal::Size, .. } => {
+            SinkError::Permanent(SinkFailure::TooLarge, error.to_string())
+        }
+        error => unavailable(error),
+    })
+}
+
+fn cluster(context: &SinkContext, connection: Option<&str>) -> anyhow::Result<KafkaCluster> {
+    let Some(name) = connection else {
+        return context
+            .kafka
+            .clone()
+            .context("this node has no Kafka; set --brokers, or name a `connection` in the sink");
+    };
+    let connection = context.settings.connection(name, "kafka")?;
+    KafkaCluster::new(connection.url.trim_start_matches("kafka://"), connection.kafka.clone())
+        .with_context(|| format!("connection `{name}`"))
+}
+
+fn positions_topic(context: &SinkContext) -> String {
+    format!("featuregrid-{}-positions", context.router.plan().project)
+}
+
+/// With a node's id it is its transactional id, and its key in the topic of positions.
+fn id_prefix(context: &SinkContext, sink: &SinkPlan) -> String {
+    format!("featuregrid-{}-{}-{:016x}-", context.router.plan().project, sink.name, context.cluster.0)
+}

@@ -1,0 +1,150 @@
+//! Writes the newest values of each entity to Redis, in Feast's layout (`feast_layout`) or one key per feature.
+
+mod feast_layout;
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use featuregrid_actors::sinks::encode::to_text;
+use featuregrid_actors::sinks::{DeliveryOutcome, SinkBatch, SinkError};
+use featuregrid_protocol::key;
+use featuregrid_protocol::plan::sink::{RedisDestination, RedisLayout, SinkPlan};
+use featuregrid_protocol::sinks::SinkRecord;
+use featuregrid_protocol::value::Value;
+use futures_util::{StreamExt, stream};
+use redis::aio::MultiplexedConnection;
+use redis::cluster::ClusterClient;
+use redis::cluster_async::ClusterConnection;
+use redis::{AsyncConnectionConfig, Client, IntoConnectionInfo, Script, ScriptInvocation, TlsCertificates};
+use tokio::sync::Mutex;
+
+use crate::sinks::{SinkContext, unavailable};
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+const IN_FLIGHT: usize = 256;
+static WRITE: LazyLock<Script> = LazyLock::new(|| Script::new(include_str!("redis/write.lua")));
+
+#[derive(Clone)]
+enum Connection {
+    Single(MultiplexedConnection),
+    Cluster(ClusterConnection),
+}
+
+/// The connection is replaced after an error.
+#[derive(Default)]
+pub(super) struct RedisSink(Mutex<Option<Connection>>);
+
+impl RedisSink {
+    pub(super) async fn send(
+        &self,
+        context: &SinkContext,
+        to: &RedisDestination,
+        batch: &SinkBatch,
+    ) -> anyhow::Result<Vec<DeliveryOutcome>> {
+        let mut current = self.0.lock().await;
+        let timed_out = || format!("connection `{}` does not answer", to.connection);
+        let connection = match current.take() {
+            Some(connection) => connection,
+            None => tokio::time::timeout(TIMEOUT, connect(context, to)).await.with_context(timed_out)??,
+        };
+        // The last record of an entity replaces the others.
+        let last: BTreeMap<&[u8], usize> = batch.records.iter().enumerate().map(|(at, it)| (&it.key[..], at)).collect();
+        let indexes: Vec<usize> = last.values().copied().collect();
+        let writes =
+            stream::iter(indexes).map(|at| write(connection.clone(), context, to, batch, at)).buffered(IN_FLIGHT);
+        let written: Vec<_> = tokio::time::timeout(2 * TIMEOUT, writes.collect()).await.with_context(timed_out)?;
+        if !written.iter().any(|outcome| matches!(outcome, Err(SinkError::Unavailable(_)))) {
+            *current = Some(connection);
+        }
+        let by_key: BTreeMap<_, _> = last.into_keys().zip(written).collect();
+        Ok(batch.records.iter().map(|record| by_key[&record.key[..]].clone()).collect())
+    }
+}
+
+async fn connect(context: &SinkContext, to: &RedisDestination) -> anyhow::Result<Connection> {
+    let name = &to.connection;
+    let settings = context.settings.connection(name, "redis")?;
+    ensure!(
+        !settings.is_cluster || to.layout == RedisLayout::Feast,
+        "`layout: plain` does not work with a Redis cluster; use `feast`"
+    );
+    let certificates =
+        settings.read_authorities()?.map(|pem| TlsCertificates { client_tls: None, root_cert: Some(pem) });
+    let connect = async {
+        let address = settings.url.as_str().into_connection_info()?;
+        let login = settings.user.iter().fold(address.redis_settings().clone(), |login, user| login.set_username(user));
+        let address =
+            address.set_redis_settings(settings.password.iter().fold(login, |login, it| login.set_password(it)));
+        if settings.is_cluster {
+            let client =
+                certificates.into_iter().fold(ClusterClient::builder([address]), |client, it| client.certs(it));
+            return client.response_timeout(TIMEOUT).build()?.get_async_connection().await.map(Connection::Cluster);
+        }
+        let client = match certificates {
+            Some(certificates) => Client::build_with_tls(address, certificates)?,
+            None => Client::open(address)?,
+        };
+        let config = AsyncConnectionConfig::new().set_response_timeout(Some(TIMEOUT));
+        client.get_multiplexed_async_connection_with_config(&config).await.map(Connection::Single)
+    };
+    connect.await.map_err(|error| anyhow::anyhow!("connection `{name}`: {error}"))
+}
+
+async fn write(
+    mut connection: Connection,
+    context: &SinkContext,
+    to: &RedisDestination,
+    batch: &SinkBatch,
+    at: usize,
+) -> DeliveryOutcome {
+    let call = script_call(context, to, &batch.sink, &batch.records[at])?;
+    context.check_rights(batch)?;
+    let written = match &mut connection {
+        Connection::Single(connection) => call.invoke_async(connection).await,
+        Connection::Cluster(connection) => call.invoke_async(connection).await,
+    };
+    written.map_err(|error| {
+        let why = format!("connection `{}`: {error}", to.connection);
+        if why.contains("WRONGTYPE") { SinkError::refused(why) } else { unavailable(why) }
+    })
+}
+
+fn script_call(
+    context: &SinkContext,
+    to: &RedisDestination,
+    sink: &SinkPlan,
+    record: &SinkRecord,
+) -> Result<ScriptInvocation<'static>, SinkError> {
+    let mut call = WRITE.prepare_invoke();
+    call.arg(format!("{:016x}:{}:{}", context.cluster.0, record.epoch.0, record.sequence))
+        .arg(to.ttl.map_or(0, |ttl| ttl.0 / 1000));
+    let guard = format!("_fg:{}", sink.name);
+    let parts = key::parts(&record.key);
+    let features = sink.views.iter().flat_map(|view| view.current.slots.iter().map(move |slot| (view, *slot)));
+    let features =
+        features.filter(|(_, slot)| *slot < sink.columns).map(|(view, at)| (view, &sink.slots[at], &record.values[at]));
+    if to.layout == RedisLayout::Plain {
+        let entity = parts.join(":");
+        call.key(format!("{entity}:{guard}"));
+        for (_, slot, value) in features {
+            call.key(format!("{entity}:{}", slot.name)).arg(if *value == Value::Null {
+                String::new()
+            } else {
+                format!("={}", to_text(value))
+            });
+        }
+        return Ok(call);
+    }
+    let names = sink.keys().iter().map(|slot| sink.slots[*slot].name.as_str());
+    let entity = feast_layout::entity_key(&names.zip(parts.iter().map(String::as_str)).collect(), &to.entity_types)?;
+    call.key([&entity, context.router.plan().project.as_bytes()].concat()).arg(guard);
+    for view in &sink.views {
+        call.arg(format!("_ts:{}", view.name)).arg(feast_layout::timestamp(record.at.0));
+    }
+    for (view, slot, value) in features {
+        call.arg(&feast_layout::field(&view.name, &slot.name)[..]).arg(feast_layout::value(slot.of, value));
+    }
+    Ok(call)
+}

@@ -1,0 +1,139 @@
+//! The bytes of Feast's Redis store, with entity key serialization version 3.
+
+use std::collections::BTreeMap;
+
+use featuregrid_actors::sinks::SinkError;
+pub(super) use featuregrid_actors::sinks::encode::protobuf::timestamp;
+use featuregrid_actors::sinks::encode::{count_entries, to_float, to_text};
+use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::plan::ResultType;
+use featuregrid_protocol::plan::sink::EntityKeyType;
+use featuregrid_protocol::value::Value;
+use prost::encoding::{bool, bytes, double, int64, string};
+
+// Members of Feast's `ValueType`, which are also the field numbers of its `Value`.
+const STRING: u32 = 2;
+const INT32: u32 = 3;
+const INT64: u32 = 4;
+const DOUBLE: u32 = 5;
+const BOOL: u32 = 7;
+/// Added to the number of the element's type.
+const LIST: u32 = 10;
+const NULL: u32 = 19;
+const MAP: u32 = 20;
+
+/// The name of the project follows it in the Redis key.
+pub(super) fn entity_key(
+    keys: &BTreeMap<&str, &str>,
+    types: &BTreeMap<String, EntityKeyType>,
+) -> Result<Vec<u8>, SinkError> {
+    let mut out = (keys.len() as u32).to_le_bytes().to_vec();
+    let mut push = |kind: u32, bytes: &[u8]| {
+        out.extend([&kind.to_le_bytes(), &(bytes.len() as u32).to_le_bytes(), bytes].concat())
+    };
+    keys.keys().for_each(|name| push(STRING, name.as_bytes()));
+    for (name, text) in keys {
+        let refused = |_| SinkError::refused(format!("`{text}` does not have the type of `{name}` in `entity_types`"));
+        match types.get(*name).unwrap_or(&EntityKeyType::Text) {
+            EntityKeyType::Text => push(STRING, text.as_bytes()),
+            EntityKeyType::Int32 => push(INT32, &text.parse::<i32>().map_err(refused)?.to_le_bytes()),
+            EntityKeyType::Int64 => push(INT64, &text.parse::<i64>().map_err(refused)?.to_le_bytes()),
+        }
+    }
+    Ok(out)
+}
+
+/// Reading from a slice cannot fail.
+pub(super) fn field(view: &str, feature: &str) -> [u8; 4] {
+    murmur3::murmur3_32(&mut [view, ":", feature].concat().as_bytes(), 0).unwrap_or_default().to_le_bytes()
+}
+
+/// As on the Feast port, decimals and integers beyond 64 bits are doubles, and empty lists are null.
+pub(super) fn value(of: ResultType, value: &Value) -> Vec<u8> {
+    let mut out = Vec::new();
+    let mut inner = Vec::new();
+    let int = |value: &Value| if let Value::Int(int) = value { i64::try_from(*int).ok() } else { None };
+    match (value, of) {
+        (Value::Bool(truth), _) => bool::encode(BOOL, truth, &mut out),
+        (Value::Text(_), _) => string::encode(STRING, &to_text(value), &mut out),
+        _ if let Some(int) = int(value) => int64::encode(INT64, &int, &mut out),
+        _ if let Some(float) = to_float(value) => double::encode(DOUBLE, &float, &mut out),
+        (Value::List(items), ResultType::List(of)) if !items.is_empty() => {
+            let items = items.iter();
+            let (element, ()) = match of {
+                ValueType::Text => {
+                    (STRING, string::encode_repeated(1, &items.map(to_text).collect::<Vec<_>>(), &mut inner))
+                }
+                ValueType::Bool => (
+                    BOOL,
+                    bool::encode_packed(1, &items.map(|it| *it == Value::Bool(true)).collect::<Vec<_>>(), &mut inner),
+                ),
+                ValueType::Int => {
+                    (INT64, int64::encode_packed(1, &items.filter_map(int).collect::<Vec<_>>(), &mut inner))
+                }
+                _ => (DOUBLE, double::encode_packed(1, &items.filter_map(to_float).collect::<Vec<_>>(), &mut inner)),
+            };
+            bytes::encode(LIST + element, &inner, &mut out);
+        }
+        (Value::Counts(counts), _) if count_entries(counts).next().is_some() => {
+            for (name, count) in count_entries(counts) {
+                let mut entry = Vec::new();
+                string::encode(1, &name, &mut entry);
+                bytes::encode(2, &self::value(of, &Value::Int(count.into())), &mut entry);
+                bytes::encode(1, &entry, &mut inner);
+            }
+            bytes::encode(MAP, &inner, &mut out);
+        }
+        _ => int64::encode(NULL, &0, &mut out),
+    }
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    //! The expected bytes are those that Feast 0.66 writes.
+
+    use featuregrid_protocol::time::Timestamp;
+
+    use super::*;
+
+    fn hex(bytes: impl AsRef<[u8]>) -> String {
+        bytes.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+
+    #[test]
+    fn entity_keys_are_those_of_feast() {
+        let types = [("driver_id".to_owned(), EntityKeyType::Int64), ("d".to_owned(), EntityKeyType::Int32)].into();
+        let key = |parts: &[(&str, &str)]| entity_key(&parts.iter().copied().collect(), &types).map(hex);
+        assert_eq!(
+            key(&[("driver_id", "1001")]).unwrap(),
+            "0100000002000000090000006472697665725f69640400000008000000e903000000000000"
+        );
+        assert_eq!(
+            key(&[("user_id", "u-1"), ("card", "c9")]).unwrap(),
+            "020000000200000004000000636172640200000007000000757365725f6964020000000200000063390200000003000000752d31"
+        );
+        assert_eq!(key(&[]).unwrap(), "00000000");
+        assert_eq!(key(&[("d", "-2")]).unwrap(), "010000000200000001000000640300000004000000feffffff");
+        assert_eq!(key(&[("é", "ü")]).unwrap(), "010000000200000002000000c3a90200000002000000c3bc");
+        assert!(matches!(key(&[("d", "3000000000")]), Err(SinkError::Permanent(..))));
+    }
+
+    #[test]
+    fn fields_values_and_times_are_those_of_feast() {
+        assert_eq!(hex(field("driver_stats", "conv_rate")), "fa731014");
+        assert_eq!(hex(field("user_txn", "txn_count_1h")), "d1bf7f60");
+        assert_eq!(hex(field("user_txn", "amount_sum_5m")), "f6b95cbb");
+        for (written, expected) in [
+            (Value::Float(1.5), "29000000000000f83f"),
+            (Value::Decimal { unscaled: 150, scale: 2 }, "29000000000000f83f"),
+            (Value::Int(42), "202a"),
+            (Value::Int(0), "2000"),
+            (Value::Int(-1), "20ffffffffffffffffff01"),
+            (Value::Null, "980100"),
+        ] {
+            assert_eq!(hex(value(ResultType::Scalar(ValueType::Float), &written)), expected);
+        }
+        assert_eq!(hex(timestamp(Timestamp::parse("2026-01-02T03:04:05.678Z").unwrap().0)), "08a5ebdcca061080eba5c302");
+    }
+}

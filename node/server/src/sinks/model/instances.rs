@@ -1,0 +1,41 @@
+//! The JSON of TensorFlow Serving, MLflow and version 1 of KServe's protocol.
+
+use std::fmt::Write;
+
+use featuregrid_actors::sinks::SinkBatch;
+use featuregrid_protocol::plan::sink::ModelPlan;
+use serde_json::Value as Json;
+
+use super::{choose_output, flatten};
+
+/// Decimals are numbers here, since that is what a model takes.
+pub(super) fn request(model: &ModelPlan, batch: &SinkBatch) -> String {
+    let is_named = model.matrix.is_none();
+    let instances = batch.records.iter().map(|record| {
+        let mut text = String::new();
+        for slot in &model.inputs {
+            let value = &record.values[*slot];
+            let _ = if is_named {
+                write!(text, ",\"{}\":{value}", batch.sink.slots[*slot].name)
+            } else {
+                write!(text, ",{value}")
+            };
+        }
+        let members = text.trim_start_matches(',');
+        if is_named { format!("{{{members}}}") } else { format!("[{members}]") }
+    });
+    format!("{{\"instances\":[{}]}}", instances.collect::<Vec<_>>().join(","))
+}
+
+pub(super) fn numbers(model: &ModelPlan, answer: &Json) -> Option<Vec<f64>> {
+    fn output<'j>(model: &ModelPlan, json: &'j Json) -> Option<&'j Json> {
+        json.as_object()
+            .map_or(Some(json), |outputs| choose_output(model, outputs.iter().map(|(name, it)| (name.as_str(), it))))
+    }
+    let mut numbers = Vec::new();
+    // Outputs are named for the whole batch, or in each prediction.
+    for prediction in output(model, answer.get("predictions")?)?.as_array()? {
+        flatten(output(model, prediction)?, &mut numbers)?;
+    }
+    Some(numbers)
+}

@@ -1,0 +1,97 @@
+//! The tensors of the Open Inference Protocol, and their JSON form.
+
+use featuregrid_actors::sinks::SinkBatch;
+use featuregrid_actors::sinks::encode::to_float;
+use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::plan::ResultType;
+use featuregrid_protocol::plan::sink::{ModelPlan, TensorType};
+use featuregrid_protocol::value::Value;
+use serde_json::{Value as Json, json};
+
+use super::{choose_output, flatten};
+
+/// `InferInputTensor` and `InferOutputTensor`, which have the same fields.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Tensor {
+    #[prost(string, tag = "1")]
+    pub(super) name: String,
+    #[prost(string, tag = "2")]
+    pub(super) datatype: String,
+    #[prost(int64, repeated, tag = "3")]
+    shape: Vec<i64>,
+    #[prost(message, required, tag = "5")]
+    contents: TensorContents,
+}
+
+/// One of the lists is filled.
+#[derive(Clone, PartialEq, prost::Message)]
+struct TensorContents {
+    #[prost(bool, repeated, tag = "1")]
+    bools: Vec<bool>,
+    #[prost(int32, repeated, tag = "2")]
+    int32: Vec<i32>,
+    #[prost(int64, repeated, tag = "3")]
+    int64: Vec<i64>,
+    #[prost(float, repeated, tag = "6")]
+    fp32: Vec<f32>,
+    #[prost(double, repeated, tag = "7")]
+    fp64: Vec<f64>,
+    #[prost(bytes = "vec", repeated, tag = "8")]
+    texts: Vec<Vec<u8>>,
+}
+
+impl Tensor {
+    pub(super) fn numbers(&self) -> Vec<f64> {
+        let TensorContents { bools, int32, int64, fp32, fp64, .. } = &self.contents;
+        let whole = bools
+            .iter()
+            .map(|it| i64::from(*it))
+            .chain(int32.iter().map(|it| i64::from(*it)))
+            .chain(int64.iter().copied());
+        whole.map(|int| int as f64).chain(fp32.iter().map(|it| f64::from(*it))).chain(fp64.iter().copied()).collect()
+    }
+}
+
+/// One row per record. Null is NaN or the empty text.
+pub(super) fn inputs(model: &ModelPlan, batch: &SinkBatch) -> Vec<Tensor> {
+    let tensor = |name: &str, slots: &[usize]| {
+        let values = batch.records.iter().flat_map(|record| slots.iter().map(|slot| &record.values[*slot]));
+        let numbers = values.clone().map(|value| to_float(value).unwrap_or(f64::NAN));
+        let text = |value: &Value| if let Value::Text(text) = value { text.as_bytes().to_vec() } else { Vec::new() };
+        let empty = TensorContents::default();
+        let (datatype, contents) = match (batch.sink.slots[slots[0]].of, model.datatype) {
+            (ResultType::Scalar(ValueType::Text), _) => {
+                ("BYTES", TensorContents { texts: values.map(text).collect(), ..empty })
+            }
+            (_, TensorType::Fp32) => ("FP32", TensorContents { fp32: numbers.map(|it| it as f32).collect(), ..empty }),
+            (_, TensorType::Fp64) => ("FP64", TensorContents { fp64: numbers.collect(), ..empty }),
+        };
+        Tensor {
+            name: name.to_owned(),
+            datatype: datatype.to_owned(),
+            shape: vec![batch.records.len() as i64, slots.len() as i64],
+            contents,
+        }
+    };
+    match &model.matrix {
+        Some(name) => vec![tensor(name, &model.inputs)],
+        None => model.inputs.iter().map(|slot| tensor(&batch.sink.slots[*slot].name, &[*slot])).collect(),
+    }
+}
+
+/// JSON has no NaN, so that becomes null again.
+pub(super) fn json_request(id: &str, inputs: &[Tensor]) -> String {
+    let inputs = inputs.iter().map(|tensor| {
+        let texts = tensor.contents.texts.iter().map(|text| json!(String::from_utf8_lossy(text)));
+        let data: Json = tensor.numbers().into_iter().map(Json::from).chain(texts).collect();
+        json!({ "name": tensor.name, "datatype": tensor.datatype, "shape": tensor.shape, "data": data })
+    });
+    json!({ "id": id, "inputs": inputs.collect::<Json>() }).to_string()
+}
+
+pub(super) fn json_numbers(model: &ModelPlan, answer: &Json) -> Option<Vec<f64>> {
+    let outputs =
+        answer["outputs"].as_array()?.iter().map(|output| (output["name"].as_str().unwrap_or_default(), output));
+    let mut numbers = Vec::new();
+    flatten(choose_output(model, outputs)?.get("data")?, &mut numbers).map(|()| numbers)
+}

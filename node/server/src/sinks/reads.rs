@@ -1,0 +1,96 @@
+//! `trigger: read`: turns the values of a reply into records.
+
+use std::sync::Arc;
+
+use featuregrid_actors::shard::ResultSelection;
+use featuregrid_actors::sinks::{SinkEngine, SinkEvaluator, TriggerOutcome};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::sink::{ConditionStage, SinkPlan};
+use featuregrid_protocol::sinks::SinkRecord;
+use parking_lot::Mutex;
+
+use super::NodeSinks;
+use crate::routing::ViewAnswer;
+use crate::{clock, entropy};
+
+/// The views of a read that have the same keys, with one key and one list of answers per row.
+pub struct ServedViews<'a> {
+    pub selections: &'a [ResultSelection],
+    pub keys: &'a [Arc<[u8]>],
+    pub answers: &'a [Vec<ViewAnswer>],
+}
+
+#[derive(Default)]
+pub(super) struct ReadLog {
+    evaluators: Mutex<Vec<Arc<SinkEvaluator>>>,
+    /// Emptied at every tick, whether the buffer has room or not.
+    unsubmitted: Mutex<Vec<(Arc<SinkPlan>, Vec<TriggerOutcome>)>>,
+}
+
+impl ReadLog {
+    pub(super) fn submit(&self, engine: &mut SinkEngine) {
+        let reads = std::mem::take(&mut *self.unsubmitted.lock());
+        for (sink, outcomes) in reads {
+            let count = outcomes.len() as u64;
+            if !engine.submit(clock::monotonic(), &sink, outcomes) {
+                engine.count_dropped(&sink.name, count);
+            }
+        }
+    }
+
+    fn evaluators(&self, plan: &Plan) -> Vec<Arc<SinkEvaluator>> {
+        let mut known = self.evaluators.lock();
+        if known.first().is_none_or(|evaluator| evaluator.plan.index != plan.index) {
+            let shared = Arc::new(plan.clone());
+            let logs = plan.sinks.iter().filter(|sink| !sink.follows_log());
+            *known = logs.map(|sink| Arc::new(SinkEvaluator::new(Arc::clone(&shared), Arc::clone(sink)))).collect();
+        }
+        known.clone()
+    }
+}
+
+impl NodeSinks {
+    /// Never waits for a sink.
+    pub fn log_read<'a>(&self, plan: &Plan, served: impl IntoIterator<Item = ServedViews<'a>>) {
+        if !plan.logs_reads() {
+            return;
+        }
+        let served: Vec<_> = served.into_iter().collect();
+        let read = entropy::number();
+        for evaluator in self.reads.evaluators(plan) {
+            let rows = 0..served.first().map_or(0, |views| views.keys.len());
+            let outcomes = rows.filter_map(|row| record(&evaluator, &served, read, row)).map(|record| {
+                let passes = [ConditionStage::Event, ConditionStage::Features]
+                    .into_iter()
+                    .all(|it| evaluator.passes(&record, it));
+                if passes { TriggerOutcome::Record(record) } else { TriggerOutcome::Filtered }
+            });
+            let outcomes = outcomes.collect();
+            self.reads.unsubmitted.lock().push((Arc::clone(&evaluator.sink), outcomes));
+        }
+    }
+}
+
+/// `None` if the read has none of the sink's features. Those that it lacks are null.
+fn record(evaluator: &SinkEvaluator, served: &[ServedViews<'_>], read: u64, row: usize) -> Option<SinkRecord> {
+    let mut record = None;
+    for (view, views) in evaluator.sink.views.iter().flat_map(|view| served.iter().map(move |views| (view, views))) {
+        let mut answers = views.selections.iter().zip(views.answers.get(row)?);
+        let Some((selection, (reading, offsets))) = answers.find(|(selection, _)| selection.view == view.view) else {
+            continue;
+        };
+        let wanted = view.current.results.iter().zip(&view.current.slots);
+        let values: Vec<_> = wanted.filter_map(|(result, slot)| Some((*slot, selection.index_of(*result)?))).collect();
+        if values.is_empty() {
+            continue;
+        }
+        let record = record.get_or_insert_with(|| SinkRecord {
+            key: views.keys[row].to_vec(),
+            offsets: (**offsets).clone(),
+            ..evaluator.new_record(format!("{read:016x}/{row}"), Vec::new(), reading.evaluation_time)
+        });
+        SinkEvaluator::fill_keys(&mut record.values, view, &views.keys[row]);
+        values.into_iter().for_each(|(slot, at)| record.values[slot].clone_from(&reading.readings[at].value));
+    }
+    record
+}

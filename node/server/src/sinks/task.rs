@@ -1,0 +1,230 @@
+//! Ticks the engine, and runs each of its commands as a task.
+
+use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::sinks::{SinkCommand, SinkEnvironment, SinkReply, SourcePartition};
+use featuregrid_protocol::ids::{ControlIndex, PartitionId};
+use featuregrid_protocol::plan::sink::SinkPlan;
+use featuregrid_protocol::time::Timestamp;
+use futures_util::FutureExt;
+use tokio::task::{JoinHandle, JoinSet};
+
+use super::destination::DestinationClient;
+use super::model::ModelClient;
+use super::{NodeSinks, evaluation};
+use crate::clock;
+use crate::ingest::context::IngestContext;
+use crate::ingest::reread::LogRereader;
+use crate::telemetry::obstacles::{ObstacleCause, ObstacleReporter};
+
+const TICK: Duration = Duration::from_millis(10);
+const REPORT_EVERY: Duration = Duration::from_millis(500);
+/// What is not delivered by then is sent again from the position, except logged reads.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Ends the task on drop.
+pub struct SinkTask(Arc<NodeSinks>, JoinHandle<()>);
+
+impl SinkTask {
+    /// A panic ends the node, so that others take over its ranges and their sinks.
+    #[must_use]
+    pub fn start(sinks: Arc<NodeSinks>) -> Self {
+        let router = Arc::clone(&sinks.context.router);
+        let driver = Driver {
+            sinks: Arc::clone(&sinks),
+            clients: BTreeMap::new(),
+            rereader: Arc::default(),
+            running: JoinSet::new(),
+        };
+        let supervised = async move {
+            let _ = AssertUnwindSafe(driver.run()).catch_unwind().await;
+            let _ =
+                router.recovery().failure.set("the task of the sinks has panicked; report this as a bug".to_owned());
+        };
+        Self(sinks, tokio::spawn(supervised))
+    }
+
+    /// Delivers what is buffered, and stores the positions.
+    pub async fn flush(&self) {
+        let deadline = Instant::now() + FLUSH_TIMEOUT;
+        self.0.reads.submit(&mut self.0.engine.lock());
+        while !self.0.context.router.plan().sinks.is_empty()
+            && !self.0.engine.lock().stop()
+            && Instant::now() < deadline
+        {
+            tokio::time::sleep(TICK).await;
+        }
+    }
+}
+
+impl Drop for SinkTask {
+    fn drop(&mut self) {
+        self.1.abort();
+    }
+}
+
+/// They connect at their first use.
+struct SinkClients {
+    sink: Arc<SinkPlan>,
+    destination: DestinationClient,
+    model: ModelClient,
+    obstacle: ObstacleReporter,
+}
+
+struct Driver {
+    sinks: Arc<NodeSinks>,
+    clients: BTreeMap<String, Arc<SinkClients>>,
+    rereader: Arc<LogRereader>,
+    running: JoinSet<SinkReply>,
+}
+
+impl Driver {
+    async fn run(mut self) {
+        let context = Arc::clone(&self.sinks.context);
+        context.router.replicas().wait_until(|view| view.has_started).await;
+        let mut reported = Instant::now();
+        loop {
+            let plan = context.ingest.plans.latest();
+            self.tick().into_iter().for_each(|command| self.perform(command));
+            self.clients.retain(|name, _| plan.sink(name).is_some());
+            if plan.sinks.is_empty() {
+                self.rereader = Arc::default();
+                context.ingest.plans.wait_for(ControlIndex(plan.index.0 + 1)).await;
+            } else if reported.elapsed() >= REPORT_EVERY {
+                reported = Instant::now();
+                self.report();
+            }
+            let first = tokio::select! {
+                Some(reply) = self.running.join_next() => Some(reply),
+                () = tokio::time::sleep(TICK) => None,
+            };
+            for reply in first.into_iter().chain(std::iter::from_fn(|| self.running.try_join_next())) {
+                let Ok(reply) = reply else { return };
+                self.sinks.engine.lock().reply(clock::monotonic(), reply);
+            }
+        }
+    }
+
+    fn tick(&self) -> Vec<SinkCommand> {
+        let NodeSinks { context, engine, reads, receipts } = &*self.sinks;
+        let partitions = partitions(&context.ingest);
+        let mut engine = engine.lock();
+        reads.submit(&mut engine);
+        for receipt in engine.take_receipts() {
+            receipts.lock().remove(&receipt).map(|waiting| waiting.send(()));
+        }
+        let mut feed = context.ingest.sinks.feed.lock();
+        feed.partitions = partitions;
+        // Read under the lock, so that the feed has no rows of later definitions.
+        let history = context.ingest.plans.history();
+        let view = context.router.replicas().view();
+        engine.tick(SinkEnvironment {
+            now: clock::monotonic(),
+            wall: clock::wall(),
+            history: &history,
+            view: &view,
+            feed: &mut feed,
+        })
+    }
+
+    fn report(&mut self) {
+        self.rereader.close_idle();
+        self.sinks.receipts.lock().retain(|_, waiting| !waiting.is_closed());
+        let plan = self.sinks.context.router.plan();
+        for status in self.sinks.statuses() {
+            let Some(clients) = plan.sink(&status.name).map(|sink| self.clients_of(sink)) else { continue };
+            match status.obstacle {
+                Some(why) => clients
+                    .obstacle
+                    .report(format!("sink `{}`: {why}", status.name), "`featuregrid sinks` shows its lag"),
+                None => clients.obstacle.clear(),
+            }
+        }
+    }
+
+    /// They outlive a change of other definitions.
+    fn clients_of(&mut self, sink: &Arc<SinkPlan>) -> Arc<SinkClients> {
+        let fits = |known: &SinkPlan| {
+            (&known.destination, &known.model, known.columns()) == (&sink.destination, &sink.model, sink.columns())
+        };
+        if let Some(known) = self.clients.get(&sink.name).filter(|it| Arc::ptr_eq(&it.sink, sink) || fits(&it.sink)) {
+            return Arc::clone(known);
+        }
+        let clients = Arc::new(SinkClients {
+            sink: Arc::clone(sink),
+            destination: DestinationClient::default(),
+            model: ModelClient::default(),
+            obstacle: ObstacleReporter::new(ObstacleCause::Sink),
+        });
+        self.clients.insert(sink.name.clone(), Arc::clone(&clients));
+        clients
+    }
+
+    fn perform(&mut self, command: SinkCommand) {
+        let context = Arc::clone(&self.sinks.context);
+        let began = clock::monotonic();
+        match command {
+            SinkCommand::Store(request) => {
+                self.running.spawn(async move { SinkReply::Store(context.objects.perform(request).await) })
+            }
+            SinkCommand::Fetch { ticket, partition, from, until } => {
+                let rereader = Arc::clone(&self.rereader);
+                self.running.spawn_blocking(move || {
+                    SinkReply::Fetched(ticket, rereader.read(&context.ingest, partition, from, until))
+                })
+            }
+            SinkCommand::Evaluate { ticket, evaluator, tasks } => self.running.spawn(async move {
+                SinkReply::Evaluated(ticket, evaluation::evaluate(&context.router, &evaluator, tasks).await)
+            }),
+            SinkCommand::Predict(ticket, batch) => {
+                // The predictor may have earlier definitions, with another destination.
+                let clients = self.clients_of(
+                    context
+                        .router
+                        .plan()
+                        .sink(&batch.sink.name)
+                        .filter(|it| it.model == batch.sink.model)
+                        .unwrap_or(&batch.sink),
+                );
+                self.running.spawn(async move {
+                    let predictions = clients.model.predict(&context, &batch).await;
+                    context.ingest.metrics.sinks.record_model(&batch.sink.name, clock::monotonic() - began);
+                    SinkReply::Predicted(ticket, predictions)
+                })
+            }
+            SinkCommand::Open { ticket, sink, fence } => {
+                let clients = self.clients_of(&sink);
+                self.running.spawn_blocking(move || {
+                    SinkReply::Opened(
+                        ticket,
+                        clients.destination.kafka.open(&context, &sink, &fence).map_err(|error| format!("{error:#}")),
+                    )
+                })
+            }
+            SinkCommand::Send(ticket, batch) => {
+                let clients = self.clients_of(&batch.sink);
+                self.running.spawn(async move {
+                    let outcomes = clients.destination.send(&context, batch).await;
+                    context.ingest.metrics.sinks.record_request(&clients.sink.name, clock::monotonic() - began);
+                    SinkReply::Sent(ticket, outcomes.map_err(|error| format!("{error:#}")))
+                })
+            }
+        };
+    }
+}
+
+fn partitions(IngestContext { progress, log, .. }: &IngestContext) -> BTreeMap<PartitionId, SourcePartition> {
+    let sample = progress.last_log_end_sample();
+    let sampled_at = sample.as_ref().map_or(Timestamp::MIN, |sample| clock::wall() - (clock::monotonic() - sample.at));
+    let describe = |partition| SourcePartition {
+        topic: log.topic(partition),
+        start: progress.start_offset(partition),
+        end: sample.as_ref().map_or(0, |sample| sample.ends.get(partition)),
+        sampled_at,
+        is_halted: progress.halted(partition).is_some(),
+    };
+    progress.partitions().into_iter().map(|partition| (partition, describe(partition))).collect()
+}

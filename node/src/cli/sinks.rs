@@ -1,0 +1,167 @@
+//! `featuregrid sinks`, and in `dead_letters` the part of `featuregrid dlq` for sinks.
+
+pub(super) mod dead_letters;
+
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, anyhow, ensure};
+use clap::Subcommand;
+use featuregrid_lab::load::definitions;
+use featuregrid_lab::sink_check;
+use featuregrid_protocol::wire::v1::{self, sinks_client::SinksClient};
+use featuregrid_server::ingest::kafka::KafkaCluster;
+use featuregrid_server::ingest::kafka::settings::KafkaSettings;
+use tonic::transport::Channel;
+
+use super::output::{self, OutputFormat, say, table};
+use super::{client, duration};
+
+type Client = SinksClient<Channel>;
+
+/// `featuregrid sinks`
+#[derive(Debug, clap::Args)]
+pub(super) struct SinksArguments {
+    #[command(subcommand)]
+    command: Option<SinksCommand>,
+    /// Address of any node of the cluster.
+    #[arg(long, global = true, default_value = super::ADDRESS)]
+    address: String,
+    /// Output format.
+    #[arg(short, long, global = true, value_enum, default_value = "table")]
+    output: OutputFormat,
+}
+
+#[derive(Debug, Subcommand)]
+enum SinksCommand {
+    /// Print the record of an entity as JSON, without sending it.
+    ///
+    /// Fields of the event and the prediction are null.
+    Show {
+        /// Name of the sink.
+        name: String,
+        /// Join keys, for example user_id=u1.
+        #[arg(value_name = "KEY=VALUE")]
+        keys: Vec<String>,
+    },
+    /// Compare the topic of a sink with the reference implementation.
+    ///
+    /// Both topics must be complete and fit into memory. Exit code 1 if a record is missing or differs, or is repeated
+    /// in spite of `exactly_once`.
+    Verify {
+        /// Name of the sink.
+        name: String,
+        /// Kafka bootstrap servers.
+        #[arg(long)]
+        brokers: String,
+        /// Setting of librdkafka; may be repeated.
+        #[arg(long = "kafka-setting", value_name = "NAME=VALUE")]
+        kafka_settings: Vec<String>,
+    },
+    /// Send a record for every entity, for example to an emptied Redis.
+    Resend {
+        /// Name of the sink.
+        name: String,
+        /// How long to wait until all are delivered.
+        #[arg(long, value_parser = duration, default_value = "10m")]
+        wait: Duration,
+    },
+}
+
+pub(super) async fn run(SinksArguments { command, address, output }: SinksArguments) -> anyhow::Result<ExitCode> {
+    let mut client = client::sinks(&address).await?;
+    let is_good = match command {
+        None => list(&mut client, output).await?,
+        Some(SinksCommand::Show { name, keys }) => {
+            let pair = |text: &String| text.split_once('=').map(|(key, value)| (key.to_owned(), value.to_owned()));
+            let keys = keys
+                .iter()
+                .map(pair)
+                .collect::<Option<_>>()
+                .context("write keys as KEY=VALUE, for example user_id=u1")?;
+            say!("{}", answer(client.show_sink_record(v1::ShowSinkRecordRequest { sink: name, keys }).await)?.record);
+            true
+        }
+        Some(SinksCommand::Verify { name, brokers, kafka_settings }) => {
+            let cluster =
+                KafkaCluster::new(&brokers, KafkaSettings::parse(kafka_settings.iter().map(String::as_str))?)?;
+            verify(&mut client, address, name, cluster, output).await?
+        }
+        Some(SinksCommand::Resend { name, wait }) => {
+            answer(client.resend_sink(v1::ResendSinkRequest { sink: name.clone() }).await)?;
+            let deadline = Instant::now() + wait;
+            while summary(&mut client, &name).await.map(|it| it.resending_ranges > 0 || it.offsets.is_empty())? {
+                ensure!(
+                    Instant::now() < deadline,
+                    "the resend has not finished, and continues; see `featuregrid sinks`"
+                );
+                tokio::time::sleep(Duration::from_millis(200)).await;
+            }
+            output::report(output, &serde_json::json!({ "resent": name }));
+            true
+        }
+    };
+    Ok(if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn answer<T>(reply: Result<tonic::Response<T>, tonic::Status>) -> anyhow::Result<T> {
+    reply.map(tonic::Response::into_inner).map_err(|status| match status.code() {
+        tonic::Code::Unimplemented => anyhow!("the node runs a release without sinks; restart it with this one"),
+        _ => anyhow!("{}", status.message()),
+    })
+}
+
+async fn summary(client: &mut Client, name: &str) -> anyhow::Result<v1::SinkSummary> {
+    let sinks = answer(client.list_sinks(v1::ListSinksRequest {}).await)?.sinks;
+    sinks
+        .into_iter()
+        .find(|sink| sink.name == name)
+        .with_context(|| format!("there is no sink `{name}`; `featuregrid sinks` lists them"))
+}
+
+async fn list(client: &mut Client, output: OutputFormat) -> anyhow::Result<bool> {
+    let v1::ListSinksResponse { sinks, unreachable } = answer(client.list_sinks(v1::ListSinksRequest {}).await)?;
+    if !unreachable.is_empty() {
+        eprintln!("warning: no answer from {}; their records are not counted", unreachable.join(", "));
+    }
+    let row = |sink: &v1::SinkSummary| {
+        let lag = format!("{:.1}s", sink.lag_micros as f64 / 1e6);
+        let counts = [sink.sent, sink.filtered, sink.dead, sink.skipped, sink.waiting].map(|count| count.to_string());
+        [&[sink.name.clone(), sink.destination.clone(), sink.state.clone(), lag][..], &counts].concat()
+    };
+    match output {
+        OutputFormat::Json => sinks.iter().for_each(|sink| say!("{}", serde_json::json!(sink))),
+        OutputFormat::Table if sinks.is_empty() => say!("the definitions have no sinks"),
+        OutputFormat::Table => {
+            let heading = ["sink", "destination", "state", "lag", "sent", "filtered", "dead", "skipped", "waiting"];
+            table(&heading, &sinks.iter().map(row).collect::<Vec<_>>());
+            sinks
+                .iter()
+                .filter(|it| !it.last_error.is_empty())
+                .for_each(|it| say!("last error of {}: {}", it.name, it.last_error));
+        }
+    }
+    Ok(sinks.iter().all(|sink| sink.state != "stopped"))
+}
+
+async fn verify(
+    client: &mut Client,
+    address: String,
+    name: String,
+    cluster: KafkaCluster,
+    output: OutputFormat,
+) -> anyhow::Result<bool> {
+    let summary = summary(client, &name).await?;
+    let history = definitions::fetch(&client::dial()?, &[address]).await?;
+    let is_transactional = history.latest().plan.sink(&name).is_some_and(|sink| sink.is_transactional());
+    let mut dead = Vec::new();
+    let filter = v1::SinkDeadLetterFilter { sink: name, ..Default::default() };
+    dead_letters::for_each(client, filter, u64::MAX, |it| {
+        dead.push(v1::UndeliveredRecord { record: String::new(), ..it })
+    })
+    .await?;
+    let report = tokio::task::spawn_blocking(move || sink_check::check(&cluster, &history, &summary, &dead)).await??;
+    report.examples.iter().for_each(|example| eprintln!("{example}"));
+    output::report(output, &serde_json::to_value(&report)?);
+    Ok(report.missing.unwrap_or(0) + report.differing == 0 && !(is_transactional && report.repeated > 0))
+}

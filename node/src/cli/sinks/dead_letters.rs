@@ -1,0 +1,86 @@
+//! Lists and replays the dead letters of a sink.
+
+use anyhow::anyhow;
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::wire::v1::{SinkDeadLetterFilter, UndeliveredRecord};
+use serde_json::json;
+
+use super::{Client, answer};
+use crate::cli::client;
+use crate::cli::output::{OutputFormat, say, table};
+
+pub(super) async fn for_each(
+    client: &mut Client,
+    filter: SinkDeadLetterFilter,
+    most: u64,
+    mut take: impl FnMut(UndeliveredRecord),
+) -> anyhow::Result<()> {
+    let mut stream = answer(client.list_sink_dead_letters(filter).await)?;
+    for _ in 0..most {
+        let Some(dead) = stream.message().await.map_err(|status| anyhow!("{}", status.message()))? else { break };
+        take(dead);
+    }
+    Ok(())
+}
+
+/// Returns how many were printed.
+pub(in crate::cli) async fn list(
+    address: &str,
+    filter: SinkDeadLetterFilter,
+    most: u64,
+    output: OutputFormat,
+) -> anyhow::Result<u64> {
+    let mut rows = Vec::new();
+    let mut count = 0;
+    let print = |dead: UndeliveredRecord| {
+        count += 1;
+        match output {
+            OutputFormat::Json => say!("{}", as_json(&dead)),
+            OutputFormat::Table => rows.push(vec![subject(&dead), dead.reason, dead.explanation]),
+        }
+    };
+    for_each(&mut client::sinks(address).await?, filter, most, print).await?;
+    if output == OutputFormat::Table {
+        table(&["record", "reason", "explanation"], &rows);
+    }
+    Ok(count)
+}
+
+/// Returns the numbers of matched and of replayed dead letters.
+pub(in crate::cli) async fn replay(
+    address: &str,
+    filter: SinkDeadLetterFilter,
+    dry_run: bool,
+) -> anyhow::Result<(u64, u64)> {
+    let mut client = client::sinks(address).await?;
+    if dry_run {
+        let mut records = 0;
+        for_each(&mut client, filter, u64::MAX, |dead| records += u64::from(!dead.id.is_empty())).await?;
+        return Ok((records, 0));
+    }
+    let reply = answer(client.replay_sink_dead_letters(filter).await)?;
+    if reply.replayed < reply.matched {
+        eprintln!(
+            "warning: {} dead letters lack values for the columns of the sink, and remain",
+            reply.matched - reply.replayed
+        );
+    }
+    Ok((reply.matched, reply.replayed))
+}
+
+fn subject(dead: &UndeliveredRecord) -> String {
+    match dead.partition {
+        _ if !dead.id.is_empty() => dead.id.clone(),
+        Some(partition) => format!("partition {partition}, offsets {} to {}", dead.offset, dead.end_offset - 1),
+        None => format!("intervals from {} to {}", Timestamp(dead.from_micros()), Timestamp(dead.until_micros())),
+    }
+}
+
+fn as_json(dead: &UndeliveredRecord) -> serde_json::Value {
+    let [from, until] = [dead.from_micros, dead.until_micros].map(|micros| Some(Timestamp(micros?).to_string()));
+    json!({
+        "reason": dead.reason, "explanation": dead.explanation, "id": Some(&dead.id).filter(|id| !id.is_empty()),
+        "record": dead.record.parse::<serde_json::Value>().ok(), "from": from, "until": until, "partition": dead.partition,
+        "offset": dead.partition.and(Some(dead.offset)), "end_offset": dead.partition.and(Some(dead.end_offset)),
+    })
+}

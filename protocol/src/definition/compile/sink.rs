@@ -1,0 +1,127 @@
+//! Compiles sinks. `slots` resolves their names, and `rules` refuses combinations that cannot work.
+
+mod rules;
+mod slots;
+
+use std::sync::Arc;
+
+use self::slots::SlotResolver;
+use super::fields::FieldResolver;
+use crate::control::ActivationPoint;
+use crate::definition::draft::sink::{RecordDraft, SinkDraft, SinkOrigin};
+use crate::definition::shape::reject;
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::diagnostics::location::LocatedText;
+use crate::limits::SINKS_MAX;
+use crate::mutations::{Mutation, enabled};
+use crate::plan::sink::{SinkInterval, SinkPlan};
+use crate::plan::{Plan, ServiceResult};
+use crate::time::Span;
+
+pub(super) fn resolve_all(
+    drafts: &[SinkDraft],
+    plan: &Plan,
+    previous: Option<&Plan>,
+    fields: &[FieldResolver<'_>],
+    errors: &mut ErrorCollector,
+) -> Vec<Arc<SinkPlan>> {
+    if let Some(extra) = drafts.get(SINKS_MAX) {
+        errors.add(extra.name.at, format!("a project can have at most {SINKS_MAX} sinks; remove some"));
+    }
+    let mut sinks = Vec::new();
+    for draft in drafts.iter().take(SINKS_MAX) {
+        let Some((chain, record)) = ancestors(draft, drafts, errors) else { continue };
+        let Some(mut sink) = resolve(&chain, record, plan, fields, errors) else { continue };
+        rules::check(&sink, draft, record, plan, &sinks, errors);
+        if let Some(earlier) = previous.iter().flat_map(|plan| &plan.sinks).find(|earlier| sink.continues(earlier)) {
+            sink.since = earlier.since;
+            sink.start.clone_from(&earlier.start);
+        }
+        sinks.push(Arc::new(sink));
+    }
+    sinks.sort_by(|left, right| left.name.cmp(&right.name));
+    sinks
+}
+
+/// The sink and those that it is derived from, and the record that the last of them declares.
+fn ancestors<'d>(
+    mut sink: &'d SinkDraft,
+    all: &'d [SinkDraft],
+    errors: &mut ErrorCollector,
+) -> Option<(Vec<&'d SinkDraft>, &'d RecordDraft)> {
+    let mut chain = Vec::new();
+    loop {
+        chain.push(sink);
+        let from = match &sink.origin {
+            SinkOrigin::Own(record) => return Some((chain, record)),
+            SinkOrigin::From(from) => from,
+        };
+        let name = quoted(&from.value);
+        if chain.iter().any(|sink| sink.name.value == from.value) {
+            return reject(errors, from.at, format!("sink {name} is derived from itself; remove one `from`"));
+        }
+        let Some(parent) = all.iter().find(|sink| sink.name.value == from.value) else {
+            let known = all.iter().map(|sink| sink.name.value.as_str());
+            errors.add_unknown(from.at, format!("there is no sink {name}"), &from.value, known);
+            return None;
+        };
+        sink = parent;
+    }
+}
+
+fn resolve(
+    chain: &[&SinkDraft],
+    record: &RecordDraft,
+    plan: &Plan,
+    fields: &[FieldResolver<'_>],
+    errors: &mut ErrorCollector,
+) -> Option<SinkPlan> {
+    let mut features = Vec::new();
+    for entry in &record.features {
+        features.extend(results(entry, plan, errors).into_iter().map(|result| (entry.at, result)));
+    }
+    let first = &plan.views[features.first()?.1.view];
+    let source = plan.source_of(first);
+    let wait_max = if enabled(Mutation::S18WaitWholeSlack) { source.slack } else { Span(source.slack.0 / 2) };
+    let wait = record.wait.as_ref().map_or(source.allowed_lateness.min(wait_max), |wait| wait.value);
+    let sink = SinkPlan {
+        name: chain[0].name.value.clone(),
+        since: plan.index,
+        start: ActivationPoint::default(),
+        source: first.source,
+        entity: first.entity.clone(),
+        slack: source.slack,
+        trigger: record.trigger,
+        interval: record.every.as_ref().map(|every| SinkInterval { every: every.value, wait }),
+        slots: Vec::new(),
+        columns: 0,
+        inputs: Vec::new(),
+        views: Vec::new(),
+        conditions: Vec::new(),
+        model: None,
+        destination: chain[0].destination.value.clone(),
+        pauses_ingest: chain[0].pauses_ingest,
+    };
+    // A copy, so that the types that one sink infers do not bind another.
+    let mut resolver = SlotResolver::new(sink, plan, fields[usize::from(first.source.0)].clone());
+    resolver.add_columns(record, &features, errors)?;
+    for draft in chain.iter().rev() {
+        resolver.add_conditions(draft, errors);
+    }
+    Some(resolver.sink)
+}
+
+/// Resolves a service, a view or `view:result`.
+fn results(entry: &LocatedText, plan: &Plan, errors: &mut ErrorCollector) -> Vec<ServiceResult> {
+    if let Some(service) = plan.service(&entry.value) {
+        return service.results.clone();
+    }
+    let name = entry.value.split(':').next().unwrap_or_default();
+    if plan.view(name).is_none() {
+        let known = plan.services.iter().map(|it| &it.name).chain(plan.views.iter().map(|it| &it.name));
+        let message = format!("there is no feature service or view {}", quoted(name));
+        errors.add_unknown(entry.at, message, name, known.map(String::as_str));
+    }
+    let single = crate::definition::draft::ServiceDraft { entries: vec![entry.clone()], name: entry.clone() };
+    super::service::resolve(&single, &plan.views, errors).results
+}

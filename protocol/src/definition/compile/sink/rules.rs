@@ -1,0 +1,107 @@
+//! Combinations of a sink's keys that cannot work.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::definition::draft::sink::{RecordDraft, SinkDraft};
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::expression::ValueType;
+use crate::ids::SourceId;
+use crate::plan::sink::{KafkaDestination, ModelProtocol, SinkDestination, SinkPlan};
+use crate::plan::{Plan, ResultType, Window};
+use crate::time::Span;
+
+/// `others` are the sinks that were checked before.
+pub(super) fn check(
+    sink: &SinkPlan,
+    draft: &SinkDraft,
+    record: &RecordDraft,
+    plan: &Plan,
+    others: &[Arc<SinkPlan>],
+    errors: &mut ErrorCollector,
+) {
+    let problems = [
+        Some(draft.destination.at).zip(destination(sink, plan, others)),
+        record.wait.as_ref().and_then(|wait| Some((wait.at, beyond_slack("wait", wait.value, sink)?))),
+        record.every.as_ref().map(|every| every.at).zip(always_empty(sink, plan)),
+        record.model.as_ref().map(|model| model.at).zip(model_input(sink)),
+    ];
+    for (at, why) in problems.into_iter().flatten() {
+        errors.add(at, format!("sink {}: {why}", quoted(&sink.name)));
+    }
+}
+
+fn destination(sink: &SinkPlan, plan: &Plan, others: &[Arc<SinkPlan>]) -> Option<String> {
+    let why = match &sink.destination {
+        _ if !sink.follows_log() && (sink.is_cache() || sink.is_transactional() || sink.pauses_ingest) => {
+            "`trigger: read` does not work with `redis`, `exactly_once` and `behind: pause`; use another trigger"
+        }
+        // The other replicas answer only after their backlog, which would wait for this sink.
+        _ if sink.pauses_ingest && sink.views.iter().any(|view| view.is_joined) => {
+            "`behind: pause` needs views of one entity and source; remove it"
+        }
+        SinkDestination::Kafka(kafka) if kafka.is_exactly_once && kafka.connection.is_some() => {
+            "`exactly_once` needs a topic on the Kafka cluster of the sources; remove `connection` or `delivery`"
+        }
+        SinkDestination::Kafka(_) if feeds_itself(sink, plan, others) => {
+            "its topic feeds its own source, so each record would trigger another; choose another topic"
+        }
+        SinkDestination::Redis(_)
+            if sink.model.is_some() || sink.inputs.iter().any(|(slot, _)| *slot < sink.columns) =>
+        {
+            "Redis holds only features; remove `fields` and `model`"
+        }
+        SinkDestination::Redis(redis) => {
+            let keys: Vec<&str> = sink.keys().iter().map(|slot| sink.slots[*slot].name.as_str()).collect();
+            let unknown = redis.entity_types.keys().find(|name| !keys.contains(&name.as_str()))?;
+            &format!("{} in `entity_types` is not a join key; write one of {}", quoted(unknown), keys.join(", "))
+        }
+        SinkDestination::Parquet { every } if sink.follows_log() => return beyond_slack("parquet.every", *every, sink),
+        _ => return None,
+    };
+    Some(why.to_owned())
+}
+
+/// Values can be computed only within the slack, and half of it is reserved for takeovers and backlogs.
+fn beyond_slack(key: &str, delay: Span, sink: &SinkPlan) -> Option<String> {
+    let most = Span(sink.slack.0 / 2);
+    (delay > most).then(|| format!("`{key}` can be at most half of the source's `slack`; write {most} or less"))
+}
+
+/// Directly, or through the sinks of other sources.
+fn feeds_itself(sink: &SinkPlan, plan: &Plan, others: &[Arc<SinkPlan>]) -> bool {
+    let fed_source = |sink: &SinkPlan| match &sink.destination {
+        SinkDestination::Kafka(KafkaDestination { topic, connection: None, .. }) if sink.follows_log() => {
+            plan.sources.iter().position(|source| source.topic == *topic).map(|at| SourceId(at as u16))
+        }
+        _ => None,
+    };
+    let mut reached = BTreeSet::new();
+    let mut next = Vec::from_iter(fed_source(sink));
+    while let Some(source) = next.pop() {
+        if reached.insert(source) {
+            next.extend(others.iter().filter(|other| other.source == source).filter_map(|other| fed_source(other)));
+        }
+    }
+    reached.contains(&sink.source)
+}
+
+fn always_empty(sink: &SinkPlan, plan: &Plan) -> Option<String> {
+    let every = sink.interval.filter(|_| !sink.is_cache())?.every;
+    let mut features = sink
+        .views
+        .iter()
+        .flat_map(|view| view.current.results.iter().filter_map(|result| plan.views[view.view].features.get(*result)));
+    let empty = features.find(|it| matches!(it.window, Window::Tumbling { span } if every.0 % span.0 == 0))?;
+    let advice = "list a rolling window, or a tumbling one that is complete";
+    Some(format!("the window of {} has just begun whenever an interval closes; {advice}", quoted(&empty.name)))
+}
+
+fn model_input(sink: &SinkPlan) -> Option<String> {
+    let model = sink.model.as_ref().filter(|model| model.protocol != ModelProtocol::Instances)?;
+    let unfit = model.inputs.iter().map(|slot| &sink.slots[*slot]).find(|slot| match slot.of {
+        ResultType::Scalar(of) => of == ValueType::Text && model.matrix.is_some(),
+        ResultType::List(_) | ResultType::Counts(_) => true,
+    })?;
+    Some(format!("{} does not fit into a tensor of numbers; list the other columns in `inputs`", quoted(&unfit.name)))
+}

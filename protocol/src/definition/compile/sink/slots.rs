@@ -1,0 +1,296 @@
+//! Assigns a slot to each key, field and feature of a sink, and resolves the names in its conditions.
+
+use crate::definition::compile::fields::FieldResolver;
+use crate::definition::draft::sink::{ModelDraft, RecordDraft, SinkDraft};
+use crate::definition::shape::reject;
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::diagnostics::location::{LocatedText, TextLocation};
+use crate::expression::{self, Expression, ExpressionFunction, ExpressionKind, NameResolver, TypeClass, ValueType};
+use crate::plan::sink::{
+    ConditionStage, EventInput, ModelPlan, SinkCondition, SinkPlan, SinkSlot, SinkTrigger, SinkView, SlotIndex,
+};
+use crate::plan::{Plan, ResultType, ServiceResult};
+
+const EVENT: &str = "event.";
+const PREVIOUS: &str = "previous.";
+
+pub(super) struct SlotResolver<'p> {
+    pub(super) sink: SinkPlan,
+    plan: &'p Plan,
+    fields: FieldResolver<'p>,
+    /// Set while the earlier half of `becomes` is resolved.
+    reads_previous: bool,
+}
+
+impl<'p> SlotResolver<'p> {
+    pub(super) fn new(sink: SinkPlan, plan: &'p Plan, fields: FieldResolver<'p>) -> Self {
+        Self { sink, plan, fields, reads_previous: false }
+    }
+
+    /// Keys, fields, features, prediction and event time, in this order.
+    pub(super) fn add_columns(
+        &mut self,
+        record: &RecordDraft,
+        features: &[(TextLocation, ServiceResult)],
+        errors: &mut ErrorCollector,
+    ) -> Option<()> {
+        let mut views = Vec::new();
+        for (at, feature) in features {
+            views.push(self.view(*at, feature.view, errors)?);
+        }
+        for field in &record.fields {
+            // A join key is a column already.
+            if self.find(&field.value).is_none() {
+                self.check_unused(field.at, &field.value, errors)?;
+                let wanted = self.fields.class(&field.value).unwrap_or(TypeClass::Text);
+                self.field(field, &field.value, Some(wanted), errors)?;
+            }
+        }
+        let first_feature = self.sink.slots.len();
+        for ((at, feature), view) in features.iter().zip(&views) {
+            if !self.sink.views[*view].current.results.contains(&feature.result) {
+                self.check_unused(*at, self.plan.views[feature.view].results().nth(feature.result)?, errors)?;
+                self.feature(*view, feature.result, false);
+            }
+        }
+        if let Some(model) = &record.model {
+            self.add_model(model, first_feature, errors);
+        }
+        self.sink.columns = self.push(SinkPlan::EVENT_TIMESTAMP, ResultType::Scalar(ValueType::Timestamp)) + 1;
+        for ((at, feature), view) in features.iter().zip(views) {
+            self.add_request_values(*at, view, errors);
+            if self.sink.trigger == SinkTrigger::Change && !self.sink.is_cache() {
+                self.feature(view, feature.result, true);
+            }
+        }
+        Some(())
+    }
+
+    pub(super) fn add_conditions(&mut self, draft: &SinkDraft, errors: &mut ErrorCollector) {
+        for (tree, reads_previous) in [(&draft.filter, false), (&draft.becomes, false), (&draft.becomes, true)] {
+            let Some(tree) = tree else { continue };
+            self.reads_previous = reads_previous;
+            let Some(condition) = expression::check(tree, Some(TypeClass::Bool), self, errors) else { return };
+            self.add_condition(condition);
+        }
+    }
+
+    /// A conjunction is split, so that no feature is read and no model asked for a record that an earlier part drops.
+    fn add_condition(&mut self, expression: Expression) {
+        match expression.kind {
+            ExpressionKind::Call(ExpressionFunction::And, parts) if !self.reads_previous => {
+                parts.into_iter().for_each(|part| self.add_condition(part));
+            }
+            _ => {
+                let stages = expression.inputs().into_iter().map(|(slot, _)| self.stage(slot));
+                let stage = stages.max().unwrap_or(ConditionStage::Event);
+                self.sink.conditions.push(SinkCondition { expression, must_hold: !self.reads_previous, stage });
+            }
+        }
+    }
+
+    fn stage(&self, slot: SlotIndex) -> ConditionStage {
+        if self.sink.model.as_ref().is_some_and(|model| model.prediction == slot) {
+            ConditionStage::Prediction
+        } else if self.sink.views.iter().any(|it| it.current.slots.contains(&slot) || it.previous.slots.contains(&slot))
+        {
+            ConditionStage::Features
+        } else {
+            ConditionStage::Event
+        }
+    }
+
+    fn find(&self, name: &str) -> Option<SlotIndex> {
+        self.sink.slots.iter().position(|slot| slot.name == name)
+    }
+
+    fn push(&mut self, name: &str, of: ResultType) -> SlotIndex {
+        self.sink.slots.push(SinkSlot { name: name.to_owned(), of });
+        self.sink.slots.len() - 1
+    }
+
+    fn has_events(&self) -> bool {
+        matches!(self.sink.trigger, SinkTrigger::Event | SinkTrigger::Change)
+    }
+
+    fn check_unused(&self, at: TextLocation, name: &str, errors: &mut ErrorCollector) -> Option<()> {
+        let why = match self.find(name).map(|slot| self.stage(slot)) {
+            Some(ConditionStage::Event) => "is both a field and a feature",
+            Some(_) => "is a feature of two views",
+            None if [SinkPlan::EVENT_TIMESTAMP, SinkPlan::CREATED_TIMESTAMP, SinkPlan::PREDICTION].contains(&name) => {
+                "is also a column that sinks add"
+            }
+            None => return Some(()),
+        };
+        reject(errors, at, format!("{} {why}, and records are flat; rename it, or do not list it", quoted(name)))
+    }
+
+    /// The index of a view in the sink. A new one is added with its join keys.
+    fn view(&mut self, at: TextLocation, view: usize, errors: &mut ErrorCollector) -> Option<usize> {
+        if let Some(known) = self.sink.views.iter().position(|known| known.view == view) {
+            return Some(known);
+        }
+        let plan = &self.plan.views[view];
+        let is_joined = plan.source != self.sink.source || plan.entity != self.sink.entity;
+        let may_join =
+            matches!(self.sink.trigger, SinkTrigger::Event | SinkTrigger::Read) && self.sink.interval.is_none();
+        if is_joined && (!may_join || self.sink.is_cache()) {
+            let why =
+                "has another entity or source than the first view, which `change`, `every` and `redis` do not allow";
+            return reject(errors, at, format!("{} {why}; add a sink for it", quoted(&plan.name)));
+        }
+        let mut keys = Vec::new();
+        for (name, _) in &plan.keys {
+            if self.find(name).is_none() {
+                self.check_unused(at, name, errors)?;
+                let slot = self.push(name, ResultType::Scalar(ValueType::Text));
+                if is_joined && self.has_events() {
+                    let key = self.fields.key(&LocatedText { at, value: name.clone() }, errors)?;
+                    self.sink.inputs.push((slot, EventInput::Key(key)));
+                }
+            }
+            keys.extend(self.find(name));
+        }
+        self.sink.views.push(SinkView { view, name: plan.name.clone(), is_joined, keys, ..SinkView::default() });
+        Some(self.sink.views.len() - 1)
+    }
+
+    fn field(
+        &mut self,
+        field: &LocatedText,
+        name: &str,
+        wanted: Option<TypeClass>,
+        errors: &mut ErrorCollector,
+    ) -> Option<SlotIndex> {
+        if !self.has_events() {
+            return reject(
+                errors,
+                field.at,
+                format!("{} needs an event; write `trigger: event`, or remove it", quoted(name)),
+            );
+        }
+        let value = self.fields.resolve(field, wanted, errors)?;
+        let of = ResultType::Scalar(value.of);
+        let input = EventInput::Value(value);
+        if let Some((slot, _)) = self.sink.inputs.iter().find(|(_, known)| *known == input && name != field.value) {
+            return Some(*slot);
+        }
+        let slot = self.push(name, of);
+        self.sink.inputs.push((slot, input));
+        Some(slot)
+    }
+
+    fn feature(&mut self, view: usize, result: usize, is_previous: bool) -> SlotIndex {
+        let plan = &self.plan.views[self.sink.views[view].view];
+        let name = [if is_previous { PREVIOUS } else { "" }, plan.results().nth(result).unwrap_or_default()].concat();
+        let SinkView { current, previous, .. } = &mut self.sink.views[view];
+        let read = if is_previous { previous } else { current };
+        if let Some(known) = read.results.iter().position(|known| *known == result) {
+            return read.slots[known];
+        }
+        read.results.push(result);
+        read.slots.push(self.sink.slots.len());
+        self.push(&name, plan.result_type(result))
+    }
+
+    /// The view in the sink and the result of this name. Listed features take precedence over others of their views.
+    fn find_feature(&self, name: &str) -> Option<(usize, usize)> {
+        let views = self.sink.views.iter().enumerate();
+        let found = views.filter_map(|(at, view)| Some((at, self.plan.views[view.view].result_index(name)?)));
+        found.min_by_key(|(view, result)| !self.sink.views[*view].current.results.contains(result))
+    }
+
+    fn add_request_values(&mut self, at: TextLocation, view: usize, errors: &mut ErrorCollector) {
+        for value in &self.plan.views[self.sink.views[view].view].request[self.sink.views[view].request.len()..] {
+            let field = LocatedText { at, value: value.name.clone() };
+            let wanted = self.fields.class(&value.name).unwrap_or(TypeClass::Text);
+            let exists = self.has_events() && self.fields.contains(&value.name);
+            let slot = exists.then(|| self.field(&field, &[EVENT, &value.name].concat(), Some(wanted), errors));
+            self.sink.views[view].request.push(slot.flatten());
+        }
+    }
+
+    fn add_model(&mut self, model: &ModelDraft, first_feature: SlotIndex, errors: &mut ErrorCollector) {
+        let column = |input: &LocatedText| {
+            let slot = self.find(&input.value);
+            if slot.is_none() {
+                let message = format!("the sink lists no field or feature {}", quoted(&input.value));
+                errors.add_unknown(input.at, message, &input.value, self.sink.slots.iter().map(|it| it.name.as_str()));
+            }
+            slot
+        };
+        let inputs = match &model.inputs {
+            Some(inputs) => inputs.iter().filter_map(column).collect(),
+            None => (first_feature..self.sink.slots.len()).collect(),
+        };
+        let prediction = self.push(SinkPlan::PREDICTION, ResultType::Scalar(ValueType::Float));
+        self.sink.model = Some(ModelPlan { inputs, prediction, ..model.plan.clone() });
+    }
+
+    fn slot_of(
+        &mut self,
+        word: &LocatedText,
+        wanted: Option<TypeClass>,
+        errors: &mut ErrorCollector,
+    ) -> Option<SlotIndex> {
+        if let Some(field) = word.value.strip_prefix(EVENT) {
+            return self.field(&LocatedText { at: word.at, value: field.to_owned() }, &word.value, wanted, errors);
+        }
+        let name = word.value.strip_prefix(PREVIOUS).unwrap_or(&word.value);
+        let is_previous = self.reads_previous || name != word.value;
+        let has_previous = self.has_events() && self.sink.interval.is_none() && !self.sink.is_cache();
+        let why = match self.find_feature(name) {
+            _ if name == SinkPlan::PREDICTION && self.sink.model.is_none() => "needs a model; add `model` to the sink",
+            _ if name == SinkPlan::PREDICTION && is_previous => "has no previous value; use it in `where`",
+            _ if name == SinkPlan::PREDICTION => return self.find(name),
+            Some((view, _)) if is_previous && (!has_previous || self.sink.views[view].is_joined) => {
+                "has a previous value only at an event of its own entity and source, and not with `every` or `redis`; use its current value in `where`"
+            }
+            Some((view, result)) => return Some(self.feature(view, result, is_previous)),
+            None if let Some(slot) = self.find(&word.value) => return Some(slot),
+            None if self.fields.contains(name) => &format!("is a field; write {EVENT}{name}"),
+            None => {
+                let known = self.sink.views.iter().flat_map(|view| self.plan.views[view.view].results());
+                errors.add_unknown(
+                    word.at,
+                    format!("the views of the sink have no result {}", quoted(name)),
+                    name,
+                    known,
+                );
+                return None;
+            }
+        };
+        reject(errors, word.at, format!("{} {why}", quoted(name)))
+    }
+}
+
+impl NameResolver for SlotResolver<'_> {
+    fn class(&self, name: &str) -> Option<TypeClass> {
+        if let Some(field) = name.strip_prefix(EVENT) {
+            return self.fields.class(field);
+        }
+        let of = match self.find_feature(name.strip_prefix(PREVIOUS).unwrap_or(name)) {
+            Some((view, result)) => self.plan.views[self.sink.views[view].view].result_type(result),
+            None => self.sink.slots[self.find(name)?].of,
+        };
+        if let ResultType::Scalar(of) = of { Some(of.class()) } else { None }
+    }
+
+    fn resolve(
+        &mut self,
+        word: &LocatedText,
+        wanted: Option<TypeClass>,
+        errors: &mut ErrorCollector,
+    ) -> Option<Expression> {
+        let slot = self.slot_of(word, wanted, errors)?;
+        let ResultType::Scalar(of) = self.sink.slots[slot].of else {
+            let message = format!("{} has several values; an expression needs a single value", quoted(&word.value));
+            return reject(errors, word.at, message);
+        };
+        Some(Expression::input(slot, of))
+    }
+
+    fn has_event(&self) -> bool {
+        true
+    }
+}

@@ -1,0 +1,111 @@
+//! Parses an entry of `sinks`. `destination` and `model` parse its parts, with the helpers of `options`.
+
+mod destination;
+mod model;
+mod options;
+
+#[cfg(test)]
+pub(super) use self::destination::{HTTP, KAFKA, PARQUET, REDIS};
+#[cfg(test)]
+pub(super) use self::model::MODEL;
+pub(in crate::definition) use self::model::ModelDraft;
+use super::{expression, words};
+use crate::definition::shape::{SectionKeys, YamlSection, reject};
+use crate::definition::yaml::YamlNode;
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
+use crate::expression::SyntaxTree;
+use crate::limits::{self, EVALUATION_TIME_STEP};
+use crate::plan::sink::{SinkDestination, SinkTrigger};
+use crate::time::Span;
+
+pub(super) const SINK: SectionKeys = SectionKeys {
+    known: &[
+        "trigger", "every", "wait", "from", "where", "becomes", "fields", "features", "model", "behind", "kafka",
+        "http", "redis", "parquet",
+    ],
+    // Tools that follow YAML 1.1 rewrite `on` as `true`.
+    unsupported: &[("on", "is called `trigger`"), ("true", "is not a key; write `trigger`")],
+};
+/// What a sink with `from` takes from the other sink.
+const INHERITED: [&str; 6] = ["trigger", "every", "wait", "fields", "features", "model"];
+const EVERY_MAX: Span = Span::seconds(86_400);
+
+#[derive(Debug)]
+pub(in crate::definition) struct SinkDraft {
+    pub(in crate::definition) name: LocatedText,
+    pub(in crate::definition) origin: SinkOrigin,
+    pub(in crate::definition) filter: Option<SyntaxTree>,
+    pub(in crate::definition) becomes: Option<SyntaxTree>,
+    pub(in crate::definition) destination: LocatedValue<SinkDestination>,
+    pub(in crate::definition) pauses_ingest: bool,
+}
+
+#[derive(Debug)]
+pub(in crate::definition) enum SinkOrigin {
+    From(LocatedText),
+    Own(Box<RecordDraft>),
+}
+
+/// When a record is made, and of what.
+#[derive(Debug)]
+pub(in crate::definition) struct RecordDraft {
+    pub(in crate::definition) trigger: SinkTrigger,
+    pub(in crate::definition) every: Option<LocatedValue<Span>>,
+    pub(in crate::definition) wait: Option<LocatedValue<Span>>,
+    pub(in crate::definition) fields: Vec<LocatedText>,
+    pub(in crate::definition) features: Vec<LocatedText>,
+    pub(in crate::definition) model: Option<ModelDraft>,
+}
+
+pub(super) fn read(
+    name: LocatedText,
+    node: &YamlNode,
+    text: &SourceText<'_>,
+    errors: &mut ErrorCollector,
+) -> Option<SinkDraft> {
+    let section = YamlSection::with_keys(node, name.at, format!("sink {}", quoted(&name.value)), &SINK, errors)?;
+    let [filter, becomes] =
+        ["where", "becomes"].map(|key| expression(section.get(key)?, &section.label(key), text, errors));
+    let pauses_ingest = section.choice("behind", &[("skip", false), ("pause", true)], errors);
+    let destination = destination::read(&section, &name, errors);
+    let origin = match section.text("from", errors) {
+        Some(from) => {
+            for (key, _) in section.entries.iter().filter(|(key, _)| INHERITED.contains(&key.value.as_str())) {
+                let label = section.label(&key.value);
+                errors.add(key.at, format!("{label}: this is taken from {}; remove it", quoted(&from.value)));
+            }
+            SinkOrigin::From(from)
+        }
+        None => SinkOrigin::Own(Box::new(record(&section, &name, errors)?)),
+    };
+    Some(SinkDraft { name, origin, filter, becomes, destination: destination?, pauses_ingest })
+}
+
+fn record(section: &YamlSection<'_>, name: &LocatedText, errors: &mut ErrorCollector) -> Option<RecordDraft> {
+    let triggers = [("event", SinkTrigger::Event), ("change", SinkTrigger::Change), ("read", SinkTrigger::Read)];
+    let trigger = if section.get("trigger").is_none() && section.get("every").is_some() {
+        SinkTrigger::Interval
+    } else {
+        section.require("trigger", "trigger: event` or `every: 1m", errors);
+        section.choice("trigger", &triggers, errors)
+    };
+    let every = section.span("every", EVALUATION_TIME_STEP..=EVERY_MAX, errors).and_then(|every| {
+        let why = match trigger {
+            SinkTrigger::Read => "reads have no intervals; remove it",
+            _ if every.value.0 % EVALUATION_TIME_STEP.0 != 0 => "intervals close at multiples of 5s; write one",
+            _ => return Some(every),
+        };
+        reject(errors, every.at, format!("{}: {why}", section.label("every")))
+    });
+    let wait = section.span("wait", Span(0)..=limits::DURATION_MAX, errors);
+    if wait.is_some() {
+        section.require("every", "every: 1m", errors);
+    }
+    section.require("features", "features: [user_spend]", errors);
+    let mut list = |key, example, most| words(section.get(key)?, &section.label(key), example, most, errors);
+    let fields = list("fields", "[amount]", limits::SINK_FIELDS_MAX).unwrap_or_default();
+    let features = list("features", "[user_spend, card:count_1h]", limits::SERVICE_ENTRIES_MAX);
+    let model = section.get("model").and_then(|node| model::read(node, section.label("model"), name, errors));
+    Some(RecordDraft { trigger, every, wait, fields, features: features?, model })
+}

@@ -1,0 +1,75 @@
+//! Tests of sinks: their errors, their identity across changes, and the examples of their page.
+
+use super::*;
+
+const TO: &str = "kafka: { topic: out }";
+
+/// Line 18 is the sink.
+fn with_sink(sink: &str) -> String {
+    let features =
+        with_features("amount: { sum: amount, window: 1h }\nso_far: { count: true, window: { tumbling: 1m } }");
+    format!(
+        "{features}sinks:\n  out: {{ {} }}\n",
+        sink.replace("EVENT", "trigger: event, features: [v]").replace("TO", TO)
+    )
+}
+
+#[test]
+fn each_error_has_its_line_and_a_remedy() {
+    for (sink, expected) in [
+        ("features: [v], TO", "add, for example, `trigger: event` or `every: 1m`"),
+        ("EVENT, on: event, TO", "`on` is called `trigger`"),
+        ("EVENT", "has 0 destinations; write one of"),
+        ("trigger: event, features: [w], TO", "there is no feature service or view `w`"),
+        ("trigger: event, features: [v:amont], TO", "did you mean `amount`"),
+        ("EVENT, fields: [kinds], TO", "did you mean `kind`"),
+        ("EVENT, fields: [amount], TO", "is both a field and a feature, and records are flat; rename it"),
+        ("EVENT, where: kind == 'a', TO", "write event.kind"),
+        ("EVENT, where: prediction > 1, TO", "needs a model; add `model`"),
+        ("EVENT, becomes: prediction > 1, model: { connection: m }, TO", "use it in `where`"),
+        ("EVENT, kafka: { topic: t }", "feeds its own source"),
+        ("EVENT, http: { connection: 'https://pager' }", "set connections.NAME.url"),
+        ("EVENT, http: { connection: a, path: .example.org }", "begins with `/`"),
+        ("EVENT, http: { connection: a, limit: 0/s }", "for example 10/s"),
+        ("EVENT, kafka: { topic: out, connection: a, delivery: exactly_once }", "remove `connection` or `delivery`"),
+        ("EVENT, redis: { connection: a, entity_types: { user: int64 } }", "write one of user_id"),
+        ("EVENT, model: { connection: m, inputs: [kind] }, TO", "lists no field or feature `kind`"),
+        ("every: 7s, features: [v], TO", "multiples of 5s"),
+        ("every: 1m, features: [v], TO", "`so_far` has just begun whenever an interval closes; list a rolling window"),
+        ("every: 1m, wait: 3m, features: [v:amount], TO", "write 150s or less"),
+        ("every: 1m, fields: [kind], features: [v:amount], TO", "needs an event"),
+        ("every: 1m, becomes: amount > 1, features: [v:amount], TO", "use its current value in `where`"),
+        ("from: out, TO", "is derived from itself"),
+    ] {
+        let found = mistakes(&with_sink(sink), None);
+        assert!(matches!(&found[..], [one] if one.starts_with("18:") && one.contains(expected)), "{sink}: {found:?}");
+    }
+}
+
+#[test]
+fn a_sink_keeps_its_position_until_it_is_removed() {
+    let first = plan(&with_sink("EVENT, TO"));
+    let edited = after(&with_sink("EVENT, fields: [kind], http: { connection: a }"), &first, 1);
+    let renamed = after(&with_sink("EVENT, TO").replace("  out:", "  other:"), &edited, 2);
+    let again = after(&with_sink("EVENT, TO"), &renamed, 3);
+    assert_eq!([&edited, &renamed, &again].map(|plan| plan.sinks[0].since.0), [0, 2, 3]);
+    let kinds = |old, new| changes(old, new).iter().map(|change| change.kind).collect::<Vec<_>>();
+    assert_eq!(
+        [kinds(&first, &edited), kinds(&edited, &renamed)].concat(),
+        [ChangeKind::Changed, ChangeKind::Added, ChangeKind::Removed]
+    );
+}
+
+#[test]
+fn level_one_refuses_sinks() {
+    let errors =
+        compile_at_level(&with_sink("EVENT, TO"), "d.yaml", None, ControlIndex(0), FormatLevel::ONE).unwrap_err();
+    assert!(errors.to_string().contains("featuregrid upgrade"));
+}
+
+#[test]
+fn the_examples_of_the_page_compile() {
+    let blocks = include_str!("../../../SINKS.md").split("```").filter_map(|block| block.strip_prefix("yaml\n"));
+    let examples = blocks.filter(|block| block.starts_with("sinks:"));
+    assert!(examples.map(|block| plan(&[FRAUD, block].concat()).sinks.len()).sum::<usize>() >= 5);
+}

@@ -1,0 +1,182 @@
+//! Sinks: when a record is triggered and what it contains. `destination` has where it goes, `model` how it is scored.
+//!
+//! A record is a list of values, one per slot. The first slots are its columns; the others only serve conditions and
+//! request values.
+
+mod destination;
+mod model;
+
+pub use self::destination::{
+    EntityKeyType, HttpDestination, KafkaDestination, RedisDestination, RedisLayout, SinkDestination, SinkFormat,
+};
+pub use self::model::{ModelErrorPolicy, ModelPlan, ModelProtocol, TensorType};
+use super::{JoinKey, Plan, ResultType};
+use crate::control::ActivationPoint;
+use crate::expression::Expression;
+use crate::ids::{ControlIndex, SourceId};
+use crate::time::Span;
+
+/// Index into [`SinkPlan::slots`].
+pub type SlotIndex = usize;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SinkPlan {
+    pub name: String,
+    /// The entry that added it. A sink that is removed and added again is another sink.
+    pub since: ControlIndex,
+    /// Where that entry was activated. Earlier events trigger nothing.
+    pub start: ActivationPoint,
+    /// The source and the entity of its first view, whose events trigger it.
+    pub source: SourceId,
+    pub entity: String,
+    /// That of its source.
+    pub slack: Span,
+    pub trigger: SinkTrigger,
+    pub interval: Option<SinkInterval>,
+    pub slots: Vec<SinkSlot>,
+    /// The number of slots that are sent. The last of them is [`Self::EVENT_TIMESTAMP`].
+    pub columns: usize,
+    /// The values of the event that a trigger row carries.
+    pub inputs: Vec<(SlotIndex, EventInput)>,
+    /// Never empty.
+    pub views: Vec<SinkView>,
+    pub conditions: Vec<SinkCondition>,
+    pub model: Option<ModelPlan>,
+    pub destination: SinkDestination,
+    /// `behind: pause`
+    pub pauses_ingest: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SinkTrigger {
+    Event,
+    Change,
+    Read,
+    /// Only `every`.
+    Interval,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SinkInterval {
+    pub every: Span,
+    /// How long after its end an interval closes.
+    pub wait: Span,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SinkSlot {
+    pub name: String,
+    /// The value of a timestamp is an integer: microseconds since 1970.
+    pub of: ResultType,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum EventInput {
+    /// A join key of another entity.
+    Key(JoinKey),
+    Value(Expression),
+}
+
+/// What a sink reads from one view.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SinkView {
+    /// Index into [`Plan::views`].
+    pub view: usize,
+    pub name: String,
+    /// Whether its entity or source is not the sink's, so that another node may hold it.
+    pub is_joined: bool,
+    pub keys: Vec<SlotIndex>,
+    /// The event field for each request value of the view, if the source has one of that name.
+    pub request: Vec<Option<SlotIndex>>,
+    pub current: ResultSlots,
+    /// Read just before the event.
+    pub previous: ResultSlots,
+}
+
+/// Results of a view, and the slot of each.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ResultSlots {
+    pub results: Vec<usize>,
+    pub slots: Vec<SlotIndex>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SinkCondition {
+    /// Its inputs are slots.
+    pub expression: Expression,
+    /// False for the half of `becomes` that looks at the previous values.
+    pub must_hold: bool,
+    pub stage: ConditionStage,
+}
+
+/// The first moment at which all inputs of a condition are known.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ConditionStage {
+    Event,
+    Features,
+    Prediction,
+}
+
+impl SinkPlan {
+    pub const EVENT_TIMESTAMP: &str = "event_timestamp";
+    /// An additional column of Parquet files.
+    pub const CREATED_TIMESTAMP: &str = "created_timestamp";
+    pub const PREDICTION: &str = "prediction";
+
+    #[must_use]
+    pub fn columns(&self) -> &[SinkSlot] {
+        &self.slots[..self.columns]
+    }
+
+    /// The join keys of its entity.
+    #[must_use]
+    pub fn keys(&self) -> &[SlotIndex] {
+        &self.views[0].keys
+    }
+
+    pub fn own_views(&self) -> impl Iterator<Item = &SinkView> {
+        self.views.iter().filter(|view| !view.is_joined)
+    }
+
+    /// Whether it has a position in the log.
+    #[must_use]
+    pub fn follows_log(&self) -> bool {
+        self.trigger != SinkTrigger::Read
+    }
+
+    /// Whether a record replaces the previous one of its entity, and so must have the newest values.
+    #[must_use]
+    pub fn is_cache(&self) -> bool {
+        matches!(self.destination, SinkDestination::Redis(_))
+    }
+
+    #[must_use]
+    pub fn is_transactional(&self) -> bool {
+        matches!(self.destination, SinkDestination::Kafka(KafkaDestination { is_exactly_once: true, .. }))
+    }
+
+    /// Whether the positions of `earlier` are valid for this sink.
+    #[must_use]
+    pub fn continues(&self, earlier: &Self) -> bool {
+        (&self.name, self.source, &self.entity) == (&earlier.name, earlier.source, &earlier.entity)
+            && self.follows_log() == earlier.follows_log()
+    }
+}
+
+impl Plan {
+    #[must_use]
+    pub fn logs_reads(&self) -> bool {
+        self.sinks.iter().any(|sink| !sink.follows_log())
+    }
+
+    /// Whether the events of a source have trigger rows.
+    #[must_use]
+    pub fn triggers_sinks(&self, source: SourceId) -> bool {
+        self.sinks.iter().any(|sink| sink.source == source && sink.follows_log())
+    }
+
+    #[must_use]
+    pub fn sink(&self, name: &str) -> Option<&std::sync::Arc<SinkPlan>> {
+        self.sinks.iter().find(|sink| sink.name == name)
+    }
+}

@@ -1,0 +1,81 @@
+//! Where the records of a sink go. A connection is a name in the settings of the nodes.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use crate::time::Span;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SinkDestination {
+    Kafka(KafkaDestination),
+    Http(HttpDestination),
+    Redis(RedisDestination),
+    /// One file per node and `every` in the cluster's object store.
+    Parquet {
+        every: Span,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KafkaDestination {
+    pub topic: String,
+    /// `None` is the Kafka cluster of the sources.
+    pub connection: Option<String>,
+    pub format: SinkFormat,
+    pub is_exactly_once: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SinkFormat {
+    Json,
+    Avro,
+    Protobuf,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HttpDestination {
+    pub connection: String,
+    /// Appended to the URL of the connection.
+    pub path: String,
+    /// Records per request. Above 1, the body is always an array.
+    pub batch: usize,
+    pub in_flight: usize,
+    pub timeout: Span,
+    /// The time between two requests of the cluster, from `limit`.
+    pub spacing: Option<Span>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RedisDestination {
+    pub connection: String,
+    pub layout: RedisLayout,
+    pub ttl: Option<Span>,
+    /// By join key; the others are texts.
+    pub entity_types: BTreeMap<String, EntityKeyType>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RedisLayout {
+    Feast,
+    /// One key per entity and feature.
+    Plain,
+}
+
+/// The type of a join key in Feast.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EntityKeyType {
+    Text,
+    Int32,
+    Int64,
+}
+
+impl fmt::Display for SinkDestination {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Kafka(kafka) => write!(f, "kafka {}", kafka.topic),
+            Self::Http(http) => write!(f, "http {}", http.connection),
+            Self::Redis(redis) => write!(f, "redis {}", redis.connection),
+            Self::Parquet { .. } => f.write_str("parquet"),
+        }
+    }
+}

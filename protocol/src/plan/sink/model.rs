@@ -1,0 +1,53 @@
+//! The model that a sink asks for a prediction.
+
+use super::SlotIndex;
+use crate::time::Span;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ModelPlan {
+    /// The sink that declares it. Sinks that are derived from that one share its predictions.
+    pub sink: String,
+    pub connection: String,
+    pub protocol: ModelProtocol,
+    /// The path after the URL of the connection; with gRPC, the name of the model.
+    pub target: String,
+    /// Columns, in the model's order.
+    pub inputs: Vec<SlotIndex>,
+    /// If set, the inputs are one matrix of this name with a row per record. Otherwise each is sent under its name.
+    pub matrix: Option<String>,
+    pub datatype: TensorType,
+    /// The output, if the model has several.
+    pub output: Option<String>,
+    /// The element, if an output has several per record.
+    pub index: Option<usize>,
+    pub prediction: SlotIndex,
+    pub batch: usize,
+    pub in_flight: usize,
+    pub timeout: Span,
+    /// Counts from the evaluation of a record.
+    pub retry_for: Span,
+    pub on_error: ModelErrorPolicy,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ModelProtocol {
+    /// JSON with `instances` and `predictions`.
+    Instances,
+    /// The Open Inference Protocol.
+    InferenceHttp,
+    InferenceGrpc,
+}
+
+/// The type of numbers in the Open Inference Protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TensorType {
+    Fp32,
+    Fp64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ModelErrorPolicy {
+    DeadLetter,
+    /// The record is sent with a null prediction.
+    Emit,
+}

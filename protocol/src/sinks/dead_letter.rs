@@ -1,0 +1,77 @@
+//! The record of a sink, and what is stored if it cannot be delivered.
+
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::{ControlIndex, Epoch, Offset, PartitionId};
+use crate::position::OffsetVector;
+use crate::row::Position;
+use crate::time::Timestamp;
+use crate::value::Value;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct SinkRecord {
+    /// Without the name of the sink.
+    pub id: String,
+    /// The log record that triggered it.
+    pub event: Option<Position>,
+    /// Whether it replaces the record of an interval. Its revision is then `event`.
+    pub is_correction: bool,
+    /// Canonical key bytes.
+    pub key: Vec<u8>,
+    /// One per slot of the sink.
+    pub values: Vec<Value>,
+    /// The evaluation time. Together with offsets and index it determines the features.
+    pub at: Timestamp,
+    pub offsets: OffsetVector,
+    pub index: ControlIndex,
+    pub epoch: Epoch,
+    /// Orders the evaluations of a range within an epoch.
+    pub sequence: u64,
+    pub traceparent: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SinkFailure {
+    /// The values could no longer be computed.
+    Skipped,
+    /// The model did not return a prediction.
+    Model,
+    /// The destination or its schema does not accept the record.
+    Refused,
+    TooLarge,
+    /// The event was decoded before the sink needed one of its fields.
+    Redefined,
+}
+
+impl SinkFailure {
+    /// In the order of the variants.
+    pub const NAMES: [&str; 5] = ["skipped", "model", "refused", "too_large", "redefined"];
+
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        Self::NAMES[self as usize]
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SinkDeadLetter {
+    pub reason: SinkFailure,
+    pub explanation: String,
+    pub content: DeadLetterContent,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum DeadLetterContent {
+    /// It has the slots of the sink at its control index, and can be replayed.
+    Record(Box<SinkRecord>),
+    /// Some or all events at these offsets have no record.
+    Events(PartitionId, Range<Offset>),
+    /// Some or all entities have no record for the intervals in this time.
+    Intervals(Range<Timestamp>),
+}
+
+/// One object of dead letters.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct SinkDeadLetters(pub Vec<SinkDeadLetter>);

@@ -1,0 +1,94 @@
+//! The position of a sink in a range: everything before it was acknowledged or is a dead letter.
+//!
+//! A position stays true whoever wrote it, so tables are merged by taking the later version of each range. Parts of
+//! two positions are never mixed: an event needs a correction only if its interval was closed before it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::ids::{ControlIndex, Epoch, NodeId, Offset, PartitionId};
+use crate::key::KeyHash;
+use crate::range::RangeId;
+use crate::time::Timestamp;
+
+/// All that a decoder needs to continue in a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LogCursor {
+    pub next: Offset,
+    /// The maximum event time before `next`.
+    pub max: Timestamp,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct SinkPosition {
+    /// A missing partition is at its start.
+    pub cursors: BTreeMap<PartitionId, LogCursor>,
+    /// `None` without `every`, and before the first event.
+    pub interval: Option<IntervalProgress>,
+    /// The next entity of a `sinks resend`.
+    pub resend: Option<KeyHash>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct IntervalProgress {
+    /// The end of the last interval that was sent for all entities.
+    pub closed: Timestamp,
+    /// The end of the interval that is being sent, and the next entity.
+    pub closing: Option<(Timestamp, KeyHash)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct PositionVersion {
+    pub epoch: Epoch,
+    /// Rises within an epoch.
+    pub sequence: u64,
+    pub writer: NodeId,
+}
+
+/// The positions of one sink.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PositionTable(pub BTreeMap<RangeId, (PositionVersion, Arc<SinkPosition>)>);
+
+/// All positions that a node has written or read, by the name of the sink and the entry that added it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SinkPositions(pub BTreeMap<(String, ControlIndex), PositionTable>);
+
+impl PositionTable {
+    pub fn merge(&mut self, other: Self) {
+        for (range, theirs) in other.0 {
+            if self.0.get(&range).is_none_or(|mine| mine.0 < theirs.0) {
+                self.0.insert(range, theirs);
+            }
+        }
+    }
+}
+
+impl SinkPositions {
+    pub fn merge(&mut self, other: Self) {
+        other.0.into_iter().for_each(|(sink, table)| self.0.entry(sink).or_default().merge(table));
+    }
+}
+
+/// Most ranges of a node have the same position, so it is stored with the list of them.
+impl Serialize for PositionTable {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut groups: BTreeMap<&SinkPosition, Vec<_>> = BTreeMap::new();
+        self.0
+            .iter()
+            .for_each(|(range, (version, position))| groups.entry(position).or_default().push((range, version)));
+        serializer.collect_seq(groups)
+    }
+}
+
+impl<'de> Deserialize<'de> for PositionTable {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut table = BTreeMap::new();
+        for (position, ranges) in Vec::<(SinkPosition, Vec<(RangeId, PositionVersion)>)>::deserialize(deserializer)? {
+            let position = Arc::new(position);
+            table.extend(ranges.into_iter().map(|(range, version)| (range, (version, Arc::clone(&position)))));
+        }
+        Ok(Self(table))
+    }
+}

@@ -204,3 +204,20 @@ kafka:
   # joins the group, and the node does not read these offsets. With ACLs, the node needs READ on the group.
   # Range: auto (featuregrid-PROJECT), name of a group, or off. Default: auto. Flag: --kafka-group.
   group: auto
+
+sinks:
+  # Memory per sink for records that wait for a model or a destination. Further events wait in the log.
+  # Range: a size. Unit: bytes, KiB, MiB or GiB. Default: 64MiB.
+  buffer: 64MiB
+
+# The addresses behind the `connection` of a sink or a model. Variables: FEATUREGRID_CONNECTIONS__NAME__KEY.
+# URLs, passwords, tokens and settings are never printed.
+# connections:
+#   NAME:
+#     url: ~       # http://, https://, redis://, rediss:// or kafka://HOST:PORT,HOST:PORT.
+#     user: ~      # For HTTP basic authentication, or for Redis.
+#     password: ~  # That of the user.
+#     token: ~     # For HTTP and gRPC: a bearer token.
+#     ca: ~        # PEM file with the authorities to trust, instead of those of the system.
+#     cluster: ~   # Whether the URL is that of a Redis cluster.
+#     settings: ~  # For Kafka: settings of librdkafka as NAME=VALUE, one per line.

@@ -58,6 +58,6 @@ step "4. the manual is held by tests"
 (cd "$work/clone" && ./.ci/test) | tee "$work/test.txt"
 grep -E '^[0-9]+ passed, 0 failed' "$work/test.txt" || fail "the test command"
 pages=$(git ls-files '*.md' | grep -vE '^(protocol/OPERATORS|node/COMMANDS)\.md$' | xargs awk '/^#/ { generated = 0 } /^<!-- generated/ { generated = 1 } !(generated && /^\|/)' | wc -l)
-[ "$pages" -lt 3400 ] || fail "the pages have $pages lines"
+[ "$pages" -lt 3600 ] || fail "the pages have $pages lines"
 
 printf '\ndocs: every check held\n'

@@ -22,6 +22,8 @@ secrets:
   gossip: ""
   # Key `settings`: settings of librdkafka, one NAME=VALUE per line, such as sasl.password=...; added to config.kafka.settings.
   kafka: ""
+  # Keys NAME__KEY, such as CACHE__URL or PAGER__TOKEN: the connections of sinks; added to config.connections.
+  connections: ""
   # Keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY: credentials for the bucket. If not set, the role of the service account is used.
   store: ""
   # Keys tls.crt, tls.key and ca.crt, as cert-manager writes them. Enables mutual TLS between nodes and for gRPC clients. The nodes'

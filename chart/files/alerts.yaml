@@ -125,3 +125,23 @@ groups:
         annotations:
           summary: "Records of a topic are unaccounted for: this is a bug in featuregrid"
           runbook_url: RUNBOOK.md#featuregridaccountingbroken
+      - alert: FeaturegridSinkIsStopped
+        expr: featuregrid_sink_stopped == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Sink {{ $labels.sink }} cannot reach its destination or model"
+          runbook_url: RUNBOOK.md#featuregridsinkisstopped
+      - alert: FeaturegridSinkLags
+        expr: featuregrid_sink_lag_seconds > 150
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Sink {{ $labels.sink }} is more than 150 s behind"
+          runbook_url: RUNBOOK.md#featuregridsinklags
+      - alert: FeaturegridSinkHasDeadLetters
+        expr: sum by (sink) (increase(featuregrid_sink_records_total{outcome=~"dead|skipped"}[15m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Sink {{ $labels.sink }} has not delivered some records"
+          runbook_url: RUNBOOK.md#featuregridsinkhasdeadletters

@@ -49,6 +49,11 @@
     {{- fail (printf "config.kafka.settings.%s would be readable in a ConfigMap: put the line %s=... into a Secret under `settings`, and its name into secrets.kafka" $name $name) }}
   {{- end }}
 {{- end }}
+{{- range $name, $connection := .Values.config.connections | default dict }}
+  {{- if or $connection.password $connection.token (contains "@" ($connection.url | default "")) (regexMatch "password|secret|jaas" ($connection.settings | default "")) }}
+    {{- fail (printf "the credentials in config.connections.%s would be readable in a ConfigMap: put them into a Secret under %s__KEY, and its name into secrets.connections" $name (upper $name)) }}
+  {{- end }}
+{{- end }}
 {{- if and .Values.secrets.store (hasKey .Values.serviceAccount.annotations "eks.amazonaws.com/role-arn") }}
   {{- fail "there are two credentials for the bucket, secrets.store and the role in serviceAccount.annotations: the first would be used; remove one" }}
 {{- end }}

@@ -63,8 +63,13 @@ spec:
           {{- include "featuregrid.container" . | nindent 10 }}
           args: {{- include "featuregrid.flags" . | nindent 12 }}
           env: {{- include "featuregrid.environment" . | nindent 12 }}
-          {{- with .Values.secrets.store }}
+          {{- if or .Values.secrets.store .Values.secrets.connections }}
           envFrom:
+          {{- end }}
+          {{- with .Values.secrets.connections }}
+            - { prefix: FEATUREGRID_CONNECTIONS__, secretRef: { name: {{ . | quote }} } }
+          {{- end }}
+          {{- with .Values.secrets.store }}
             - secretRef: { name: {{ . | quote }} }
           {{- end }}
           ports:

@@ -242,3 +242,42 @@ tests:
             exp_annotations:
               summary: "Records of a topic are unaccounted for: this is a bug in featuregrid"
               runbook_url: RUNBOOK.md#featuregridaccountingbroken
+
+  - name: FeaturegridSinkIsStopped
+    interval: 1m
+    input_series:
+      - { series: 'featuregrid_sink_stopped{sink="a"}', values: '1x60' }
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: FeaturegridSinkIsStopped
+        exp_alerts:
+          - exp_labels: { severity: critical, sink: a }
+            exp_annotations:
+              summary: "Sink a cannot reach its destination or model"
+              runbook_url: RUNBOOK.md#featuregridsinkisstopped
+
+  - name: FeaturegridSinkLags
+    interval: 1m
+    input_series:
+      - { series: 'featuregrid_sink_lag_seconds{sink="a"}', values: '200x60' }
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: FeaturegridSinkLags
+        exp_alerts:
+          - exp_labels: { severity: warning, sink: a }
+            exp_annotations:
+              summary: "Sink a is more than 150 s behind"
+              runbook_url: RUNBOOK.md#featuregridsinklags
+
+  - name: FeaturegridSinkHasDeadLetters
+    interval: 1m
+    input_series:
+      - { series: 'featuregrid_sink_records_total{sink="a",outcome="dead"}', values: '0+1x60' }
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: FeaturegridSinkHasDeadLetters
+        exp_alerts:
+          - exp_labels: { severity: warning, sink: a }
+            exp_annotations:
+              summary: "Sink a has not delivered some records"
+              runbook_url: RUNBOOK.md#featuregridsinkhasdeadletters

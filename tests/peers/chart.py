@@ -47,6 +47,7 @@ REFUSED: list[tuple[dict[str, Any], str]] = [
     ({"config": {**GRID, "serve": {"listen": "0.0.0.0:1"}}}, "config.serve.listen is set by the chart"),
     ({"config": {**GRID, "tls": {"ca": "x"}}}, "config.tls.ca is set by the chart"),
     ({"config": {**GRID, "gossip": {"keys": "x"}}}, "put the keys into a Secret"),
+    ({"config": {**GRID, "connections": {"cache": {"url": "redis://:x@cache"}}}}, "its name into secrets.connections"),
     ({"config": {**GRID, "kafka": {"brokers": "k:1", "settings": {"sasl.password": "x"}}}}, "would be readable in a ConfigMap"),
     (
         {"config": GRID, "secrets": {"store": "x"}, "serviceAccount": {"annotations": {"eks.amazonaws.com/role-arn": "x"}}},

@@ -1,4 +1,4 @@
-//! Sinks: which records leave the cluster, and how far each range has sent them (PROTOCOLS.md, G).
+//! Sinks: which records leave the cluster, and how far each range has sent them (PROTOCOLS.md, S).
 //!
 //! ```text
 //! frames --> feed --> cursors --> evaluator --> predictor --> outbox --> destination
@@ -26,7 +26,9 @@ mod retry;
 mod runner;
 mod status;
 
-pub use self::command::{DeliveryOutcome, RangeGrant, SinkBatch, SinkCommand, SinkError, SinkReply, SinkTicket};
+pub use self::command::{
+    DeliveryOutcome, RangeGrant, SinkBatch, SinkCommand, SinkError, SinkReply, SinkTicket, SinkTransaction,
+};
 pub use self::engine::{SinkEngine, SinkEnvironment};
 pub use self::evaluator::{RangeEvaluation, RangeTask, SinkEvaluator, TriggerOutcome, including_time};
 pub use self::feed::{SinkFeed, SourcePartition, TriggerChunk};

@@ -3,7 +3,7 @@
 //! [`random`] draws faults from the seed. `activation`, `feed`, `ownership` and `values` are scripted with `script`:
 //! one scenario per trace of PROTOCOLS.md and per further mutation, in which the seed varies only irrelevant details.
 //! `operation` covers routine operation, `schemas` the schema registry, `replicas` the replica table, `sinks`
-//! protocol G.
+//! protocol S.
 
 mod activation;
 mod feed;

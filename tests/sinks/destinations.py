@@ -5,6 +5,7 @@ With the argument `mock`, no real schema registry is started.
 
 import io
 import json
+import re
 import time
 from decimal import Decimal
 
@@ -14,7 +15,7 @@ import requests
 
 from endpoints import Endpoints, messages
 from grid import FRAUD, Grid, seconds
-from servers import free_address, until
+from servers import ROOT, featuregrid, free_address, until
 
 TRACE = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 AMOUNTS = [-1.25, 0.5, 300, 1280]
@@ -147,9 +148,13 @@ def main(registry="real"):
                 node.kill()
         node.start().ready()
         grid.delivered(*WORKING)
+        # This rebuilds the state in a node of its own, which must send nothing.
+        featuregrid("state", "digest", *node.flags[:4])
         check_kafka(grid, registry)
         check_http(grid, node, endpoints)
         check_redis(node, redis, shards)
         check_parquet(node, store)
+        documented = re.findall(r"featuregrid_(?:sink|model)\w+", (ROOT / "node/METRICS.md").read_text())
+        assert documented and all(f"\n{name}" in node.http("/metrics")[1] for name in documented)
         print(node.command("sinks", check=False).stdout)
         return {"sinks": len(sinks)}

@@ -88,8 +88,15 @@ pub struct SinkBatch {
     pub sink: Arc<SinkPlan>,
     pub records: Vec<Arc<SinkRecord>>,
     pub grants: BTreeSet<RangeGrant>,
-    /// For a transaction: the positions to commit together with the records.
-    pub positions: Option<SinkPositions>,
+    pub transaction: Option<SinkTransaction>,
+}
+
+#[derive(Clone, Debug)]
+pub struct SinkTransaction {
+    /// Only the producer of this [`SinkCommand::Open`] may commit it. A later one has read positions that lack it.
+    pub session: SinkTicket,
+    /// Committed together with the records.
+    pub positions: SinkPositions,
 }
 
 impl SinkBatch {

@@ -35,6 +35,8 @@ pub(super) struct TickContext<'a> {
     pub(super) elapsed: Span,
     /// Whether ranges may still be taken over from the processes that ran before a start.
     pub(super) is_starting: bool,
+    /// Whether replicas have yet to apply the backlog of that start.
+    pub(super) is_recovering: bool,
     pub(super) is_stopping: bool,
     pub(super) buffer_bytes: usize,
     pub(super) view: &'a ReplicaView,
@@ -88,12 +90,15 @@ impl SinkEngine {
             self.redefine(plan);
         }
         self.started = self.started.or(view.has_started.then_some(now));
+        let sources = (0..plan.sources.len() as u16).map(SourceId);
+        sources.for_each(|source| _ = feed.sources.entry(source).or_default());
         let mut context = TickContext {
             me: self.me,
             now,
             wall,
             elapsed: now - self.ticked.replace(now).unwrap_or(now),
             is_starting: self.started.is_none_or(|started| now - started < PATIENCE),
+            is_recovering: !view.has_started || !view.recovering.is_empty(),
             is_stopping: self.is_stopping,
             buffer_bytes: self.buffer_bytes,
             view,
@@ -105,12 +110,11 @@ impl SinkEngine {
         };
         self.predictors.values_mut().for_each(|predictor| predictor.tick(&mut context));
         let pacing: Vec<_> = self.runners.values_mut().filter_map(|runner| runner.tick(&mut context)).collect();
-        let mut commands = context.commands;
-        for source in (0..plan.sources.len() as u16).map(SourceId) {
-            feed.sources.entry(source).or_default().sinks =
-                Some(pacing.iter().filter(|sink| sink.source == source).cloned().collect());
+        let TickContext { mut commands, is_recovering, .. } = context;
+        for (source, pace) in &mut feed.sources {
+            pace.sinks = Some(pacing.iter().filter(|sink| sink.source == *source).cloned().collect());
         }
-        if self.is_stopping {
+        if self.is_stopping || is_recovering {
             self.positions.hurry();
         }
         commands.extend(self.positions.poll(now, plan, &mut self.tickets).into_iter().map(SinkCommand::Store));

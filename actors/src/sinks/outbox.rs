@@ -63,6 +63,8 @@ pub(super) struct SinkOutbox {
     counts: SinkCounts,
     pub(super) dead_letters: DeadLetterQueue,
     pub(super) retry: RetryState,
+    /// That of the transactional producer.
+    pub(super) session: Option<SinkTicket>,
 }
 
 impl SinkOutbox {
@@ -138,6 +140,7 @@ impl SinkOutbox {
         self.scoring.clear();
         self.ready.clear();
         self.batch = None;
+        self.session = None;
         self.delivered.clear();
         self.bytes = 0;
     }

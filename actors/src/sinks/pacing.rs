@@ -51,9 +51,14 @@ impl SourcePace {
         time <= self.admitted.map_or(Timestamp::MIN, |(_, newest)| newest)
     }
 
-    pub(super) fn newest(&self) -> Timestamp {
-        let held = self.held.values().map(|(_, time)| *time);
-        held.chain(self.admitted.map(|(_, newest)| newest)).max().unwrap_or(Timestamp::MIN)
+    /// Whether this limit admits none of the waiting frames.
+    pub(super) fn waits_for(&self, limit: Timestamp) -> bool {
+        self.held.values().map(|(_, time)| *time).min().is_some_and(|earliest| limit < earliest)
+    }
+
+    /// Whether frames will soon wait for this limit, if they do not already.
+    pub(super) fn is_near(&self, limit: Timestamp, slack: Span) -> bool {
+        self.waits_for(limit) || self.admitted.is_some_and(|(_, newest)| limit < newest + Span(slack.0 / 8))
     }
 }
 
@@ -122,20 +127,23 @@ impl PacingCredit {
     pub(super) const NONE: Self = Self { left: Span(0), limit: Timestamp::MAX, near_limit: Span(0) };
 
     /// Returns whether any is left. When it is used up, it returns only after the sink has caught up.
-    pub(super) fn update(&mut self, elapsed: Span, limit: Timestamp, newest: Timestamp, slack: Span) -> bool {
-        // A backlog arrives in jumps. A sink that falls behind gradually is slower than the stream.
-        let is_live = limit >= newest && self.near_limit >= Span(slack.0 / 16);
-        self.near_limit =
-            if (newest..newest + Span(slack.0 / 8)).contains(&limit) { self.near_limit + elapsed } else { Span(0) };
-        if limit >= newest + Span(slack.0 / 8) {
+    pub(super) fn update(&mut self, elapsed: Span, limit: Timestamp, pace: &SourcePace, slack: Span) -> bool {
+        let earned = (limit - std::mem::replace(&mut self.limit, limit)).0.max(0) / SPEED_MIN;
+        let is_approaching = pace.held.is_empty() && pace.is_near(limit, slack);
+        self.near_limit = if is_approaching { self.near_limit + elapsed } else { Span(0) };
+        if pace.held.is_empty() && !is_approaching {
             self.left = PATIENCE;
-        } else if is_live {
+        } else if self.near_limit >= Span(slack.0 / 16) {
+            // A backlog arrives in jumps. A sink that falls behind gradually is slower than the stream.
             self.left = Span(0);
-        } else if self.left > Span(0) {
-            let earned = (limit - self.limit).0.max(0) / SPEED_MIN;
-            self.left = Span(self.left.0 + earned - elapsed.0).min(PATIENCE);
+        } else if self.is_left() {
+            let spent = if pace.waits_for(limit) { elapsed.0 } else { 0 };
+            self.left = Span(self.left.0 + earned - spent).min(PATIENCE);
         }
-        self.limit = limit;
+        self.is_left()
+    }
+
+    pub(super) fn is_left(&self) -> bool {
         self.left > Span(0)
     }
 }

@@ -19,6 +19,8 @@ use crate::ports::{
 
 /// About this much is sent again after a crash.
 const WRITE_EVERY: Span = Span::seconds(1);
+/// The least time between two reads, or two writes.
+const REQUEST_SPACING: Span = Span::millis(100);
 
 /// The positions that ranges have reached when all before it is delivered.
 pub(super) type SinkCheckpoint = Vec<(RangeGrant, Arc<SinkPosition>)>;
@@ -36,7 +38,8 @@ pub(super) struct PositionStore {
     pub(super) stored: u64,
     writing: Option<(ConditionalWrite, u64)>,
     condition: PutCondition,
-    next_write: MonotonicTime,
+    last_write: MonotonicTime,
+    is_urgent: bool,
     pub(super) retry: RetryState,
 }
 
@@ -52,7 +55,8 @@ impl PositionStore {
             stored: 0,
             writing: None,
             condition: PutCondition::Absent,
-            next_write: MonotonicTime::MIN,
+            last_write: MonotonicTime::MIN,
+            is_urgent: false,
             retry: RetryState::default(),
         }
     }
@@ -77,17 +81,24 @@ impl PositionStore {
         SinkPositions([((sink.name.clone(), sink.since), table)].into())
     }
 
-    /// Lets the next write begin without delay.
+    /// Lets the next write begin early.
     pub(super) fn hurry(&mut self) {
-        self.next_write = MonotonicTime::MIN;
+        self.is_urgent = true;
     }
 
     pub(super) fn poll(&mut self, now: MonotonicTime, plan: &Plan, ids: &mut RequestIdAllocator) -> Vec<StoreRequest> {
-        if std::mem::take(&mut self.needs_load) && self.retry.is_due(now) {
+        if std::mem::take(&mut self.needs_load)
+            && self.retry.is_due(now)
+            && self.loaded_from.is_none_or(|last| now - last >= REQUEST_SPACING)
+        {
             self.loading.get_or_insert_with(|| (BatchGet::prefix(ObjectPrefix::SinkPositions), now));
         }
-        if self.writing.is_none() && self.stored < self.changes && self.next_write <= now {
-            self.next_write = now + WRITE_EVERY;
+        if self.writing.is_none()
+            && self.stored < self.changes
+            && now - self.last_write >= if self.is_urgent { REQUEST_SPACING } else { WRITE_EVERY }
+        {
+            self.last_write = now;
+            self.is_urgent = false;
             self.known
                 .0
                 .retain(|(name, since), _| *since > plan.index || plan.sink(name).is_some_and(|it| it.since == *since));

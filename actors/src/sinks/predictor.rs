@@ -103,7 +103,7 @@ impl ModelPredictor {
                 sink: Arc::clone(&self.sink),
                 records: questions.iter().map(|question| Arc::clone(&question.record)).collect(),
                 grants: questions.iter().filter_map(|question| question.grant).collect(),
-                positions: None,
+                transaction: None,
             };
             let ticket = context.tickets.next_id();
             context.commands.push(SinkCommand::Predict(ticket, batch));

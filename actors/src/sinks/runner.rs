@@ -69,7 +69,9 @@ pub(super) struct SinkRunner {
     /// Events and scans take turns.
     scans_next: bool,
     pub(super) outbox: SinkOutbox,
-    credit: PacingCredit,
+    /// For the granted ranges, and for all replicas while the node recovers.
+    own_credit: PacingCredit,
+    replica_credit: PacingCredit,
     holds_ingest: bool,
 }
 
@@ -88,7 +90,8 @@ impl SinkRunner {
             next_evaluation: MonotonicTime::MIN,
             scans_next: false,
             outbox: SinkOutbox::default(),
-            credit: PacingCredit::FULL,
+            own_credit: PacingCredit::FULL,
+            replica_credit: PacingCredit::FULL,
             holds_ingest: false,
         }
     }

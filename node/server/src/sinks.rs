@@ -32,6 +32,8 @@ use crate::{clock, entropy};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SinkSettings {
+    /// False for a command that only rebuilds state, and must not send the whole topic.
+    pub is_enabled: bool,
     /// `sinks.buffer`
     pub buffer_bytes: usize,
     pub connections: BTreeMap<String, ConnectionSettings>,
@@ -39,7 +41,7 @@ pub struct SinkSettings {
 
 impl Default for SinkSettings {
     fn default() -> Self {
-        Self { buffer_bytes: 64 << 20, connections: BTreeMap::new() }
+        Self { is_enabled: true, buffer_bytes: 64 << 20, connections: BTreeMap::new() }
     }
 }
 

@@ -96,7 +96,8 @@ async fn digest_from_log(arguments: &StateDigestArguments) -> anyhow::Result<Dig
         flag: "--data",
         value: data.display().to_string(),
     });
-    let config = arguments.node.resolve(data.as_slice())?;
+    let mut config = arguments.node.resolve(data.as_slice())?;
+    config.sinks.is_enabled = false;
     if config.definitions.is_none() {
         bail!("set --address to ask a running node, or --definitions to read the log");
     }

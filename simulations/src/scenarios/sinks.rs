@@ -1,4 +1,4 @@
-//! Scenarios for the traces of protocol G (sinks).
+//! Scenarios for the traces of protocol S (sinks).
 
 use featuregrid_protocol::mutations::Mutation;
 
@@ -64,7 +64,7 @@ fn mixed(seed: u64) -> RunPlan {
         &mut plan,
         SinkWorkload { failures: (seed % 5 * 10) as u32, delays: 5, buffer_bytes, may_skip: true, ..HEALTHY },
     );
-    plan
+    RunPlan { scenario: "sinks".to_owned(), ..plan }
 }
 
 fn add_sinks(plan: &mut RunPlan, sinks: SinkWorkload) {
@@ -79,6 +79,7 @@ fn add_sinks(plan: &mut RunPlan, sinks: SinkWorkload) {
         sinks: Some(sinks),
         ..plan.workload
     };
+    plan.cluster.turn_ms = plan.cluster.turn_ms.max(30);
     // A write of dead letters may hang for a minute.
     plan.liveness_ms = 120_000;
 }
@@ -99,12 +100,14 @@ fn steady(seed: u64) -> RunPlan {
 }
 
 fn change_owners(seed: u64) -> RunPlan {
-    let mut draft = script("sinks_change_owners", seed, 45_000, SinkWorkload { delays: 20, may_skip: true, ..HEALTHY });
+    let mut draft = script("sinks_change_owners", seed, 49_000, SinkWorkload { delays: 20, may_skip: true, ..HEALTHY });
     draft.at(draft.jittered(7_000, "move"), SimFaultKind::Move { range: 1, to: 2 });
     draft.at(draft.jittered(12_000, "crash"), SimFaultKind::Crash { node: 0, for_ms: 7_000 });
     draft.at(draft.jittered(26_000, "freeze"), SimFaultKind::Freeze { node: 2, for_ms: 8_000 });
-    draft.at(40_000, SimFaultKind::ShardCrash { node: 1 });
-    (0..6).for_each(|at| draft.at(40_000, SimFaultKind::FetchStall { node: at % 3, partition: at / 3, for_ms: 3_000 }));
+    draft.at(36_000, SimFaultKind::ShardCrash { node: 1 });
+    // Replicas stay at their snapshots, which are behind the positions.
+    (0..3).for_each(|node| draft.at(41_000, SimFaultKind::Crash { node, for_ms: 200 }));
+    (0..6).for_each(|at| draft.at(40_000, SimFaultKind::FetchStall { node: at % 3, partition: at / 3, for_ms: 8_000 }));
     draft.finish()
 }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use featuregrid_actors::sinks::{DeliveryOutcome, SinkBatch};
+use featuregrid_actors::sinks::{SinkTicket, SinkTransaction};
 use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::sinks::{SinkPositions, SinkRecord};
 
@@ -11,21 +12,22 @@ use featuregrid_protocol::sinks::{SinkPositions, SinkRecord};
 pub struct SimDestination {
     /// By sink, in order of arrival.
     pub records: BTreeMap<String, Vec<Arc<SinkRecord>>>,
-    /// How often each transactional id was initialized.
-    producers: BTreeMap<(String, NodeId), u64>,
+    /// The session of each transactional id that is not fenced.
+    producers: BTreeMap<(String, NodeId), SinkTicket>,
     committed: SinkPositions,
 }
 
 impl SimDestination {
-    /// Returns the number of the new producer, and the committed positions.
-    pub fn open(&mut self, sink: &str, node: NodeId, fence: &BTreeSet<NodeId>) -> (u64, SinkPositions) {
-        fence.iter().chain([&node]).for_each(|node| *self.producers.entry((sink.to_owned(), *node)).or_default() += 1);
-        (self.producers[&(sink.to_owned(), node)], self.committed.clone())
+    /// Returns the committed positions.
+    pub fn open(&mut self, sink: &str, node: NodeId, session: SinkTicket, fence: &BTreeSet<NodeId>) -> SinkPositions {
+        self.producers.retain(|(name, node), _| name != sink || !fence.contains(node));
+        self.producers.insert((sink.to_owned(), node), session);
+        self.committed.clone()
     }
 
-    pub fn receive(&mut self, node: NodeId, producer: u64, batch: &SinkBatch) -> Result<Vec<DeliveryOutcome>, String> {
-        if let Some(positions) = &batch.positions {
-            if self.producers.get(&(batch.sink.name.clone(), node)) != Some(&producer) {
+    pub fn receive(&mut self, node: NodeId, batch: &SinkBatch) -> Result<Vec<DeliveryOutcome>, String> {
+        if let Some(SinkTransaction { session, positions }) = &batch.transaction {
+            if self.producers.get(&(batch.sink.name.clone(), node)) != Some(session) {
                 return Err("the producer is fenced".to_owned());
             }
             self.committed.merge(positions.clone());

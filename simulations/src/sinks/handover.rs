@@ -45,12 +45,12 @@ pub fn explore() -> Result<u64, String> {
 fn run(plan: &Arc<Plan>, freezes: i64, wakes: i64) -> Result<(), String> {
     let mut store = SimStore::new(RandomStream::new(0));
     let mut destination = SimDestination::default();
-    let mut nodes = [0, 1].map(|id| (NodeId(id), SinkRig::new(plan, NodeId(id), 1, 1 << 20), Vec::new(), 0));
+    let mut nodes = [0, 1].map(|id| (NodeId(id), SinkRig::new(plan, NodeId(id), 1, 1 << 20), Vec::new()));
     nodes[0].1.set_rights(Some(Epoch(1)), MonotonicTime(freezes * STEP_MICROS));
     for step in 0..wakes + STEPS {
         let now = MonotonicTime(step * STEP_MICROS);
         nodes[1].1.set_rights((step >= freezes).then_some(Epoch(2)), MonotonicTime(i64::MAX));
-        for (id, rig, in_flight, producer) in &mut nodes {
+        for (id, rig, in_flight) in &mut nodes {
             if step % 2 == 0 && step / 2 < EVENTS {
                 rig.append(format!(r#"{{"ts":"{}","user":{{"id":"u1"}}}}"#, Timestamp(now.0)).as_bytes());
             }
@@ -60,13 +60,9 @@ fn run(plan: &Arc<Plan>, freezes: i64, wakes: i64) -> Result<(), String> {
             for command in std::mem::take(in_flight) {
                 let reply = match command {
                     SinkCommand::Store(request) => SinkReply::Store(store.perform(now.0, &request)),
-                    SinkCommand::Send(ticket, batch) => {
-                        SinkReply::Sent(ticket, destination.receive(*id, *producer, &batch))
-                    }
+                    SinkCommand::Send(ticket, batch) => SinkReply::Sent(ticket, destination.receive(*id, &batch)),
                     SinkCommand::Open { ticket, sink, fence } => {
-                        let (number, committed) = destination.open(&sink.name, *id, &fence);
-                        *producer = number;
-                        SinkReply::Opened(ticket, Ok(committed))
+                        SinkReply::Opened(ticket, Ok(destination.open(&sink.name, *id, ticket, &fence)))
                     }
                     other => return Err(format!("unexpected {other:?}")),
                 };

@@ -2,8 +2,6 @@
 
 mod checks;
 
-use std::collections::BTreeMap;
-
 use featuregrid_actors::feed::PartitionDecoder;
 use featuregrid_actors::sinks::{SinkBatch, SinkCommand, SinkEngine, SinkError, SinkFeed, SinkReply, SinkTicket};
 use featuregrid_protocol::ids::NodeId;
@@ -17,8 +15,8 @@ use crate::sinks::rig::evaluate;
 #[derive(Debug)]
 pub(super) enum SinkStep {
     Begin(SinkCommand),
-    /// A batch of this producer reaches its destination, whatever has become of the node.
-    Arrive(SinkTicket, SinkBatch, u64),
+    /// A batch reaches its destination, whatever has become of the node.
+    Arrive(SinkTicket, SinkBatch),
     Reply(SinkReply),
 }
 
@@ -26,12 +24,12 @@ impl SimWorld<'_, '_> {
     pub(super) fn start_sinks(&mut self, id: NodeId) {
         if let (Some(workload), Some(node)) = (self.plan.workload.sinks, &mut self.machines[id.0 as usize].node) {
             let engine = SinkEngine::new(id, self.random.next(), workload.buffer_bytes);
-            node.sinks = Some(SimSinks { engine, feed: SinkFeed::default(), producers: BTreeMap::new() });
+            node.sinks = Some(SimSinks { engine, feed: SinkFeed::default() });
         }
     }
 
     pub(super) fn schedule_sink(&mut self, node: NodeId, process: u64, step: SinkStep) {
-        let may_hang = matches!(&step, SinkStep::Arrive(_, batch, _) if batch.sink.is_transactional());
+        let may_hang = matches!(&step, SinkStep::Arrive(_, batch) if batch.sink.is_transactional());
         let hangs = may_hang && self.random.chance(self.plan.workload.sinks.unwrap_or_default().delays);
         let delay = self.random.between(100, if hangs { 8_000_000 } else { 30_000 });
         self.heap.push(self.heap.now() + delay, SimEvent::Sink { node, process, step: Box::new(step) });
@@ -40,9 +38,7 @@ impl SimWorld<'_, '_> {
     pub(super) fn step_sink(&mut self, node: NodeId, process: u64, step: Box<SinkStep>) {
         let machine = &mut self.machines[node.0 as usize];
         let next = match *step {
-            SinkStep::Arrive(ticket, batch, producer) => {
-                Some(SinkStep::Reply(self.arrive(node, ticket, &batch, producer)))
-            }
+            SinkStep::Arrive(ticket, batch) => Some(SinkStep::Reply(self.arrive(node, ticket, &batch))),
             _ if machine.process != process || machine.state == MachineState::Off => None,
             _ if machine.state != MachineState::On => {
                 return machine.deferred.push(SimEvent::Sink { node, process, step });
@@ -66,7 +62,6 @@ impl SimWorld<'_, '_> {
         let fails = self.fails();
         let machine = &mut self.machines[id.0 as usize];
         let node = machine.node.as_mut()?;
-        let producers = &mut node.sinks.as_mut()?.producers;
         let unavailable = || SinkError::Unavailable("simulated".to_owned());
         Some(SinkStep::Reply(match command {
             SinkCommand::Store(_) => return None,
@@ -89,24 +84,22 @@ impl SimWorld<'_, '_> {
                 SinkReply::Predicted(ticket, Ok(batch.records.iter().map(|it| checks::prediction(it)).collect()))
             }
             SinkCommand::Open { ticket, sink, fence } => {
-                let (producer, committed) = self.destination.open(&sink.name, id, &fence);
-                producers.insert(sink.name.clone(), producer);
+                let committed = self.destination.open(&sink.name, id, ticket, &fence);
                 SinkReply::Opened(ticket, if fails { Err("simulated".to_owned()) } else { Ok(committed) })
             }
             SinkCommand::Send(ticket, batch) => {
                 if !fails && batch.is_allowed(&node.controller.view().rights, machine.clock.monotonic(self.heap.now()))
                 {
-                    let producer = producers.get(&batch.sink.name).copied().unwrap_or(0);
                     self.check_batch(&batch);
-                    return Some(SinkStep::Arrive(ticket, batch, producer));
+                    return Some(SinkStep::Arrive(ticket, batch));
                 }
                 SinkReply::Sent(ticket, Ok(vec![Err(unavailable()); batch.records.len()]))
             }
         }))
     }
 
-    fn arrive(&mut self, node: NodeId, ticket: SinkTicket, batch: &SinkBatch, producer: u64) -> SinkReply {
-        let outcomes = self.destination.receive(node, producer, batch);
+    fn arrive(&mut self, node: NodeId, ticket: SinkTicket, batch: &SinkBatch) -> SinkReply {
+        let outcomes = self.destination.receive(node, batch);
         let count = batch.records.len() as u64;
         self.observer.mark_many(if outcomes.is_ok() { "sink_records" } else { "sink_records_fenced" }, count);
         self.observer.note(self.heap.now(), node.0, "sink", count, || {

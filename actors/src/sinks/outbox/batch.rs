@@ -8,6 +8,7 @@ use featuregrid_protocol::time::Span;
 
 use super::{Entry, SinkOutbox};
 use crate::ports::MonotonicTime;
+use crate::sinks::SinkTransaction;
 use crate::sinks::dead_letters::of_record;
 use crate::sinks::engine::TickContext;
 use crate::sinks::{DeliveryOutcome, SinkBatch, SinkCommand, SinkError, SinkTicket};
@@ -58,9 +59,10 @@ impl SinkOutbox {
                 Entry::Checkpoint(..) => {}
             }
         }
-        let positions = sink
-            .is_transactional()
-            .then(|| context.positions.preview(sink, open.entries.iter().filter_map(Entry::checkpoint)));
+        let transaction = self.session.map(|session| SinkTransaction {
+            session,
+            positions: context.positions.preview(sink, open.entries.iter().filter_map(Entry::checkpoint)),
+        });
         self.paced_until = Some(match &sink.destination {
             SinkDestination::Http(http) if let Some(spacing) = spacing(http, context) => {
                 let unused = self.paced_until.map_or(Span(0), |until| (context.now - until).min(BURST));
@@ -71,13 +73,13 @@ impl SinkOutbox {
         let ticket = *open.ticket.insert(context.tickets.next_id());
         context
             .commands
-            .push(SinkCommand::Send(ticket, SinkBatch { sink: Arc::clone(sink), records, grants, positions }));
+            .push(SinkCommand::Send(ticket, SinkBatch { sink: Arc::clone(sink), records, grants, transaction }));
     }
 
     /// How many of the ready entries form the next batch.
     fn batch_length(&self, sink: &SinkPlan, context: &TickContext<'_>) -> usize {
         let idle = self.paced_until.map_or(Span(i64::MAX), |until| context.now - until);
-        let is_urgent = context.is_stopping || self.bytes >= context.buffer_bytes / 2;
+        let is_urgent = context.is_stopping || context.is_recovering || self.bytes >= context.buffer_bytes / 2;
         let most = match &sink.destination {
             _ if idle < Span(0) => 0,
             SinkDestination::Parquet { every } if idle >= *every || is_urgent => usize::MAX,

@@ -18,49 +18,61 @@ use crate::sinks::position_store::PositionStore;
 use crate::sinks::predictor::ModelPredictor;
 use crate::sinks::{SinkFeed, SinkStatus};
 
+const RELOAD_EVERY: Span = Span::seconds(2);
+
 impl SinkRunner {
+    /// A node that recovers may come to own any of its replicas, so it keeps all of them within reach of their stored
+    /// positions. The nodes of a cluster thus pass through a backlog together. With `behind: pause` that always holds.
     pub(super) fn pace(&mut self, context: &mut TickContext<'_>) -> Option<EvaluatedUpTo> {
-        let sink = Arc::clone(self.sink());
         self.holds_ingest = false;
         // A cache has the newest values, which are always within reach.
-        if sink.is_cache() {
-            return None;
-        }
-        let mut positions: Vec<_> = self.cursors.values().map(|cursor| Arc::clone(&cursor.position)).collect();
+        let pace = context.feed.sources.get(&self.sink().source).filter(|_| !self.sink().is_cache())?;
+        let elapsed = if context.is_starting { Span(0) } else { context.elapsed };
         let loaded_from = context.positions.loaded_from;
-        let table = context.positions.table(&sink);
-        for (range, state) in context.view.states() {
-            // After a start, any replica may be about to be claimed. Later, the positions of others are outdated here.
-            let is_restarting = self.grants.get(&range).is_some_and(|grant| loaded_from > Some(grant.since));
-            if (is_restarting || context.is_starting && state > ReplicaState::Absent)
-                && !self.cursors.contains_key(&range)
+        if context.is_recovering || self.sink().pauses_ingest {
+            let replicas = context.view.ranges_where(|state| state > ReplicaState::Absent);
+            let positions = self.positions(replicas.iter(), context.positions);
+            if loaded_from.is_some()
+                && replicas.iter().zip(&positions).any(|(range, it)| self.is_overtaken(range, it, context.feed))
             {
-                let position = position_of(&sink, table, range);
-                if loaded_from.is_some() {
-                    self.stop_pacing_if_overtaken(range, &position, context.feed);
-                }
-                positions.push(position);
+                self.replica_credit = PacingCredit::NONE;
+            }
+            let evaluated = self.evaluated(positions, context.feed);
+            let limit = context.feed.time_limit(&evaluated, context.wall);
+            if self.replica_credit.update(elapsed, limit, pace, evaluated.slack) || self.sink().pauses_ingest {
+                self.holds_ingest = pace.waits_for(limit);
+                // Early enough that no frame waits for the store, and rarely while nothing moves.
+                let is_stale = loaded_from.is_none_or(|last| context.now - last >= RELOAD_EVERY);
+                context.positions.needs_load |= self.holds_ingest && self.replica_credit.is_left()
+                    || is_stale && pace.is_near(limit, evaluated.slack);
+                return Some(evaluated);
             }
         }
-        positions.dedup_by(|one, other| Arc::ptr_eq(one, other));
-        let ends = positions.iter().filter_map(|position| Some(position.interval?.closed + sink.interval?.every));
-        let interval = ends.min().unwrap_or(Timestamp::MAX);
-        let evaluated = EvaluatedUpTo {
-            source: sink.source,
-            slack: sink.slack,
-            cursors: self.lowest(&positions, context.feed),
-            interval,
-        };
+        // Until the store is read again, the known position of a new range is outdated.
+        let known = self.grants.values().filter(|grant| loaded_from > Some(grant.since)).map(|grant| grant.range);
+        let evaluated = self.evaluated(self.positions(known, context.positions), context.feed);
         let limit = context.feed.time_limit(&evaluated, context.wall);
-        let newest = context.feed.sources.get(&sink.source).map_or(Timestamp::MIN, |pace| pace.newest());
-        let elapsed = if context.is_starting { Span(0) } else { context.elapsed };
-        let paces = self.credit.update(elapsed, limit, newest, sink.slack) || sink.pauses_ingest;
-        self.holds_ingest = paces && limit < newest;
+        let paces = self.own_credit.update(elapsed, limit, pace, evaluated.slack);
+        self.holds_ingest = paces && pace.waits_for(limit);
         paces.then_some(evaluated)
     }
 
+    fn positions(&self, ranges: impl Iterator<Item = RangeId>, store: &mut PositionStore) -> Vec<Arc<SinkPosition>> {
+        let table = store.table(self.sink());
+        let evaluated = |range| Some(Arc::clone(&self.cursors.get(&range)?.position));
+        ranges.map(|range| evaluated(range).unwrap_or_else(|| position_of(self.sink(), table, range))).collect()
+    }
+
+    fn evaluated(&self, mut positions: Vec<Arc<SinkPosition>>, feed: &SinkFeed) -> EvaluatedUpTo {
+        let sink = self.sink();
+        positions.dedup_by(|one, other| Arc::ptr_eq(one, other));
+        let ends = positions.iter().filter_map(|position| Some(position.interval?.closed + sink.interval?.every));
+        let interval = ends.min().unwrap_or(Timestamp::MAX);
+        EvaluatedUpTo { source: sink.source, slack: sink.slack, cursors: self.lowest(&positions, feed), interval }
+    }
+
     /// If the state has left a position behind already, its destination is too slow to wait for.
-    pub(super) fn stop_pacing_if_overtaken(&mut self, range: RangeId, position: &SinkPosition, feed: &SinkFeed) {
+    pub(super) fn is_overtaken(&self, range: RangeId, position: &SinkPosition, feed: &SinkFeed) -> bool {
         let sink = self.sink();
         let oldest = feed.sources.get(&sink.source).and_then(|pace| pace.admitted).map(|(oldest, _)| oldest);
         let reached = position.cursors.values().map(|at| at.max).max().filter(|max| *max > Timestamp::MIN).or(oldest);
@@ -70,9 +82,7 @@ impl SinkRunner {
             .iter()
             .filter_map(|(id, at)| feed.chunks_after(*id, at.next).next().filter(|it| it.from <= at.next));
         let reached = reached.max(pending.map(|chunk| chunk.end.max).min());
-        if reached.is_some_and(|reached| feed.applied_time(range, sink.source) - reached > sink.slack) {
-            self.credit = PacingCredit::NONE;
-        }
+        reached.is_some_and(|reached| feed.applied_time(range, sink.source) - reached > sink.slack)
     }
 
     fn lowest(&self, positions: &[Arc<SinkPosition>], feed: &SinkFeed) -> BTreeMap<PartitionId, LogCursor> {

@@ -1,6 +1,6 @@
 //! Starts ranges at their positions: after a claim, a transfer, a restart of the shard or an undecided transaction.
 //!
-//! With transactions, the previous writer of a range is fenced first (PROTOCOLS G5). A node records itself as the
+//! With transactions, the previous writer of a range is fenced first (PROTOCOLS S5). A node records itself as the
 //! writer before it sends, so its successor finds it.
 
 use std::collections::BTreeSet;
@@ -15,6 +15,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use super::{RangeCursor, SinkRunner};
 use crate::ports::MonotonicTime;
 use crate::sinks::engine::TickContext;
+use crate::sinks::pacing::PacingCredit;
 use crate::sinks::position_store::PositionStore;
 use crate::sinks::{RangeGrant, SinkCommand, SinkTicket};
 
@@ -112,6 +113,7 @@ impl SinkRunner {
                 positions.record(self.sink(), &unchanged);
                 positions.hurry();
                 self.outbox.retry.error = None;
+                self.outbox.session = Some(ticket);
                 ProducerSession::Registering(positions.changes, grants)
             }
             Err(why) => {
@@ -124,7 +126,9 @@ impl SinkRunner {
     fn begin(&mut self, grants: &[RangeGrant], context: &mut TickContext<'_>) {
         for &grant in grants {
             let position = self.start_position(grant, context);
-            self.stop_pacing_if_overtaken(grant.range, &position, context.feed);
+            if self.is_overtaken(grant.range, &position, context.feed) {
+                self.own_credit = PacingCredit::NONE;
+            }
             let inherited = position.interval.map_or(Timestamp::MIN, |interval| interval.closed);
             let cursor = RangeCursor {
                 grant,

@@ -8,6 +8,7 @@ use crate::sinks::connection::{ConnectionSettings, SCHEMES};
 pub(super) fn sink_settings(effective: &EffectiveSettings) -> Result<SinkSettings, ConfigError> {
     let connections = effective.connections().map(|name| Ok((name.to_owned(), connection(effective, name)?)));
     Ok(SinkSettings {
+        is_enabled: true,
         buffer_bytes: size(effective.get("sinks.buffer").unwrap_or_default()).map_err(|why| ConfigError(vec![why]))?,
         connections: connections.collect::<Result<_, _>>()?,
     })

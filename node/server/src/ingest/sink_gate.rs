@@ -20,7 +20,7 @@ pub struct SinkGate {
 }
 
 impl SinkGate {
-    /// For the thread that brings a new replica up to the node's readers.
+    /// For readers whose rows no sink takes, such as the one that brings a new replica up to the node's others.
     #[must_use]
     pub fn for_replay(&self) -> Self {
         Self { is_replay: true, ..self.clone() }

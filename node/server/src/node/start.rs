@@ -270,7 +270,7 @@ fn ingest_context(
         peers: settings.cluster_members.clone().map(|cluster_members| cluster_members as Arc<dyn FeedPeers>),
         barrier,
         dead_letters: Some(Arc::new(writer)),
-        sinks: SinkGate::default(),
+        sinks: if settings.sinks.is_enabled { SinkGate::default() } else { SinkGate::default().for_replay() },
         progress: Arc::clone(&opened.progress),
         freshness: Arc::new(FreshnessTracker::new(metrics.event_to_feature.clone())),
         metrics,

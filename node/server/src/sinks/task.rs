@@ -21,7 +21,7 @@ use crate::ingest::reread::LogRereader;
 use crate::telemetry::obstacles::{ObstacleCause, ObstacleReporter};
 
 const TICK: Duration = Duration::from_millis(10);
-const REPORT_EVERY: Duration = Duration::from_millis(500);
+const REPORT_EVERY: Duration = Duration::from_secs(2);
 /// What is not delivered by then is sent again from the position, except logged reads.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -36,6 +36,7 @@ impl SinkTask {
         let driver = Driver {
             sinks: Arc::clone(&sinks),
             clients: BTreeMap::new(),
+            skipped: BTreeMap::new(),
             rereader: Arc::default(),
             running: JoinSet::new(),
         };
@@ -77,6 +78,8 @@ struct SinkClients {
 struct Driver {
     sinks: Arc<NodeSinks>,
     clients: BTreeMap<String, Arc<SinkClients>>,
+    /// As of the last report.
+    skipped: BTreeMap<String, u64>,
     rereader: Arc<LogRereader>,
     running: JoinSet<SinkReply>,
 }
@@ -84,7 +87,7 @@ struct Driver {
 impl Driver {
     async fn run(mut self) {
         let context = Arc::clone(&self.sinks.context);
-        context.router.replicas().wait_until(|view| view.has_started).await;
+        context.router.replicas().wait_until(|view| view.has_started && context.settings.is_enabled).await;
         let mut reported = Instant::now();
         loop {
             let plan = context.ingest.plans.latest();
@@ -136,6 +139,15 @@ impl Driver {
         let plan = self.sinks.context.router.plan();
         for status in self.sinks.statuses() {
             let Some(clients) = plan.sink(&status.name).map(|sink| self.clients_of(sink)) else { continue };
+            if status.counts.skipped > self.skipped.insert(status.name.clone(), status.counts.skipped).unwrap_or(0) {
+                let advice = "`featuregrid dlq ls --sink NAME` lists the events; logged reads are only counted";
+                tracing::error!(
+                    sink = status.name,
+                    total = status.counts.skipped,
+                    advice,
+                    "a sink has skipped records"
+                );
+            }
             match status.obstacle {
                 Some(why) => clients
                     .obstacle
@@ -200,7 +212,11 @@ impl Driver {
                 self.running.spawn_blocking(move || {
                     SinkReply::Opened(
                         ticket,
-                        clients.destination.kafka.open(&context, &sink, &fence).map_err(|error| format!("{error:#}")),
+                        clients
+                            .destination
+                            .kafka
+                            .open(&context, &sink, ticket, &fence)
+                            .map_err(|error| format!("{error:#}")),
                     )
                 })
             }

@@ -54,7 +54,9 @@ impl SimReader {
 impl SimNode {
     pub(super) fn read_log(&mut self, context: &mut SimNodeContext<'_>) {
         let Some(history) = self.history.clone() else { return };
-        for (&partition, log) in context.log.partitions() {
+        // As in the server, readers begin when the whole control log is known.
+        let has_begun = self.controller.engine.is_running() || !self.readers.is_empty();
+        for (&partition, log) in context.log.partitions().iter().filter(|_| has_begun) {
             self.readers.entry(partition).or_insert_with(|| SimReader {
                 feed: PartitionFeed::new(self.me, context.log.topic(), partition, history.clone()).with_settle_ticks(3),
                 commands: vec![ReplicaCommand::Attach { id: RestoreId(0), positions: self.tasks.attached.clone() }],

@@ -1,7 +1,5 @@
 //! Connects the sink engine to the readers and the shard. The world performs its commands.
 
-use std::collections::BTreeMap;
-
 use featuregrid_actors::sinks::{SinkCommand, SinkEngine, SinkEnvironment, SinkFeed, SourcePartition};
 
 use super::SimNode;
@@ -10,13 +8,11 @@ use crate::world::ports::{SimAction, SimNodeContext};
 pub(crate) struct SimSinks {
     pub(crate) engine: SinkEngine,
     pub(crate) feed: SinkFeed,
-    /// The transactional producer of each sink.
-    pub(crate) producers: BTreeMap<String, u64>,
 }
 
 impl SimNode {
     pub(super) fn tick_sinks(&mut self, context: &mut SimNodeContext<'_>) {
-        let (Some(SimSinks { engine, feed, .. }), Some(history)) = (&mut self.sinks, &self.history) else { return };
+        let (Some(SimSinks { engine, feed }), Some(history)) = (&mut self.sinks, &self.history) else { return };
         let SimNodeContext { mono: now, wall, log, .. } = *context;
         for (id, partition) in log.partitions() {
             feed.partitions

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use featuregrid_actors::sinks::{DeliveryOutcome, SinkBatch, SinkError};
+use featuregrid_actors::sinks::{SinkTicket, SinkTransaction};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::plan::sink::{KafkaDestination, SinkDestination, SinkPlan};
@@ -26,8 +27,15 @@ const POSITIONS_CONFIG: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("se
 #[derive(Default)]
 pub(in crate::sinks) struct KafkaSink {
     format: OnceCell<Arc<MessageFormat>>,
-    /// With whether its last batch was delivered.
-    producer: Mutex<Option<(SinkProducer, bool)>>,
+    producer: Mutex<Option<OpenProducer>>,
+}
+
+struct OpenProducer {
+    producer: SinkProducer,
+    /// `None` without transactions.
+    session: Option<SinkTicket>,
+    /// Whether its last batch was delivered.
+    is_healthy: bool,
 }
 
 impl KafkaSink {
@@ -36,6 +44,7 @@ impl KafkaSink {
         &self,
         context: &SinkContext,
         sink: &SinkPlan,
+        session: SinkTicket,
         fence: &BTreeSet<NodeId>,
     ) -> anyhow::Result<SinkPositions> {
         let cluster = cluster(context, None)?;
@@ -68,7 +77,7 @@ impl KafkaSink {
         for payload in latest.values() {
             positions.merge(codec::decode(payload).with_context(|| format!("topic `{topic}`"))?);
         }
-        *current = Some((producer, true));
+        *current = Some(OpenProducer { producer, session: Some(session), is_healthy: true });
         Ok(positions)
     }
 
@@ -98,10 +107,13 @@ impl KafkaSink {
         let plan = context.router.plan();
         let messages: Vec<_> = batch.records.iter().map(|record| format.encode(&plan, &batch.sink, record)).collect();
         let mut current = self.producer.lock();
-        if !to.is_exactly_once && current.as_ref().is_none_or(|(producer, _)| producer.is_broken()) {
-            *current = Some((SinkProducer::new(&cluster(context, to.connection.as_deref())?, None)?, false));
+        let session = batch.transaction.as_ref().map(|transaction| transaction.session);
+        if session.is_none() && current.as_ref().is_none_or(|open| open.producer.is_broken()) {
+            let producer = SinkProducer::new(&cluster(context, to.connection.as_deref())?, None)?;
+            *current = Some(OpenProducer { producer, session, is_healthy: false });
         }
-        let (producer, is_healthy) = current.as_mut().context("the transactional producer is not initialized")?;
+        let open = current.as_mut().filter(|open| open.session == session);
+        let OpenProducer { producer, is_healthy, .. } = open.context("the transactional producer was replaced")?;
         if !*is_healthy {
             producer.check_topic(&to.topic)?;
         }
@@ -117,7 +129,7 @@ impl KafkaSink {
         let outcomes: Vec<_> =
             messages.into_iter().filter_map(|it| it.err().map(Err).or_else(|| sent.next().map(outcome))).collect();
         *is_healthy = outcomes.iter().all(Result::is_ok);
-        if let Some(positions) = &batch.positions {
+        if let Some(SinkTransaction { positions, .. }) = &batch.transaction {
             if *is_healthy {
                 let key = format!("{}{}", id_prefix(context, &batch.sink), context.ingest.me.node);
                 let message = SinkMessage { key, payload: codec::encode(positions)?, headers: Vec::new() };

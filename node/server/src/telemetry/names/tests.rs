@@ -6,7 +6,8 @@ use super::*;
 
 const PAGE: &str = include_str!("../../../../METRICS.md");
 /// The allowed label names, all of bounded cardinality.
-const LABELS: [&str; 19] = [
+const LABELS: [&str; 20] = [
+    "sink",
     "source",
     "field",
     "outcome",

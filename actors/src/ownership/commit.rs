@@ -161,12 +161,6 @@ impl ManifestCommit {
         self.part.is_none()
     }
 
-    /// Whether the manifest write was sent; from then on the commit cannot be cancelled.
-    #[must_use]
-    pub fn was_sent(&self) -> bool {
-        self.write.was_sent()
-    }
-
     /// Whether the pending manifest refers to this part.
     #[must_use]
     pub fn refers_to(&self, name: &str) -> bool {

@@ -160,14 +160,6 @@ impl Shard {
         Some(ScannedRange { head: scan.head, pages: scan.pages })
     }
 
-    /// Discards a range's scan, if any.
-    pub fn abort_scan(&mut self, range: RangeId) {
-        let Some(at) = self.find_range(range) else { return };
-        // The visited bits require each scan to visit every page.
-        self.complete_scan(at);
-        self.ranges[at].scan = None;
-    }
-
     /// Whether a range received rows after `v`; `None` if that is no longer known or the range is absent.
     #[must_use]
     pub fn has_changed_since(&self, range: RangeId, v: &OffsetVector) -> Option<bool> {

@@ -94,10 +94,6 @@ impl SnapshotScheduler {
         }
     }
 
-    pub fn remove_range(&mut self, range: RangeId) {
-        self.schedules.remove(&range);
-    }
-
     /// Makes all ranges and the node record due now.
     pub fn make_all_due(&mut self, now: MonotonicTime) {
         self.schedules.values_mut().for_each(|schedule| schedule.due = schedule.due.min(now));
@@ -222,7 +218,11 @@ mod tests {
         for range in next {
             scheduler.finish(at(201), range, true);
         }
-        scheduler.remove_range(begun[0]);
+        scheduler.set_ranges(
+            at(201),
+            0,
+            &RangeId::split_evenly(16).into_iter().filter(|range| *range != begun[0]).collect(),
+        );
         let again: Vec<RangeId> = std::iter::from_fn(|| scheduler.begin(at(202), 0)).collect();
         assert!(!again.contains(&begun[0]));
         assert_eq!(scheduler.oldest(at(202)), Span::seconds(202));

@@ -106,9 +106,9 @@ fn an_index_alone_keeps_state_and_parts() {
 #[test]
 fn the_manifest_is_not_written_without_a_lease_but_a_sent_one_is_followed_up() {
     let mut commit = begin(ManifestChange::Index(ControlIndex(5))).unwrap();
-    assert!(at(&mut commit, ms(0), false).is_empty() && !commit.was_sent());
+    assert!(at(&mut commit, ms(0), false).is_empty() && !commit.write.was_sent());
     let write = at(&mut commit, ms(1), true).remove(0);
-    assert!(commit.was_sent());
+    assert!(commit.write.was_sent());
     commit.reply(ms(2), &put(&write, PutOutcome::Unknown));
     assert_eq!(commit.outcome(&mut Vec::new()), None);
     assert_eq!(at(&mut commit, ms(200), false).len(), 1);

@@ -203,11 +203,6 @@ impl OwnedRanges {
     }
 
     #[must_use]
-    pub fn ranges(&self) -> BTreeSet<RangeId> {
-        self.manifests.read().keys().copied().collect()
-    }
-
-    #[must_use]
     pub fn all(&self) -> BTreeMap<RangeId, Arc<Manifest>> {
         self.manifests.read().clone()
     }

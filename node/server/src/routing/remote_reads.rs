@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::host::RangePages;
+use featuregrid_actors::replicas::ReplicaView;
 use featuregrid_actors::shard::{ActorFacts, HotKey};
 use featuregrid_protocol::client::{HEDGE_AFTER, UnresponsiveNodes, hedged};
 use featuregrid_protocol::ids::{ControlIndex, NodeId, ViewId};
@@ -109,12 +110,12 @@ fn batches(mut groups: BTreeMap<Vec<NodeId>, Vec<usize>>) -> Vec<(Vec<NodeId>, V
     batches
 }
 
-impl ReadRouter {
-    /// The nodes to query for a range; empty if it is served locally or by no node.
-    fn holders(&self, remote_reads: &Arc<dyn RemoteReads>, range: RangeId) -> Vec<NodeId> {
-        if self.replicas.view().serves_reads(range) { Vec::new() } else { remote_reads.holders(range) }
-    }
+/// The nodes to query for a range; empty if it is served locally or by no node.
+fn holders(view: &ReplicaView, remote_reads: &Arc<dyn RemoteReads>, range: RangeId) -> Vec<NodeId> {
+    if view.serves_reads(range) { Vec::new() } else { remote_reads.holders(range) }
+}
 
+impl ReadRouter {
     /// Reads local and remote keys concurrently. Ranges may be moving, so a missing replica is retried until the
     /// deadline.
     pub(super) async fn read_distributed(
@@ -139,10 +140,10 @@ impl ReadRouter {
         read: &RoutedRead,
         accepts: ReadConsistency,
     ) -> Result<Vec<Vec<ViewAnswer>>, ReadError> {
+        let view = self.replicas.view();
         let mut groups: BTreeMap<Vec<NodeId>, Vec<usize>> = BTreeMap::new();
         for (row, EntityLookup { key, .. }) in read.entities.iter().enumerate() {
-            let range = RangeId::of(KeyHash::of(key), self.bits);
-            groups.entry(self.holders(remote_reads, range)).or_default().push(row);
+            groups.entry(holders(&view, remote_reads, self.range_of(key))).or_default().push(row);
         }
         let local_rows = groups.remove(&Vec::new()).unwrap_or_default();
         let mut in_flight: FuturesUnordered<_> = batches(groups)
@@ -183,7 +184,7 @@ impl ReadRouter {
     /// [`ReadError::NoReplica`], [`ReadError::Redefined`], and [`ReadError::Rebuilding`] while its shard is restarted.
     pub async fn inspect(&self, index: ControlIndex, view: usize, key: Arc<[u8]>) -> Result<ActorFacts, ReadError> {
         let Some(remote_reads) = &self.remote_reads else { return self.inspect_local(index, view, key).await };
-        let holders = self.holders(remote_reads, RangeId::of(KeyHash::of(&key), self.bits));
+        let holders = holders(&self.replicas.view(), remote_reads, self.range_of(&key));
         if holders.is_empty() {
             return self.inspect_local(index, view, key).await;
         }
@@ -201,7 +202,7 @@ impl ReadRouter {
         let Some(remote_reads) = &self.remote_reads else { return busy };
         let away = RangeId::split_evenly(self.ranges()).into_iter();
         let owners: BTreeSet<NodeId> =
-            away.filter_map(|range| self.holders(remote_reads, range).first().copied()).collect();
+            away.filter_map(|range| holders(&self.replicas.view(), remote_reads, range).first().copied()).collect();
         let request = Arc::new(RemoteRequest::Busy);
         let deadline = Instant::now() + INSPECT_TIMEOUT;
         let in_flight = owners.iter().map(|owner| remote_reads.send_request(*owner, Arc::clone(&request), deadline));
@@ -219,7 +220,10 @@ impl ReadRouter {
     /// The canonical pages of a view of a range, local or remote; `None` if they cannot be read at a single offset
     /// vector.
     pub async fn pages(&self, view: ViewId, range: RangeId) -> Option<RangePages> {
-        let holders = self.remote_reads.as_ref().map(|remote_reads| (remote_reads, self.holders(remote_reads, range)));
+        let holders = self
+            .remote_reads
+            .as_ref()
+            .map(|remote_reads| (remote_reads, holders(&self.replicas.view(), remote_reads, range)));
         let Some((remote_reads, holders)) = holders.filter(|(_, holders)| !holders.is_empty()) else {
             return self.shard_of(range).pages(view, range).await.ok()?;
         };

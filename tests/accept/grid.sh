@@ -63,10 +63,7 @@ for place in in_upload:20 in_move:5; do
     until [ "$(owned 2)" -ge 10 ]; do sleep 0.2; done
     "$fg" drain node-2 --address 127.0.0.1:7461
   fi
-  until grep -q '^[^ ]* ([^)]*) T' "/proc/${node_pid[2]}/stat"; do
-    kill -0 "$loading" || fail "the node never reached $place"
-    sleep 0.2
-  done
+  await_freeze 2
   sleep "$FROZEN"; kill -CONT "${node_pid[2]}"
   wait "${node_pid[2]}" || true
   wait "$loading" || true

@@ -64,10 +64,7 @@ if selected 5 "an owner is frozen for 30 s, after it has decided to release a ra
   load 50 > "$work/frozen.json" & loading=$!; pids+=($!)
   until [ "$(owned 2)" -ge 10 ]; do sleep 0.2; done
   "$fg" drain node-2 --address 127.0.0.1:7461
-  until grep -q '^[^ ]* ([^)]*) T' "/proc/${node_pid[2]}/stat"; do
-    kill -0 "$loading" || fail "the node did not stop"
-    sleep 0.2
-  done
+  await_freeze 2
   sleep 30; kill -CONT "${node_pid[2]}"
   wait "${node_pid[2]}" "$loading" || true
   # The node learns from a write of its lease that it was fenced. Any node may record the log's end offsets.

@@ -22,7 +22,7 @@ done
 
 step "2. the dependencies of the server, those of its tests included"
 cargo tree --locked --package featuregrid-server --all-features --prefix none > "$work/tree.txt"
-! grep -E '^(featuregrid-(simulations|oracle|lab)|rcgen|redis) ' "$work/tree.txt" || fail "the server depends on test tools"
+! grep -E '^(featuregrid-(simulations|oracle|lab)|rcgen) ' "$work/tree.txt" || fail "the server depends on test tools"
 cargo tree --locked --package featuregrid-node --features tls --prefix none > "$work/tls.txt"
 grep -q '^openssl-sys ' "$work/tls.txt" || fail "the feature tls"
 

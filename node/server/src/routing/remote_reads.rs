@@ -11,7 +11,6 @@ use featuregrid_actors::replicas::ReplicaView;
 use featuregrid_actors::shard::{ActorFacts, HotKey};
 use featuregrid_protocol::client::{HEDGE_AFTER, UnresponsiveNodes, hedged};
 use featuregrid_protocol::ids::{ControlIndex, NodeId, ViewId};
-use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::range::RangeId;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};

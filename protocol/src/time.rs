@@ -3,6 +3,7 @@
 
 pub mod civil;
 pub mod epoch;
+mod utc;
 pub mod zone;
 
 use std::fmt;
@@ -54,6 +55,9 @@ impl Timestamp {
 
     /// Parses RFC 3339 (`2026-01-01T12:00:00.000001+02:00`), truncating to microseconds.
     pub fn parse(text: &str) -> Result<Self, TimeError> {
+        if let Some(timestamp) = utc::parse(text.as_bytes()) {
+            return Ok(timestamp);
+        }
         text.parse::<jiff::Timestamp>()
             .map(|timestamp| Self(timestamp.as_nanosecond().div_euclid(1_000) as i64))
             .map_err(|_| TimeError::Timestamp(text.to_owned()))

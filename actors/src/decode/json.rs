@@ -6,11 +6,13 @@
 //! a key is repeated, the last value wins.
 
 pub(super) mod lenient;
+mod scanner;
 mod surrogates;
 mod visitor;
 
 use featuregrid_protocol::plan::{PathStep, ReadingVersion};
 
+use self::scanner::JsonScanner;
 use self::visitor::{ParseMode, PathVisitor};
 use super::field::DecodedField;
 
@@ -101,6 +103,14 @@ fn branch<'n, K: Clone + PartialEq>(branches: &'n mut Vec<(K, PathNode)>, key: &
 impl PathNode {
     /// Reads a whole JSON document as the value of this node.
     fn read<'a>(&self, text: &'a str, fields: &mut [DecodedField<'a>], mode: ParseMode) -> bool {
+        JsonScanner::read(self, text, fields, mode) || {
+            self.clear_below(fields);
+            self.read_slowly(text, fields, mode)
+        }
+    }
+
+    /// The general decoder, which defines what is valid.
+    fn read_slowly<'a>(&self, text: &'a str, fields: &mut [DecodedField<'a>], mode: ParseMode) -> bool {
         let mode = ParseMode { has_escapes: text.as_bytes().contains(&b'\\'), ..mode };
         if mode.has_escapes && !surrogates::are_paired(text) {
             return false;
@@ -108,7 +118,7 @@ impl PathNode {
         PathVisitor { node: self, fields, mode }.document(text) || self.retry(text, fields, mode)
     }
 
-    /// The fast path fails on a number beyond the float range where an object was expected, which is valid JSON.
+    /// The first attempt fails on a number beyond the float range where an object was expected, which is valid JSON.
     #[cold]
     fn retry<'a>(&self, text: &'a str, fields: &mut [DecodedField<'a>], mode: ParseMode) -> bool {
         let mode = ParseMode { is_slow: true, has_escapes: true, ..mode };

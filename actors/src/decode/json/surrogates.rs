@@ -24,7 +24,7 @@ pub(super) fn are_paired(json: &str) -> bool {
 }
 
 /// The code unit escaped at `at`.
-fn unit(bytes: &[u8], at: usize) -> Option<u32> {
+pub(super) fn unit(bytes: &[u8], at: usize) -> Option<u32> {
     let digits = bytes.get(at..at + 6)?.strip_prefix(b"\\u")?;
     digits.iter().try_fold(0, |unit, digit| Some(unit * 16 + char::from(*digit).to_digit(16)?))
 }

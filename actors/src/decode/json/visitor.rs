@@ -54,7 +54,7 @@ impl<'n, 'a> PathVisitor<'n, '_, 'a> {
 
     /// Reads a value whose text is known.
     #[inline]
-    fn take(self, raw: &'a str) -> Result<(), serde_json::Error> {
+    pub(super) fn take(self, raw: &'a str) -> Result<(), serde_json::Error> {
         for slot in &self.node.leaves {
             self.fields[*slot] = leaf(raw, self.mode)?;
         }

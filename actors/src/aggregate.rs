@@ -21,9 +21,10 @@ pub mod ratio;
 mod squares;
 mod wide;
 
+pub(crate) use accumulator::BasicStatistics;
 pub use accumulator::{MeasureAccumulator, PositionedNumber};
 pub use answer::{AnswerSpec, default};
-pub(crate) use answer::{answer, compare_with_baseline};
+pub(crate) use answer::{answer, basic_answer, compare_with_baseline};
 pub use cells::narrow_bytes;
 pub(crate) use cells::{CellForm, CellInput, CellShape, CellSpec};
 pub(crate) use collection::{

@@ -6,11 +6,12 @@
 //! to T(v), the maximum event time at offsets v.
 //!
 //! - `page`, `raw`, `tiles`, `rows`, `heap`: the memory layout.
-//! - `apply_row`, `fold`, `weight`: adding rows, coarsening tiles, preventing overflow.
+//! - `append`, `apply_row`, `fold`, `weight`: adding rows, coarsening tiles, preventing overflow.
 //! - `read`, `inspect`: window evaluation and diagnostics.
 //! - `canonical`, `cell`: the canonical encoding.
 //! - `remap`: conversion to a new plan.
 
+mod append;
 mod canonical;
 mod cell;
 mod fold;
@@ -25,11 +26,12 @@ mod tiles;
 mod apply_row;
 mod weight;
 
+pub(crate) use append::append_row;
 pub(crate) use canonical::{decode, encode};
 pub(crate) use heap::PageHeap;
 pub use inspect::{LastApplied, LevelFacts, PageFacts};
 pub(crate) use page::{
-    EntityPage, PageMemory, StandalonePage, has_key, initial_words, key_in, newest_raw_word, tail_words,
+    EntityPage, PageMemory, StandalonePage, has_key, initial_words, key_in, tail_words, touch_header, touch_newest_row,
 };
 pub(crate) use raw::IncomingRow;
 pub(crate) use remap::{ColumnRemap, remap};

@@ -4,6 +4,7 @@
 //! frontier, because a replaying range may lag behind.
 //!
 //! - `range`, `slab`, `router`, `frontier`, `layout`: data structures.
+//! - `assignment`, `frame_batch`: which rows go to a shard, and how they are collected for it.
 //! - `apply`, `read`: applying frames and reading features. `entities`: what sinks ask besides.
 //! - `switch`, `translate`: plan changes.
 //! - `scan`, `mark`, `snapshot`, `install`: taking and restoring snapshots.
@@ -11,10 +12,12 @@
 //! - `digest`, `inspect`, `hot_keys`: diagnostics.
 
 mod apply;
+mod assignment;
 mod bounded;
 mod hot_keys;
 mod digest;
 mod entities;
+mod frame_batch;
 mod frontier;
 mod inspect;
 mod install;
@@ -33,6 +36,7 @@ mod scan;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub use assignment::{GroupedRows, ShardAssignment};
 pub use bounded::{BoundedShard, EvictionStore, MemoryBound, MemoryEvictionStore};
 pub use digest::{Digest, DigestBuilder, IDS, PageBytes};
 pub use eviction::EvictedRecord;
@@ -43,6 +47,7 @@ use featuregrid_protocol::position::PartitionPositions;
 use featuregrid_protocol::range::RangeId;
 pub use featuregrid_protocol::snapshot::RowCounts;
 use featuregrid_protocol::value::FeatureReading;
+pub use frame_batch::{FrameBatch, FrameShare};
 pub use hot_keys::HotKey;
 pub use inspect::ActorFacts;
 pub use install::InstallError;
@@ -54,7 +59,7 @@ pub use snapshot::RangeSnapshot;
 pub use self::apply::AppliedFrame;
 use self::eviction::EvictionState;
 use self::frontier::FrontierTable;
-use self::layout::PlanLayout;
+use self::layout::{PlanLayout, ViewBoundsCache};
 use self::range::RangeState;
 use self::router::{RangeLookup, RangeLookupTable};
 use self::scan::GenerationStarts;
@@ -90,7 +95,9 @@ struct ScratchBuffers {
     buckets: SmallVec<[Option<usize>; 4]>,
     /// One per result of the view being read. Only the needed ones are valid.
     readings: Vec<FeatureReading>,
+    /// Of all ladders, for the frame or the snapshot at hand.
     bounds: Vec<LadderBounds>,
+    view_bounds: ViewBoundsCache,
     /// Per range: whether the frame advances it.
     moving: Vec<bool>,
     /// Cached row translations for the pair of plans in `translated`.
@@ -105,9 +112,18 @@ impl Shard {
     /// A shard without ranges; ranges are added under `plan`.
     #[must_use]
     pub fn new(plan: Arc<Plan>) -> Self {
+        Self::with_layout(Arc::new(PlanLayout::new(plan)))
+    }
+
+    /// An empty shard under the same plan, which need not be prepared again.
+    pub(crate) fn sibling(&self) -> Self {
+        Self::with_layout(Arc::clone(&self.layout))
+    }
+
+    fn with_layout(layout: Arc<PlanLayout>) -> Self {
         Self {
-            plans: BTreeMap::from([(plan.index, Arc::clone(&plan))]),
-            layout: Arc::new(PlanLayout::new(plan)),
+            plans: BTreeMap::from([(layout.plan.index, Arc::clone(&layout.plan))]),
+            layout,
             ranges: Vec::new(),
             router: None,
             frontiers: FrontierTable::default(),
@@ -159,6 +175,12 @@ impl Shard {
     pub fn positions(&self, range: RangeId) -> Option<&PartitionPositions> {
         let state = &self.ranges[self.find_range(range)?];
         Some(self.frontiers.positions(state.frontier))
+    }
+
+    /// A number that two ranges share only while they have the same positions.
+    #[must_use]
+    pub fn frontier_of(&self, range: RangeId) -> Option<usize> {
+        self.find_range(range).map(|at| self.ranges[at].frontier)
     }
 
     /// The control index whose plan a range's pages follow.

@@ -64,6 +64,12 @@ pub const ID_OFFSETS_MAX: u64 = 1 << 22;
 pub const ID_BYTES_MAX: u64 = 100;
 /// Row batches in flight to one shard: bounds its mailbox and the time a read waits.
 pub const SHARD_ROW_BATCHES_MAX: usize = 4;
+/// Rows at which a batch goes to its shard: they outweigh the cost of waking it, and delay a read by about 0.1 ms.
+pub const SHARD_BATCH_ROWS_MAX: usize = 256;
+/// Bytes at which it goes, for rows with long texts.
+pub const SHARD_BATCH_BYTES_MAX: usize = 256 << 10;
+/// Frames at which it goes, not counting those that were merged into others.
+pub const SHARD_BATCH_FRAMES_MAX: usize = 64;
 /// Read batches in flight to one shard.
 pub const SHARD_READ_BATCHES_MAX: usize = 64;
 /// How often an idle log reader sends an empty frame, which proves that no frame was lost.

@@ -120,6 +120,11 @@ impl RangeSet {
         self.0.iter().copied()
     }
 
+    /// Those from `first` on.
+    pub fn iter_from(&self, first: RangeId) -> impl Iterator<Item = RangeId> + '_ {
+        self.0.range(first..).copied()
+    }
+
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.len()

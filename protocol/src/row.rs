@@ -164,6 +164,7 @@ struct SparseData {
 
 impl RowBatch {
     /// Appends a row; `key_len` and `number_len` of `head` are set here.
+    #[inline]
     pub fn push(&mut self, mut head: RowHead, key: &[u8], numbers: &[i64]) {
         debug_assert!(key.len() <= usize::from(u16::MAX), "key parts are bounded at decode");
         head.key_len = key.len() as u16;
@@ -181,6 +182,7 @@ impl RowBatch {
     }
 
     /// Sets the texts of the last pushed row.
+    #[inline]
     pub fn set_texts(&mut self, texts: PackedTexts<'_>) {
         debug_assert!(!self.heads.is_empty(), "texts are of a row");
         if !texts.0.is_empty() {
@@ -192,6 +194,7 @@ impl RowBatch {
     }
 
     /// Appends a row of another batch.
+    #[inline]
     pub fn copy(&mut self, row: &Row<'_>) {
         self.push(*row.head, row.key, row.numbers);
         self.set_texts(row.texts);
@@ -276,6 +279,7 @@ pub struct RowIter<'a> {
 impl<'a> Iterator for RowIter<'a> {
     type Item = Row<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<Row<'a>> {
         let head = self.heads.next()?;
         let (key, keys) = self.keys.split_at(usize::from(head.key_len));

@@ -37,6 +37,23 @@ pub struct MeasureAccumulator {
     pub weighted_squares: U256,
 }
 
+/// The part of a [`MeasureAccumulator`] that the most common operators need. It is a sixth of the size.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BasicStatistics {
+    pub(crate) n: u64,
+    pub(crate) bad: u64,
+    pub(crate) sum: i128,
+    pub(crate) min: i64,
+    pub(crate) max: i64,
+}
+
+impl MeasureAccumulator {
+    pub(crate) fn basic(&self) -> BasicStatistics {
+        let Self { n, bad, sum, min, max, .. } = *self;
+        BasicStatistics { n, bad, sum, min, max }
+    }
+}
+
 /// A number with its row's sort key: event time, then position in the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PositionedNumber {

@@ -8,7 +8,7 @@ use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
 use super::collected::{self, ValueOverflow};
 use super::moments::WeightedMoments;
-use super::{MeasureAccumulator, ValueCollection};
+use super::{BasicStatistics, MeasureAccumulator, ValueCollection};
 use super::{decay, moments, ratio};
 
 /// How a feature's value is computed. Fixed by the plan.
@@ -22,6 +22,14 @@ pub struct AnswerSpec {
     pub decay: Option<ExponentialDecay>,
     /// Replaces a null result.
     pub default: Option<Value>,
+}
+
+impl AnswerSpec {
+    /// Whether the operator needs only [`BasicStatistics`], unless the feature has a collection.
+    pub(crate) fn is_basic(&self) -> bool {
+        use Operator::{All, Any, Count, Max, Mean, Min, Sum};
+        matches!(self.operator, Count | Sum | Mean | Min | All | Max | Any)
+    }
 }
 
 /// Computes the feature from `rows` and their collection at the evaluation time. An empty sum is 0; an empty mean, min
@@ -40,6 +48,24 @@ pub(crate) fn answer(
     }
 }
 
+/// Like [`answer`], for the operators of [`AnswerSpec::is_basic`].
+#[inline]
+pub(crate) fn basic_answer(answer: &AnswerSpec, rows: BasicStatistics) -> FeatureReading {
+    read(answer, basic_value(answer.operator, answer.items, rows), rows.bad > 0)
+}
+
+#[inline]
+fn basic_value(operator: Operator, items: MeasureType, rows: BasicStatistics) -> Value {
+    match (operator, rows.n) {
+        (Operator::Count, n) => Value::Int(i128::from(n)),
+        (Operator::Sum, _) => number(rows.sum, items.domain()),
+        (Operator::Mean, n @ 1..) => Value::Float(mean(rows.sum, n, items.domain())),
+        (Operator::Min | Operator::All, 1..) => item(rows.min, items),
+        (Operator::Max | Operator::Any, 1..) => item(rows.max, items),
+        _ => Value::Null,
+    }
+}
+
 /// Computes an anomaly feature by comparing the collected `rows` with `baseline`.
 #[must_use]
 pub(crate) fn compare_with_baseline(
@@ -54,7 +80,7 @@ pub(crate) fn compare_with_baseline(
     read(answer, value, rows.bad > 0 || baseline.bad > 0)
 }
 
-#[inline]
+#[inline(always)]
 fn read(answer: &AnswerSpec, value: Value, inexact_input: bool) -> FeatureReading {
     if !matches!(value, Value::Null) {
         return FeatureReading { value, ..absent(ValueStatus::Present, inexact_input) };
@@ -75,8 +101,10 @@ fn value(
     let domain = items.domain();
     let item = |word| item(word, *items);
     match (operator, rows.n) {
-        (Operator::Count, n) => Value::Int(i128::from(n)),
-        (Operator::Sum, _) => number(rows.sum, domain),
+        (Operator::Count | Operator::Sum | Operator::Mean, _)
+        | (Operator::Min | Operator::All | Operator::Max | Operator::Any, _) => {
+            basic_value(*operator, *items, rows.basic())
+        }
         (Operator::Rate, n) => span.map_or(Value::Null, |span| Value::Float(rate(n, span))),
         (Operator::DecayedCount, _) => {
             decay.map_or(Value::Null, |decay| Value::Float(decay::count(rows, decay, evaluation_time)))
@@ -88,9 +116,6 @@ fn value(
         (Operator::DecayedMean, _) => Value::Float(decay::mean(rows, domain.scale())),
         (Operator::DecayedVariance, _) => Value::Float(decay::variance(rows, domain.scale())),
         (Operator::DecayedStddev, _) => Value::Float(decay::variance(rows, domain.scale()).sqrt()),
-        (Operator::Mean, n) => Value::Float(mean(rows.sum, n, domain)),
-        (Operator::Min | Operator::All, _) => item(rows.min),
-        (Operator::Max | Operator::Any, _) => item(rows.max),
         (Operator::First, _) => rows.first_row.map_or(Value::Null, |row| item(row.number)),
         (Operator::Last, _) => rows.last_row.map_or(Value::Null, |row| item(row.number)),
         (Operator::TimeSinceFirst, _) => number(i128::from(evaluation_time.0) - i128::from(rows.first.0), SECONDS),

@@ -29,7 +29,7 @@ use featuregrid_protocol::time::Timestamp;
 
 pub(crate) use self::count::CellInput;
 use self::layout::CellLayout;
-use super::{MeasureAccumulator, PositionedNumber, SumOfSquares};
+use super::{BasicStatistics, MeasureAccumulator, PositionedNumber, SumOfSquares};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CellForm {
@@ -90,26 +90,33 @@ impl CellShape {
         self.layout(form).places[column].n.read(cells)
     }
 
+    #[inline]
+    pub(crate) fn load_basic(&self, cells: &[u64], form: CellForm, column: usize) -> BasicStatistics {
+        let place = &self.layout(form).places[column];
+        let sum = |at: usize| match form {
+            CellForm::Narrow => i128::from(cells[at] as i64),
+            CellForm::Wide => (u128::from(cells[at + 1]) << 64 | u128::from(cells[at])) as i128,
+        };
+        BasicStatistics {
+            n: place.n.read(cells),
+            bad: place.bad.map_or(0, |bad| bad.read(cells)),
+            sum: place.sum.map_or(0, sum),
+            min: unmirror(place.min.map_or(0, |at| cells[at])),
+            max: unbias(place.max.map_or(0, |at| cells[at])),
+        }
+    }
+
     pub(crate) fn load(&self, cells: &[u64], form: CellForm, column: usize) -> MeasureAccumulator {
         let place = &self.layout(form).places[column];
-        let mut read = MeasureAccumulator { n: place.n.read(cells), ..MeasureAccumulator::default() };
-        read.bad = place.bad.map_or(0, |bad| bad.read(cells));
-        if read.n == 0 {
+        let BasicStatistics { n, bad, sum, min, max } = self.load_basic(cells, form, column);
+        let mut read = MeasureAccumulator { n, bad, sum, min, max, ..MeasureAccumulator::default() };
+        if n == 0 {
             return read;
         }
         let pair = |at: usize| u128::from(cells[at + 1]) << 64 | u128::from(cells[at]);
-        if let Some(at) = place.sum {
-            read.sum = if form == CellForm::Narrow { i128::from(cells[at] as i64) } else { pair(at) as i128 };
-        }
         if let Some(at) = place.squares {
             read.squares =
                 SumOfSquares { high: if form == CellForm::Narrow { 0 } else { cells[at + 2] }, low: pair(at) };
-        }
-        if let Some(at) = place.min {
-            read.min = unmirror(cells[at]);
-        }
-        if let Some(at) = place.max {
-            read.max = unbias(cells[at]);
         }
         if let Some(at) = place.first {
             read.first = Timestamp(unmirror(cells[at]));

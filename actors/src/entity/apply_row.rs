@@ -13,7 +13,7 @@ use crate::window::LadderBounds;
 
 /// Raw rows that accumulate before tiling. Most updates then write only one row, and a page with few events needs no
 /// tiles.
-const RAW_FLUSH_THRESHOLD: usize = RAW_ROWS_MAX + 16;
+pub(super) const RAW_FLUSH_THRESHOLD: usize = RAW_ROWS_MAX + 16;
 
 #[derive(Clone, Copy, Debug)]
 struct TargetTile {
@@ -52,9 +52,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let at = self.raw_at();
         self.set_raw_len(len + 1);
         let all = self.memory.words_mut();
-        let is_newer =
-            |row: &&[u64]| RawRow::new(shape, row).order() > order && !mutations::enabled(Mutation::RawByArrival);
-        let count = all[at..].chunks_exact(words).take_while(is_newer).count();
+        let is_newer = |row: &RawRow<'_>| row.order() > order && !mutations::enabled(Mutation::RawByArrival);
+        let count = RawRows::new(shape, &all[at..], len).iter().take_while(is_newer).count();
         let newer = count * words;
         all.copy_within(at..at + newer, at - words);
         (&mut all[at + newer - words..at + newer], len - count)
@@ -79,7 +78,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         self.set_raw_len(len - leave);
         let texts = if self.shape.text_columns > 0 { self.memory.heap_mut().take_texts(leave) } else { Vec::new() };
         // The oldest row is last. Levels above 0 must be folded before rows are added to them.
-        let rows = RawRows::new(self.shape, leaving);
+        let rows = RawRows::new(self.shape, leaving, leave);
         let times = rows.iter().map(RawRow::ts);
         let newest = times.clone().fold(self.newest_tiled(), Ord::max);
         let oldest = times.clone().next_back();

@@ -88,6 +88,7 @@ pub(crate) fn initial_words(shape: &LadderShape, key: &[u8]) -> usize {
 }
 
 /// Whether the page in `words` has this key.
+#[inline]
 pub(crate) fn has_key(shape: &LadderShape, words: &[u64], key: &[u8]) -> bool {
     if usize::from((words[COUNTS] >> 16) as u16) != key.len() {
         return false;
@@ -104,10 +105,18 @@ pub(crate) fn key_in(shape: &LadderShape, words: &[u64]) -> Vec<u8> {
     words[LEVELS + shape.level_words()..].iter().flat_map(|word| word.to_le_bytes()).take(len).collect()
 }
 
-/// A word next to the newest raw row, for prefetching.
+/// Loads the header and the first positions, for prefetching. The result means nothing.
 #[inline]
-pub(crate) fn newest_raw_word(shape: &LadderShape, words: &[u64]) -> u64 {
-    words[words.len().saturating_sub(tail_words(shape, words) + 1)]
+pub(crate) fn touch_header(words: &[u64]) -> u64 {
+    // A page need not begin with a cache line, which has eight words.
+    words[0] ^ words.get(8).unwrap_or(&0) ^ words.get(12).unwrap_or(&0)
+}
+
+/// Like [`touch_header`], for the newest raw row and the place of the next one.
+#[inline]
+pub(crate) fn touch_newest_row(shape: &LadderShape, words: &[u64]) -> u64 {
+    let newest = words.len() - tail_words(shape, words);
+    words.get(newest).unwrap_or(&0) ^ words[newest.saturating_sub(shape.row_words())]
 }
 
 /// The number of trailing words that hold raw rows. They must stay at the end when the page moves.
@@ -115,10 +124,22 @@ pub(crate) fn tail_words(shape: &LadderShape, words: &[u64]) -> usize {
     usize::from(words[COUNTS] as u16) * shape.row_words()
 }
 
+/// Index of the first position, in a page whose second word is `counts`.
+#[inline]
+pub(super) fn positions_at(shape: &LadderShape, counts: u64) -> usize {
+    LEVELS + shape.level_words() + usize::from((counts >> 16) as u16).div_ceil(8)
+}
+
 /// Up to eight key bytes as a word, zero padded.
 #[inline]
 fn pack(chunk: &[u8]) -> u64 {
-    chunk.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte))
+    match (chunk.first_chunk(), chunk.last_chunk()) {
+        // Where the two overlap, they agree.
+        (Some(first), Some(last)) => {
+            u64::from(u32::from_le_bytes(*first)) | u64::from(u32::from_le_bytes(*last)) << (8 * (chunk.len() - 4))
+        }
+        _ => chunk.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte)),
+    }
 }
 
 impl<'a, M: PageMemory> EntityPage<'a, M> {
@@ -192,7 +213,7 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
     /// All raw rows, the newest first.
     #[inline]
     pub(super) fn raw_rows(&self) -> RawRows<'_> {
-        RawRows::new(self.shape, &self.memory.words()[self.raw_at()..])
+        RawRows::new(self.shape, &self.memory.words()[self.raw_at()..], self.raw_len())
     }
 
     #[inline]
@@ -219,10 +240,6 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
         self.set_word(COUNTS, counts & !0xffff | len as u64);
     }
 
-    fn key_len(&self) -> usize {
-        usize::from((self.word(COUNTS) >> 16) as u16)
-    }
-
     pub(super) fn positions_len(&self) -> usize {
         usize::from((self.word(COUNTS) >> 32) as u16)
     }
@@ -233,7 +250,7 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
     }
 
     pub(super) fn positions_at(&self) -> usize {
-        LEVELS + self.shape.level_words() + self.key_len().div_ceil(8)
+        positions_at(self.shape, self.word(COUNTS))
     }
 
     pub(super) fn lifetime_at(&self) -> usize {

@@ -72,16 +72,6 @@ impl<'a> RawRow<'a> {
             }
         }
     }
-
-    #[inline]
-    fn cell_input(self, column: usize, value: Option<usize>) -> CellInput {
-        let present = self.present() >> column & 1 == 1;
-        let is_bad = self.bad() >> column & 1 == 1;
-        let is_taken = present && !is_bad;
-        let (ts, position) = self.order();
-        let number = value.filter(|_| is_taken).map_or(0, |value| self.number(value));
-        CellInput { is_taken, is_bad, number, ts, position }
-    }
 }
 
 /// Contiguous raw rows.
@@ -89,29 +79,53 @@ impl<'a> RawRow<'a> {
 pub(crate) struct RawRows<'a> {
     shape: &'a LadderShape,
     words: &'a [u64],
+    /// Kept here, because a division would cost more than most loops over the rows.
+    len: usize,
 }
 
 impl<'a> RawRows<'a> {
     #[inline]
-    pub(crate) fn new(shape: &'a LadderShape, words: &'a [u64]) -> Self {
-        Self { shape, words }
+    pub(crate) fn new(shape: &'a LadderShape, words: &'a [u64], len: usize) -> Self {
+        debug_assert_eq!(words.len(), len * shape.row_words(), "the words are those of the rows");
+        Self { shape, words, len }
     }
 
     #[inline]
     pub(crate) fn iter(self) -> impl DoubleEndedIterator<Item = RawRow<'a>> + ExactSizeIterator + Clone {
-        self.words.chunks_exact(self.shape.row_words()).map(move |words| RawRow::new(self.shape, words))
+        let stride = self.shape.row_words();
+        let packed = self.shape.is_packed();
+        (0..self.len).map(move |index| RawRow { words: &self.words[index * stride..][..stride], packed })
     }
 
     #[inline]
     pub(crate) fn split_at(self, count: usize) -> (Self, Self) {
         let (first, others) = self.words.split_at(count * self.shape.row_words());
-        (Self { words: first, ..self }, Self { words: others, ..self })
+        (Self { words: first, len: count, ..self }, Self { words: others, len: self.len - count, ..self })
     }
 
     /// Adds the rows to the cells of the columns that count them.
     pub(crate) fn add_to(self, form: CellForm, cells: &mut [u64]) {
+        // With a constant, the tests of the layout disappear from the loops.
+        if self.shape.is_packed() { self.add_as::<true>(form, cells) } else { self.add_as::<false>(form, cells) }
+    }
+
+    #[inline]
+    fn add_as<const PACKED: bool>(self, form: CellForm, cells: &mut [u64]) {
+        let stride = self.shape.row_words();
+        assert!(stride >= if PACKED { 3 } else { 5 }, "a row has a header");
         for (column, input) in self.shape.inputs.iter().enumerate() {
-            self.shape.cells.count(cells, form, column, self.iter().map(|row| row.cell_input(column, input.value)));
+            let mut left = self.words;
+            let inputs = std::iter::from_fn(move || {
+                let (words, rest) = left.split_at_checked(stride)?;
+                left = rest;
+                let row = RawRow { words, packed: PACKED };
+                let is_bad = row.bad() >> column & 1 == 1;
+                let is_taken = (row.present() >> column & 1 == 1) & !is_bad;
+                let number = input.value.map_or(0, |value| row.number(value)) * i64::from(is_taken);
+                let (ts, position) = row.order();
+                Some(CellInput { is_taken, is_bad, number, ts, position })
+            });
+            self.shape.cells.count(cells, form, column, inputs);
         }
     }
 }
@@ -169,14 +183,15 @@ pub(crate) fn write(shape: &LadderShape, IncomingRow { partition, row, columns }
     let bad = by_column(head.present & head.bad & shape.value_measures);
     let with_number = head.present & !head.bad & shape.value_measures;
     let numbers = shape.row_head_words();
-    words[numbers..].fill(0);
+    let mut in_order = row.numbers.iter();
     for input in &shape.inputs {
-        if let Some(value) = input.value
-            && with_number >> input.measure & 1 == 1
-        {
-            let rank = (with_number & ((1 << input.measure) - 1)).count_ones() as usize;
-            words[numbers + value] = row.numbers.get(rank).copied().unwrap_or_default() as u64;
-        }
+        let Some(value) = input.value else { continue };
+        let number = match with_number >> input.measure & 1 {
+            0 => None,
+            _ if shape.is_identity_mapping => in_order.next(),
+            _ => row.numbers.get((with_number & ((1 << input.measure) - 1)).count_ones() as usize),
+        };
+        words[numbers + value] = number.copied().unwrap_or_default() as u64;
     }
     RawHead { order: order(partition, row), present, bad }.write(shape, words);
 }

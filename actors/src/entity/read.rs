@@ -133,7 +133,7 @@ fn feed(
     pass: &mut WindowPass<'_>,
 ) {
     if pass.advance_to(row.ts()).is_within {
-        RawRows::new(shape, row.words()).add_to(form, pass.running());
+        RawRows::new(shape, row.words(), 1).add_to(form, pass.running());
         if !shape.collection_specs.is_empty() {
             row.gather(shape, texts, pass.collected());
         }

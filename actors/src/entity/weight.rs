@@ -77,12 +77,12 @@ impl<M: PageMemory> EntityPage<'_, M> {
 }
 
 #[inline]
-fn bits(magnitude: u64) -> u32 {
+pub(super) fn bits(magnitude: u64) -> u32 {
     u64::BITS - magnitude.leading_zeros()
 }
 
 /// Whether `weight` rows of `magnitude` bits keep counts below 2^32, sums below 2^63 and sums of squares below 2^128.
 #[inline]
-fn fits(weight: u64, magnitude: u32) -> bool {
+pub(super) fn fits(weight: u64, magnitude: u32) -> bool {
     weight <= u64::from(u32::MAX) && bits(weight) + magnitude <= 63
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::range::RangeSet;
-use featuregrid_protocol::row::Row;
+use featuregrid_protocol::row::{Row, RowHead};
 
 use super::hot_keys::SAMPLE_INTERVAL;
 use super::range::{RangeState, bucket_hint, horizon_of, ids_known_for};
@@ -13,7 +13,7 @@ use super::router::RangeLookupTable;
 use super::slab::PageSlab;
 use super::translate::{TranslatedValues, translations};
 use super::{ScratchBuffers, Shard};
-use crate::entity::{IncomingRow, newest_raw_word};
+use crate::entity::{IncomingRow, touch_header, touch_newest_row};
 
 /// Rows whose pages are prefetched together.
 const PREFETCH_BATCH: usize = 32;
@@ -53,15 +53,14 @@ impl Shard {
         let moving = &mut self.scratch.moving;
         moving.clear();
         moving.resize(self.ranges.len(), false);
+        let Some(first) = self.ranges.first() else { return };
         // Both are sorted, so one merge pass finds every range of the set.
-        let mut at = 0;
-        for range in ranges.iter() {
-            while at < self.ranges.len() && self.ranges[at].range < range {
-                at += 1;
-            }
-            if at < self.ranges.len() && self.ranges[at].range == range {
-                moving[at] = true;
-                self.frontiers.mark(self.ranges[at].frontier);
+        let mut advanced = ranges.iter_from(first.range).peekable();
+        for (state, moving) in self.ranges.iter().zip(moving) {
+            while advanced.next_if(|range| *range < state.range).is_some() {}
+            if advanced.next_if_eq(&state.range).is_some() {
+                *moving = true;
+                self.frontiers.mark(state.frontier);
             }
         }
     }
@@ -71,11 +70,10 @@ impl Shard {
         let mut rows = 0;
         // Bounds are shared by ranges with the same plan and frontier.
         let mut bounds_of: Option<(usize, *const super::layout::PlanLayout)> = None;
-        let mut ahead = frame.chunk.rows.iter();
         let mut locations = [const { None }; PREFETCH_BATCH];
         for (index, row) in frame.chunk.rows.iter().enumerate() {
             if index % PREFETCH_BATCH == 0 {
-                self.prefetch(ahead.by_ref(), &mut locations);
+                self.prefetch(&frame.chunk.rows.heads()[index..], &mut locations);
             }
             let Some(RowLocation { range, hint }) = locations[index % PREFETCH_BATCH] else { continue };
             let state = &mut self.ranges[range];
@@ -104,22 +102,22 @@ impl Shard {
 
     /// Finds the ranges of the next rows and prefetches their pages. The loads are independent, so their cache misses
     /// overlap. Each loop resolves one level of indirection.
-    fn prefetch<'a>(&self, rows: impl Iterator<Item = Row<'a>>, locations: &mut [Option<RowLocation>; PREFETCH_BATCH]) {
+    fn prefetch(&self, heads: &[RowHead], locations: &mut [Option<RowLocation>; PREFETCH_BATCH]) {
         let mut pages = [const { None }; PREFETCH_BATCH];
-        for ((location, page), row) in locations.iter_mut().zip(&mut pages).zip(rows) {
-            let range = self.find(row.head.hash).filter(|range| self.scratch.moving[*range]);
+        for ((location, page), head) in locations.iter_mut().zip(&mut pages).zip(heads) {
+            let range = self.find(head.hash).filter(|range| self.scratch.moving[*range]);
             *location = range.map(|range| RowLocation { range, hint: None });
             let Some(RowLocation { range, hint }) = location else { continue };
             let state = &self.ranges[*range];
-            let Some(view) = state.layout.views.get(usize::from(row.head.view)) else { continue };
+            let Some(view) = state.layout.views.get(usize::from(head.view)) else { continue };
             let ladder = view.ladders.start;
-            *hint = bucket_hint(&state.tables[ladder], row.head.hash);
+            *hint = bucket_hint(&state.tables[ladder], head.hash);
             let entry = hint.and_then(|bucket| state.tables[ladder].get_bucket(bucket));
             *page = entry.map(|entry| (&state.layout.shapes[ladder], self.slab.words(entry.slot)));
         }
-        let heads = pages.iter().flatten().fold(0, |sum, (_, words)| sum ^ words[0]);
-        let tails = pages.iter().flatten().fold(0, |sum, (shape, words)| sum ^ newest_raw_word(shape, words));
-        std::hint::black_box(heads ^ tails);
+        let starts = pages.iter().flatten().fold(0, |sum, (_, words)| sum ^ touch_header(words));
+        let tails = pages.iter().flatten().fold(0, |sum, (shape, words)| sum ^ touch_newest_row(shape, words));
+        std::hint::black_box(starts ^ tails);
     }
 
     fn merge_frontiers(&mut self, moved: Option<usize>) {

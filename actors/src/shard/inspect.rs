@@ -33,8 +33,7 @@ impl Shard {
         let layout = std::sync::Arc::clone(&self.ranges[at].layout);
         let plan = layout.views.get(view)?;
         let t_max = max_event_time(self.frontiers.clocks(self.ranges[at].frontier), plan.source);
-        layout.bounds_of(plan, t_max, &mut self.scratch.bounds);
-        self.fold_entity(at, &layout, plan, hash, key);
+        self.fold_entity(at, &layout, plan, t_max, hash, key);
         let mut ladders = Vec::with_capacity(plan.ladders.len());
         for (ladder, bucket) in plan.ladders.clone().zip(&self.scratch.buckets) {
             let shape = &layout.shapes[ladder];

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use featuregrid_protocol::ids::{SourceId, ViewId};
+use featuregrid_protocol::ids::{ControlIndex, SourceId, ViewId};
 use featuregrid_protocol::plan::{FormulaInput, Plan, ResultType, ViewPlan, Window, WindowShift};
 use featuregrid_protocol::time::{Span, Timestamp};
 
@@ -52,6 +52,8 @@ pub(crate) struct FeatureLayout {
     /// The baseline window of an anomaly feature.
     pub(crate) baseline: Option<WindowAccess>,
     pub(crate) answer: AnswerSpec,
+    /// Whether its value follows from the [`aggregate::BasicStatistics`] of its window at the evaluation time.
+    pub(crate) is_basic: bool,
     /// Values at earlier evaluation times have partial coverage.
     pub(crate) whole_from: Timestamp,
 }
@@ -66,6 +68,31 @@ pub(crate) struct WindowAccess {
     pub(crate) gather: Option<usize>,
     /// For a last-n window: n, and the collection to build from those rows.
     pub(crate) last_n: Option<(u8, Option<CollectionKind>)>,
+}
+
+/// The boundaries of the ladders of the views that were read last. The entities of a read mostly share them.
+#[derive(Debug, Default)]
+pub(crate) struct ViewBoundsCache(Vec<ViewBounds>);
+
+#[derive(Debug, Default)]
+struct ViewBounds {
+    of: Option<(ControlIndex, ViewId, Timestamp)>,
+    ladders: Vec<LadderBounds>,
+}
+
+impl ViewBoundsCache {
+    /// The boundaries of a view's ladders, in order.
+    pub(crate) fn get(&mut self, layout: &PlanLayout, view: &ViewLayout, t_max: Timestamp) -> &[LadderBounds] {
+        if self.0.len() <= view.ladders.start {
+            self.0.resize_with(view.ladders.start + 1, ViewBounds::default);
+        }
+        let ViewBounds { of, ladders } = &mut self.0[view.ladders.start];
+        if of.replace((layout.plan.index, view.id, t_max)) != *of {
+            ladders.clear();
+            layout.extend_bounds(view, t_max, ladders);
+        }
+        ladders
+    }
 }
 
 impl PlanLayout {
@@ -108,12 +135,6 @@ impl PlanLayout {
         for view in &self.views {
             self.extend_bounds(view, max_event_time(clocks, view.source), out);
         }
-    }
-
-    /// The boundaries of one view's ladders, in order.
-    pub(crate) fn bounds_of(&self, view: &ViewLayout, t_max: Timestamp, out: &mut Vec<LadderBounds>) {
-        out.clear();
-        self.extend_bounds(view, t_max, out);
     }
 
     fn extend_bounds(&self, view: &ViewLayout, t_max: Timestamp, out: &mut Vec<LadderBounds>) {
@@ -165,22 +186,27 @@ fn features(plan: &Plan, view: &ViewPlan, shapes: &[LadderShape]) -> Vec<Feature
             Some(_) => Some(CollectionKind::Quantiles),
             None => CollectionKind::of(feature.operator.accumulators(items)).next(),
         };
+        let own = access(feature.window, requested);
+        let answer = AnswerSpec {
+            operator: feature.operator,
+            items,
+            span: feature.window.span(),
+            decay: feature.operator.decay(feature.window),
+            default: match (feature.operator.result_type(items), &feature.default) {
+                (ResultType::Scalar(of), Some(constant)) => Some(aggregate::default(of, constant)),
+                _ => None,
+            },
+        };
+        let is_of_cells = own.gather.is_none() && own.last_n.is_none();
+        let is_decaying = shape.groups[own.target.group].anchor.is_decaying();
         FeatureLayout {
             ladder: feature.ladder,
             column: feature.column,
             shift: feature.shift,
-            own: access(feature.window, requested),
+            is_basic: answer.is_basic() && is_of_cells && !is_decaying && feature.shift != WindowShift::Current,
+            own,
             baseline: baseline.map(|baseline| access(baseline.window, None)),
-            answer: AnswerSpec {
-                operator: feature.operator,
-                items,
-                span: feature.window.span(),
-                decay: feature.operator.decay(feature.window),
-                default: match (feature.operator.result_type(items), &feature.default) {
-                    (ResultType::Scalar(of), Some(constant)) => Some(aggregate::default(of, constant)),
-                    _ => None,
-                },
-            },
+            answer,
             whole_from: plan.whole_from(view, feature),
         }
     };

@@ -22,7 +22,7 @@ use super::scan::{FIRST_GENERATION, GenerationStarts, SnapshotScan};
 use super::slab::{PageSlab, SlabSlot};
 use crate::dedup::recent::RecentDuplicates;
 use crate::dedup::{DedupHorizon, KnownIds};
-use crate::entity::{EntityPage, IncomingRow, has_key, initial_words};
+use crate::entity::{EntityPage, IncomingRow, append_row, has_key, initial_words};
 use crate::window::{LadderBounds, LadderShape};
 
 #[derive(Clone, Copy, Debug)]
@@ -169,8 +169,9 @@ impl RangeState {
                 scan.before_change(ladder, &self.layout, entry, slab);
             }
             entry.mark = now;
-            let mut memory = slab.lend(&mut entry.slot);
-            EntityPage::open(shape, &mut memory).apply_row(bounds, leaving, arrival);
+            if !append_row(shape, slab.words_mut(entry.slot), arrival) {
+                EntityPage::open(shape, &mut slab.lend(&mut entry.slot)).apply_row(bounds, leaving, arrival);
+            }
         }
     }
 

@@ -19,11 +19,16 @@ use super::frontier::max_event_time;
 use super::layout::{FeatureLayout, PlanLayout, ViewLayout, WindowAccess};
 use super::range::{bucket_hint, find};
 use super::{ScratchBuffers, Shard};
-use crate::aggregate::{CellForm, MeasureAccumulator, ValueCollection, answer, compare_with_baseline, last_n};
-use crate::entity::{EntityPage, newest_raw_word};
+use crate::aggregate::{
+    CellForm, MeasureAccumulator, ValueCollection, answer, basic_answer, compare_with_baseline, last_n,
+};
+use crate::entity::{EntityPage, touch_newest_row};
 use crate::window::{
     AsOf, EvaluationTime, LadderShape, NewestEvents, WindowPass, WindowResults, requested_time, resolve,
 };
+
+/// Cache lines of a page that are loaded ahead of a read. The CPU continues from there by itself.
+const PREFETCH_LINES: usize = 8;
 
 /// Which results of a view are read, and in which order.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,8 +110,7 @@ impl Shard {
             AsOf::Now { clock } if mutations::enabled(Mutation::TFromWallClock) => clock,
             _ => max_event_time(self.frontiers.clocks(self.ranges[at].frontier), plan.source),
         };
-        layout.bounds_of(plan, t_max, &mut self.scratch.bounds);
-        let seen = self.fold_entity(at, &layout, plan, hash, key);
+        let seen = self.fold_entity(at, &layout, plan, t_max, hash, key);
         let source = layout.plan.source_of(&layout.plan.views[view]);
         let requested = requested_time(as_of, seen, source.max_skew);
         let resolve = |requested| resolve(requested, seen, t_max, source.slack);
@@ -124,9 +128,11 @@ impl Shard {
             None => feature.null_with_status(absent, time),
             Some(_) => shard.reading(&layout, plan, feature, time, before),
         };
+        let shapes = &layout.shapes[plan.ladders.clone()];
         let mut readings = Vec::with_capacity(results.len());
         for result in results {
             readings.push(match plan.features.get(*result) {
+                Some(feature) if feature.is_basic && found.is_some() => self.basic_reading(shapes, feature, time),
                 Some(feature) => of_feature(self, feature),
                 None => self.derive(plan, *result, sent, of_feature)?,
             });
@@ -159,8 +165,11 @@ impl Shard {
             Some((&state.layout.shapes[ladder], self.slab.words(entry.slot)))
         };
         let pages: SmallVec<[_; 16]> = keys.filter_map(page).collect();
-        let loaded = pages.iter().fold(0, |sum, (shape, words)| sum ^ words[0] ^ newest_raw_word(shape, words));
-        std::hint::black_box(loaded);
+        // A read walks the tiles, which follow the header.
+        let lines = pages.iter().flat_map(|(_, words)| words.iter().step_by(8).take(PREFETCH_LINES));
+        let starts = lines.fold(0, |sum, word| sum ^ word);
+        let tails = pages.iter().fold(0, |sum, (shape, words)| sum ^ touch_newest_row(shape, words));
+        std::hint::black_box(starts ^ tails);
     }
 
     /// Folds the entity's pages to T, stores their buckets in the scratch buffer and returns their newest event times.
@@ -169,12 +178,13 @@ impl Shard {
         at: usize,
         layout: &PlanLayout,
         view: &ViewLayout,
+        t_max: Timestamp,
         hash: KeyHash,
         key: &[u8],
     ) -> NewestEvents {
         let mut seen = NewestEvents::default();
         self.scratch.buckets.clear();
-        for ladder in view.ladders.clone() {
+        for (ladder, bounds) in view.ladders.clone().zip(self.scratch.view_bounds.get(layout, view, t_max)) {
             let shape = &layout.shapes[ladder];
             let state = &mut self.ranges[at];
             let table = &mut state.tables[ladder];
@@ -188,7 +198,7 @@ impl Shard {
             entry.mark = entry.mark.used();
             let mut memory = self.slab.lend(&mut entry.slot);
             let mut page = EntityPage::open(shape, &mut memory);
-            page.fold(&self.scratch.bounds[ladder - view.ladders.start], &mut self.scratch.leaving);
+            page.fold(bounds, &mut self.scratch.leaving);
             let event = |ts: Timestamp| Some(ts).filter(|ts| *ts > Timestamp::MIN);
             seen.newest = seen.newest.max(event(page.newest()));
             seen.newest_tiled = seen.newest_tiled.max(event(page.newest_tiled()));
@@ -203,6 +213,10 @@ impl Shard {
         wanted.clear();
         wanted.resize(groups, false);
         snapshots.resize_with(snapshots.len().max(groups), WindowResults::default);
+        if let [only] = wanted.as_mut_slice() {
+            *only = true;
+            return;
+        }
         let needed = results.iter().filter_map(|result| view.dependencies.get(*result)).flatten();
         for feature in needed.filter_map(|needed| view.features.get(*needed)) {
             wanted[feature.own.group] = true;
@@ -296,7 +310,22 @@ impl Shard {
         Some(derived)
     }
 
+    /// Equal to [`Self::reading`] for a basic feature, in a fraction of the time.
     #[inline]
+    fn basic_reading(
+        &self,
+        shapes: &[LadderShape],
+        feature: &FeatureLayout,
+        evaluation_time: Timestamp,
+    ) -> FeatureReading {
+        let seen = &self.scratch.window_results[feature.own.group];
+        let window = feature.own.target.window;
+        let mut reading = basic_answer(&feature.answer, seen.basic(&shapes[feature.ladder], window, feature.column));
+        reading.partial_coverage = seen.is_truncated() | (evaluation_time < feature.whole_from);
+        reading.rounded = seen.is_rounded(window);
+        reading
+    }
+
     fn reading(
         &self,
         layout: &PlanLayout,

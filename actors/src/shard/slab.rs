@@ -1,7 +1,9 @@
 //! A slab allocator for pages. A slot holds a page's words and refers to its heap data.
 //!
 //! There are eight size classes per doubling, so a slot wastes at most an eighth. Slots of one class share chunks, so a
-//! page needs no allocation of its own.
+//! page needs no allocation of its own. A chunk that all pages have outgrown goes back to the allocator, for any class.
+
+use std::ops::RangeInclusive;
 
 use crate::entity::{PageHeap, PageMemory, StandalonePage};
 
@@ -9,9 +11,11 @@ use crate::entity::{PageHeap, PageMemory, StandalonePage};
 const SMALLEST: usize = 16;
 /// Size classes per doubling.
 const STEPS: usize = 8;
-/// Words of a chunk; a larger slot has a chunk of its own. Small enough that a rarely used class costs little, large
-/// enough that chunks are few.
-const CHUNK: usize = 8192;
+/// Words of a chunk; a larger slot has a chunk of its own. They grow with the slab, so that a rarely used class costs
+/// little in a small one and chunks are few in a large one.
+const CHUNK_WORDS: RangeInclusive<usize> = 512..=8192;
+/// A new chunk has about this fraction of the words in use.
+const CHUNK_SHARE: usize = 128;
 /// Below this many words a growing page gets an eighth extra, because small pages grow row by row.
 const OVERALLOCATE_BELOW: usize = 2048;
 
@@ -19,7 +23,8 @@ const OVERALLOCATE_BELOW: usize = 2048;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SlabSlot {
     class: u16,
-    index: u16,
+    /// Its first word in the chunk.
+    start: u16,
     chunk: u32,
     /// Index of the page's heap data, or [`NO_HEAP`].
     heap: u32,
@@ -27,17 +32,27 @@ pub(crate) struct SlabSlot {
 
 const NO_HEAP: u32 = u32::MAX;
 
+/// Which slots of a chunk are in use.
 #[derive(Debug, Default)]
-struct SizeClass {
-    chunks: Vec<Box<[u64]>>,
-    free: Vec<SlabSlot>,
+struct ChunkUsage {
+    /// The starts of the free slots.
+    free: Vec<u16>,
+    used: usize,
+    /// Its index among the open chunks of its class, while it has a free slot.
+    open_at: usize,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct PageSlab {
-    classes: Vec<SizeClass>,
+    chunks: Vec<Box<[u64]>>,
+    /// Parallel to `chunks`, which every access needs and which should therefore be small.
+    usage: Vec<ChunkUsage>,
+    /// By class: the chunks with a free slot.
+    open: Vec<Vec<u32>>,
+    /// Unused indexes in `chunks`.
+    free_chunks: Vec<u32>,
     heaps: Vec<PageHeap>,
-    /// Unused indexes in `gathered`.
+    /// Unused indexes in `heaps`.
     free_heaps: Vec<u32>,
     heap_bytes: usize,
     used_words: usize,
@@ -51,6 +66,7 @@ fn class_of(words: usize) -> usize {
     doubling as usize * STEPS + (words - base).div_ceil(base / STEPS)
 }
 
+#[inline]
 fn words_of(class: usize) -> usize {
     let base = SMALLEST << (class / STEPS);
     base + base / STEPS * (class % STEPS)
@@ -60,22 +76,34 @@ impl PageSlab {
     /// Allocates a slot of at least `words` words. It may contain stale data.
     pub(crate) fn allocate(&mut self, words: usize) -> SlabSlot {
         let class = class_of(words);
-        if class >= self.classes.len() {
-            self.classes.resize_with(class + 1, SizeClass::default);
+        if class >= self.open.len() {
+            self.open.resize_with(class + 1, Vec::new);
         }
-        let slots = &mut self.classes[class];
+        self.used_words += words_of(class);
+        let number = self.open[class].last().copied().unwrap_or_else(|| self.open_chunk(class));
+        let chunk = &mut self.usage[number as usize];
+        let Some(start) = chunk.free.pop() else { unreachable!("an open chunk has a free slot") };
+        chunk.used += 1;
+        if chunk.free.is_empty() {
+            self.open[class].pop();
+        }
+        SlabSlot { class: class as u16, start, chunk: number, heap: NO_HEAP }
+    }
+
+    fn open_chunk(&mut self, class: usize) -> u32 {
         let words = words_of(class);
-        self.used_words += words;
-        if let Some(slot) = slots.free.pop() {
-            return slot;
-        }
-        let count = (CHUNK / words).max(1);
-        let chunk = slots.chunks.len() as u32;
-        slots.chunks.push(vec![0; words * count].into_boxed_slice());
+        let count = ((self.used_words / CHUNK_SHARE).clamp(*CHUNK_WORDS.start(), *CHUNK_WORDS.end()) / words).max(1);
+        let number = self.free_chunks.pop().unwrap_or_else(|| {
+            self.chunks.push(Box::default());
+            self.usage.push(ChunkUsage::default());
+            self.chunks.len() as u32 - 1
+        });
+        self.chunks[number as usize] = vec![0; words * count].into_boxed_slice();
         self.reserved_words += words * count;
-        let slot = |index| SlabSlot { class: class as u16, index: index as u16, chunk, heap: NO_HEAP };
-        slots.free.extend((1..count).rev().map(slot));
-        slot(0)
+        let free = (0..count).rev().map(|index| (index * words) as u16).collect();
+        self.usage[number as usize] = ChunkUsage { free, used: 0, open_at: self.open[class].len() };
+        self.open[class].push(number);
+        number
     }
 
     pub(crate) fn free(&mut self, slot: SlabSlot) {
@@ -84,7 +112,24 @@ impl PageSlab {
             self.heap_bytes -= std::mem::take(gathered).bytes();
             self.free_heaps.push(slot.heap);
         }
-        self.classes[usize::from(slot.class)].free.push(SlabSlot { heap: NO_HEAP, ..slot });
+        let open = &mut self.open[usize::from(slot.class)];
+        let chunk = &mut self.usage[slot.chunk as usize];
+        if chunk.free.is_empty() {
+            chunk.open_at = open.len();
+            open.push(slot.chunk);
+        }
+        chunk.free.push(slot.start);
+        chunk.used -= 1;
+        // The last open chunk stays, so that a page that comes and goes allocates nothing.
+        if chunk.used == 0 && open.len() > 1 {
+            let at = std::mem::take(chunk).open_at;
+            open.swap_remove(at);
+            if let Some(moved) = open.get(at) {
+                self.usage[*moved as usize].open_at = at;
+            }
+            self.reserved_words -= self.take(slot).len();
+            self.free_chunks.push(slot.chunk);
+        }
     }
 
     fn allocate_heap(&mut self) -> u32 {
@@ -96,8 +141,15 @@ impl PageSlab {
 
     #[inline]
     pub(crate) fn words(&self, slot: SlabSlot) -> &[u64] {
-        let words = words_of(slot.class.into());
-        &self.classes[usize::from(slot.class)].chunks[slot.chunk as usize][usize::from(slot.index) * words..][..words]
+        let (from, to) = span(slot);
+        &self.chunks[slot.chunk as usize][from..to]
+    }
+
+    /// For changes that neither resize the page nor touch its heap data.
+    #[inline]
+    pub(crate) fn words_mut(&mut self, slot: SlabSlot) -> &mut [u64] {
+        let (from, to) = span(slot);
+        &mut self.chunks[slot.chunk as usize][from..to]
     }
 
     /// Moves a page into a new slot, keeping its last `tail` words at the end.
@@ -138,18 +190,18 @@ impl PageSlab {
     }
 
     fn take(&mut self, slot: SlabSlot) -> Box<[u64]> {
-        std::mem::take(&mut self.classes[usize::from(slot.class)].chunks[slot.chunk as usize])
+        std::mem::take(&mut self.chunks[slot.chunk as usize])
     }
 
     fn put(&mut self, slot: SlabSlot, chunk: Box<[u64]>) {
-        self.classes[usize::from(slot.class)].chunks[slot.chunk as usize] = chunk;
+        self.chunks[slot.chunk as usize] = chunk;
     }
 }
 
+#[inline]
 fn span(slot: SlabSlot) -> (usize, usize) {
-    let words = words_of(slot.class.into());
-    let from = usize::from(slot.index) * words;
-    (from, from + words)
+    let from = usize::from(slot.start);
+    (from, from + words_of(slot.class.into()))
 }
 
 /// A borrowed slot. Its chunk is moved out of the slab until drop, so that each access needs only one indirection.
@@ -220,6 +272,8 @@ impl Drop for SlotGuard<'_> {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
 
     #[test]
@@ -228,6 +282,36 @@ mod tests {
             let got = words_of(class_of(words));
             assert!(got >= words && (words <= SMALLEST || got - words <= words / STEPS), "{words} in {got}");
             assert_eq!(class_of(got), class_of(words));
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn pages_stay_apart_and_empty_chunks_are_released(
+            steps in prop::collection::vec((any::<prop::sample::Index>(), 0..3_u8, 1..700_usize), 1..400),
+        ) {
+            let mut slab = PageSlab::default();
+            let mut pages: Vec<(SlabSlot, u64)> = Vec::new();
+            for ((page, action, words), mark) in steps.into_iter().zip(1..) {
+                let mut slot = match action {
+                    0 | 1 if !pages.is_empty() => pages.swap_remove(page.index(pages.len())).0,
+                    _ => slab.allocate(words),
+                };
+                if action == 0 {
+                    slab.free(slot);
+                } else {
+                    slab.lend(&mut slot).resize(words);
+                    slab.words_mut(slot).fill(mark);
+                    pages.push((slot, mark));
+                }
+            }
+            for (slot, mark) in pages {
+                prop_assert!(slab.words(slot).iter().all(|word| *word == mark));
+                slab.free(slot);
+            }
+            prop_assert!(slab.used_bytes() == 0 && slab.open.iter().all(|open| open.len() <= 1));
+            let kept = slab.open.iter().flatten().map(|chunk| size_of_val(&*slab.chunks[*chunk as usize]));
+            prop_assert_eq!(slab.reserved_bytes(), kept.sum::<usize>());
         }
     }
 

@@ -11,7 +11,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::group::WindowGroup;
 use super::{LadderShape, SessionExtent};
-use crate::aggregate::{CellForm, MeasureAccumulator, TileCollections, ValueCollection, decay, merge};
+use crate::aggregate::{BasicStatistics, CellForm, MeasureAccumulator, TileCollections, ValueCollection, decay, merge};
 
 /// The results of a pass, in buffers reused between reads: the cells of each window, the lifetime cells and the running
 /// cells. They use the page's form, since its weight bounds the sum of all its rows.
@@ -81,6 +81,12 @@ impl WindowResults {
     pub(crate) fn cell(&self, shape: &LadderShape, window: Option<usize>, column: usize) -> MeasureAccumulator {
         let at = window.unwrap_or(self.edges.len()) * self.stride;
         shape.cells.load(&self.words[at..at + self.stride], self.form, column)
+    }
+
+    #[inline]
+    pub(crate) fn basic(&self, shape: &LadderShape, window: Option<usize>, column: usize) -> BasicStatistics {
+        let at = window.unwrap_or(self.edges.len()) * self.stride;
+        shape.cells.load_basic(&self.words[at..], self.form, column)
     }
 
     /// A column's total over all half-life periods, each weighted by its age.

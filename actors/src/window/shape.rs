@@ -40,8 +40,7 @@ pub(crate) struct LadderShape {
     pub(crate) is_identity_mapping: bool,
     /// Bit mask of the measures that have a value. A row's numbers are in this order.
     pub(crate) value_measures: u64,
-    /// How many columns have a value.
-    pub(crate) value_columns: usize,
+    row_words: usize,
     /// The features' windows, grouped by anchor. The first group ends at the evaluation time and contains the longest
     /// window.
     pub(crate) groups: Vec<WindowGroup>,
@@ -135,7 +134,8 @@ impl LadderShape {
         }
         let longest = longest.and_then(|longest| groups[0].windows.iter().position(|window| *window == longest));
         let value_bits = view.measures.iter().enumerate().filter(|(_, measure)| measure.value.is_some());
-        Self {
+        let mut shape = Self {
+            row_words: 0,
             levels: plan.levels.clone(),
             lifetime: plan.lifetime,
             exact: plan.exact,
@@ -149,10 +149,11 @@ impl LadderShape {
             summed_measures: summed,
             is_identity_mapping,
             value_measures: value_bits.fold(0, |bits, (measure, _)| bits | 1 << measure),
-            value_columns,
             groups,
             longest,
-        }
+        };
+        shape.row_words = shape.row_head_words() + value_columns;
+        shape
     }
 
     /// Locates a window, which must belong to a feature of this ladder.
@@ -199,8 +200,9 @@ impl LadderShape {
     }
 
     /// Words of a raw row.
+    #[inline]
     pub(crate) fn row_words(&self) -> usize {
-        self.row_head_words() + self.value_columns
+        self.row_words
     }
 
     /// Words of the tile counts in a page's header.

@@ -12,12 +12,12 @@ impl Values {
     /// Builds the most compact column for these values; `None` if all are null. A null is encoded as the type's zero
     /// value.
     pub fn of<'v>(values: impl Iterator<Item = &'v Value> + Clone) -> Option<Self> {
-        let known = values.clone().filter(|value| **value != Value::Null);
+        let known = values.clone().filter(|value| !matches!(value, Value::Null));
         let small = |int: &i128| i64::try_from(*int).ok();
         Some(match known.clone().next()? {
             Value::Int(_) => {
                 let int = |value: &Value| if let Value::Int(int) = value { small(int) } else { null(value) };
-                match values.clone().map(int).collect() {
+                match packed(values.clone(), int) {
                     Some(values) => Self::Ints(Ints { values }),
                     None => mixed(values),
                 }
@@ -27,7 +27,7 @@ impl Values {
                     Value::Decimal { unscaled, scale: other } if other == scale => small(unscaled),
                     _ => null(value),
                 };
-                match values.clone().map(unscaled).collect() {
+                match packed(values.clone(), unscaled) {
                     Some(unscaled) => Self::Decimals(Decimals { unscaled, scale: u32::from(*scale) }),
                     None => mixed(values),
                 }
@@ -37,7 +37,7 @@ impl Values {
                     Value::Float(float) => Some(*float),
                     _ => null(value).map(|_| 0.0),
                 };
-                match values.clone().map(float).collect() {
+                match packed(values.clone(), float) {
                     Some(values) => Self::Floats(Floats { values }),
                     None => mixed(values),
                 }
@@ -56,8 +56,18 @@ impl Values {
     }
 }
 
+/// Unlike `collect` into an `Option`, this allocates once.
+fn packed<'v, T>(values: impl Iterator<Item = &'v Value>, convert: impl Fn(&Value) -> Option<T>) -> Option<Vec<T>> {
+    let mut packed = Vec::with_capacity(values.size_hint().0);
+    for value in values {
+        packed.push(convert(value)?);
+    }
+    Some(packed)
+}
+
+#[inline]
 fn null(value: &Value) -> Option<i64> {
-    (*value == Value::Null).then_some(0)
+    matches!(value, Value::Null).then_some(0)
 }
 
 fn mixed<'v>(values: impl Iterator<Item = &'v Value>) -> Values {

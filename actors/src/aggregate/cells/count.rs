@@ -1,4 +1,4 @@
-//! Adds rows to a column's cell. One loop computes all numeric statistics.
+//! Adds rows to a column's cell. One loop computes the common statistics, and each rarer one has its own.
 
 use ethnum::I256;
 use featuregrid_protocol::plan::ExponentialDecay;
@@ -22,13 +22,12 @@ pub(crate) struct CellInput {
     pub(crate) position: Position,
 }
 
-/// All numeric statistics of a batch of rows.
+/// The common statistics of a batch of rows.
 #[derive(Clone, Copy, Debug, Default)]
 struct BatchTotals {
     n: u64,
     bad: u64,
     sum: i128,
-    squares: SumOfSquares,
     /// Mirrored, as in a cell.
     min: u64,
     max: u64,
@@ -36,7 +35,7 @@ struct BatchTotals {
 
 impl CellShape {
     /// Adds rows to the cell of a column.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn count(
         &self,
         cells: &mut [u64],
@@ -45,37 +44,55 @@ impl CellShape {
         rows: impl Iterator<Item = CellInput> + Clone,
     ) {
         let place = &self.layout(form).places[column];
-        let taken = rows.clone().filter(|row| row.is_taken);
         match place.bad {
-            None => place.n.add(cells, taken.clone().map(|_| 1).sum()),
+            None => place.n.add(cells, rows.clone().map(|row| u64::from(row.is_taken)).sum()),
             Some(bad) => {
-                let numbers = BatchTotals::of(rows);
+                let numbers = BatchTotals::of(rows.clone());
                 place.n.add(cells, numbers.n);
                 bad.add(cells, numbers.bad);
                 numbers.add_to(place, cells, form);
             }
         }
-        if place.first.is_some() || place.last.is_some() {
-            taken.clone().for_each(|row| take_time(place, cells, row.ts));
-        }
-        if place.first_row.is_some() || place.last_row.is_some() {
-            taken.clone().for_each(|row| take_row(place, cells, row));
-        }
-        if let Some(decay) = place.decay {
-            taken.for_each(|row| add_weight(place, cells, decay, row));
+        if !place.is_basic {
+            add_rare_statistics(place, cells, form, rows.filter(|row| row.is_taken));
         }
     }
 }
 
+#[inline(never)]
+fn add_rare_statistics(
+    place: &ColumnOffsets,
+    cells: &mut [u64],
+    form: CellForm,
+    taken: impl Iterator<Item = CellInput> + Clone,
+) {
+    if let Some(at) = place.squares {
+        let squares = taken.clone().fold(SumOfSquares::default(), |sum, row| sum.plus(SumOfSquares::of(row.number)));
+        let [low, high] = halves(squares.low);
+        match form {
+            CellForm::Narrow => add_words(&mut cells[at..], &[low, high]),
+            CellForm::Wide => add_words(&mut cells[at..], &[low, high, squares.high]),
+        }
+    }
+    if place.first.is_some() || place.last.is_some() {
+        taken.clone().for_each(|row| take_time(place, cells, row.ts));
+    }
+    if place.first_row.is_some() || place.last_row.is_some() {
+        taken.clone().for_each(|row| take_row(place, cells, row));
+    }
+    if let Some(decay) = place.decay {
+        taken.for_each(|row| add_weight(place, cells, decay, row));
+    }
+}
+
 impl BatchTotals {
-    #[inline]
+    #[inline(always)]
     fn of(rows: impl Iterator<Item = CellInput>) -> Self {
         rows.fold(Self::default(), |sum, row| Self {
             n: sum.n + u64::from(row.is_taken),
             bad: sum.bad + u64::from(row.is_bad),
             // An uncounted row contributes 0 to the sums and the empty value to the extremes.
             sum: sum.sum + i128::from(row.number),
-            squares: sum.squares.plus(SumOfSquares::of(row.number)),
             min: sum.min.max(if row.is_taken { mirror(row.number) } else { 0 }),
             max: sum.max.max(if row.is_taken { bias(row.number) } else { 0 }),
         })
@@ -88,13 +105,6 @@ impl BatchTotals {
             match form {
                 CellForm::Narrow => cells[at] = cells[at].wrapping_add(low),
                 CellForm::Wide => add_words(&mut cells[at..], &[low, high]),
-            }
-        }
-        if let Some(at) = place.squares {
-            let [low, high] = halves(self.squares.low);
-            match form {
-                CellForm::Narrow => add_words(&mut cells[at..], &[low, high]),
-                CellForm::Wide => add_words(&mut cells[at..], &[low, high, self.squares.high]),
             }
         }
         for (at, word) in [(place.min, self.min), (place.max, self.max)] {

@@ -4,6 +4,14 @@ use featuregrid_protocol::plan::{AccumulatorSet, ExponentialDecay};
 
 use super::{CellForm, CellSpec, ROW_WORDS, WEIGHT_WORDS};
 
+const RARE: [AccumulatorSet; 5] = [
+    AccumulatorSet::SQUARES,
+    AccumulatorSet::FIRST,
+    AccumulatorSet::LAST,
+    AccumulatorSet::FIRST_ROW,
+    AccumulatorSet::LAST_ROW,
+];
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct CellLayout {
     /// By column.
@@ -38,6 +46,8 @@ pub(super) struct ColumnOffsets {
     pub(super) weighted: Option<usize>,
     pub(super) weighted_squares: Option<usize>,
     pub(super) decay: Option<ExponentialDecay>,
+    /// Whether it tracks nothing but counts, sum, min and max.
+    pub(super) is_basic: bool,
 }
 
 /// The location of a count: half a word, or a whole one.
@@ -124,6 +134,7 @@ impl CellLayout {
             count += 1;
             let bad = take(&mut count, 1, *has_value).map(|index| CountSlot::new(index, form));
             places.push(ColumnOffsets {
+                is_basic: keeps.decay().is_none() && !RARE.into_iter().any(|what| keeps.has(what)),
                 n,
                 bad,
                 sum: take(&mut sum, sum_step, keeps.has(AccumulatorSet::SUM)),

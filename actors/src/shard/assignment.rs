@@ -1,0 +1,116 @@
+//! Assigns ranges to the shards of a node, and groups rows by their shard.
+
+use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::row::{Row, RowBatch};
+
+/// Each shard has an equal, contiguous share of all ranges.
+#[derive(Clone, Copy, Debug)]
+pub struct ShardAssignment {
+    bits: u8,
+    shards: usize,
+}
+
+/// The rows of a frame, by shard and then in their original order.
+#[derive(Debug)]
+pub struct GroupedRows<'a> {
+    rows: Vec<Row<'a>>,
+    /// Where the rows of each shard begin, and where the last ones end.
+    starts: Vec<usize>,
+}
+
+impl ShardAssignment {
+    /// `ranges` is a power of two. There are at most as many shards.
+    #[must_use]
+    pub fn new(ranges: u32, shards: usize) -> Self {
+        Self { bits: ranges.trailing_zeros() as u8, shards: shards.clamp(1, ranges as usize) }
+    }
+
+    #[must_use]
+    pub fn ranges(self) -> u32 {
+        1 << self.bits
+    }
+
+    #[must_use]
+    pub fn shards(self) -> usize {
+        self.shards
+    }
+
+    #[must_use]
+    #[inline]
+    pub fn range_of(self, hash: KeyHash) -> RangeId {
+        RangeId::of(hash, self.bits)
+    }
+
+    #[must_use]
+    #[inline]
+    pub fn shard_of(self, range: RangeId) -> usize {
+        (range.index() * self.shards) >> self.bits
+    }
+
+    /// The ranges of each shard.
+    #[must_use]
+    pub fn split(self) -> Vec<Vec<RangeId>> {
+        let mut split = vec![Vec::new(); self.shards];
+        for range in RangeId::split_evenly(self.ranges()) {
+            split[self.shard_of(range)].push(range);
+        }
+        split
+    }
+
+    /// A counting sort.
+    #[must_use]
+    pub fn group(self, batch: &RowBatch) -> GroupedRows<'_> {
+        let shard_of = |hash| self.shard_of(self.range_of(hash));
+        let mut starts = vec![0; self.shards + 2];
+        for head in batch.heads() {
+            starts[shard_of(head.hash) + 2] += 1;
+        }
+        for shard in 2..starts.len() {
+            starts[shard] += starts[shard - 1];
+        }
+        let mut rows = batch.iter().next().map_or_else(Vec::new, |first| vec![first; batch.len()]);
+        // Each cursor ends where the next shard begins.
+        for row in batch {
+            let cursor = &mut starts[shard_of(row.head.hash) + 1];
+            rows[*cursor] = row;
+            *cursor += 1;
+        }
+        GroupedRows { rows, starts }
+    }
+}
+
+impl<'a> GroupedRows<'a> {
+    #[must_use]
+    pub fn of_shard(&self, shard: usize) -> &[Row<'a>] {
+        &self.rows[self.starts[shard]..self.starts[shard + 1]]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_protocol::row::{RowHead, RowPlace};
+    use featuregrid_protocol::time::Timestamp;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn each_shard_gets_the_rows_of_its_ranges_in_order(bits in 0..7, shards in 0_usize..80, hashes: Vec<u64>) {
+            let assignment = ShardAssignment::new(1 << bits, shards);
+            let mut batch = RowBatch::default();
+            for (hash, offset) in hashes.into_iter().map(KeyHash).zip(0..) {
+                let place = RowPlace::of(offset);
+                let head = RowHead { hash, ts: Timestamp(0), place, present: 1, bad: 0, view: 0, key_len: 0, number_len: 0 };
+                batch.push(head, b"key", &[]);
+            }
+            let grouped = assignment.group(&batch);
+            for (shard, ranges) in assignment.split().into_iter().enumerate() {
+                prop_assert!(!ranges.is_empty());
+                let own = batch.heads().iter().filter(|head| ranges.iter().any(|range| range.contains(head.hash)));
+                prop_assert!(own.eq(grouped.of_shard(shard).iter().map(|row| row.head)));
+            }
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Collects one shard's part of several frames. Consecutive frames of a partition merge into one, which changes no value
+//! (law 1), so the work of a shard depends on its rows and not on the number of frames or shards.
+
+use std::sync::Arc;
+
+use featuregrid_protocol::frame::{DecodedChunk, Frame};
+use featuregrid_protocol::limits::{SHARD_BATCH_BYTES_MAX, SHARD_BATCH_FRAMES_MAX, SHARD_BATCH_ROWS_MAX};
+use featuregrid_protocol::range::RangeSet;
+use featuregrid_protocol::row::{Row, RowBatch};
+
+/// What one shard needs of an admitted frame. Even without rows, it advances the shard's ranges.
+#[derive(Clone, Copy, Debug)]
+pub struct FrameShare<'a> {
+    pub frame: &'a Frame,
+    /// The ranges that the frame advances.
+    pub ranges: &'a Arc<RangeSet>,
+    /// Those of the frame's rows that lie in the shard.
+    pub rows: &'a [Row<'a>],
+}
+
+#[derive(Debug, Default)]
+pub struct FrameBatch {
+    frames: Vec<(Frame, Arc<RangeSet>)>,
+    rows: usize,
+    bytes: usize,
+}
+
+impl FrameBatch {
+    pub fn push(&mut self, FrameShare { frame, ranges, rows }: FrameShare<'_>) {
+        let next = &frame.chunk;
+        let previous = self.frames.iter().rposition(|(other, _)| other.partition == frame.partition);
+        let continued = previous.filter(|at| {
+            let (Frame { chunk, .. }, other) = &self.frames[*at];
+            chunk.to == next.from && chunk.index == next.index && Arc::ptr_eq(other, ranges)
+        });
+        let at = continued.unwrap_or_else(|| {
+            let chunk = DecodedChunk { deltas: Default::default(), rows: RowBatch::default(), ..*next };
+            self.frames.push((Frame { chunk, ..*frame }, Arc::clone(ranges)));
+            self.frames.len() - 1
+        });
+        let chunk = &mut self.frames[at].0.chunk;
+        chunk.to = next.to;
+        chunk.max_after = next.max_after;
+        chunk.deltas += &next.deltas;
+        self.bytes -= chunk.rows.bytes();
+        rows.iter().for_each(|row| chunk.rows.copy(row));
+        self.bytes += chunk.rows.bytes();
+        self.rows += rows.len();
+    }
+
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.rows >= SHARD_BATCH_ROWS_MAX
+            || self.bytes >= SHARD_BATCH_BYTES_MAX
+            || self.frames.len() >= SHARD_BATCH_FRAMES_MAX
+    }
+
+    /// In the order in which they must be applied, each with the ranges that it advances.
+    #[must_use]
+    pub fn frames(&self) -> &[(Frame, Arc<RangeSet>)] {
+        &self.frames
+    }
+}

@@ -19,3 +19,4 @@ mod replay;
 
 pub use history::{EventOrder, TrainingHistory, TrainingHistoryError};
 pub use queries::{QueryHandler, TrainingMode, TrainingQueries, VisibilityCutoff};
+pub use replay::TrainingPart;

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use featuregrid_protocol::frame::{DecodedChunk, Frame};
 use featuregrid_protocol::ids::{Offset, PartitionId};
-use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{PartitionCounters, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::row::{RowBatch, RowHead};
@@ -13,41 +12,68 @@ use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::history::{TrainingHistory, TrainingHistoryError};
 use super::queries::{InternedCutoff, QueriedEntity, QueryHandler, TrainingMode, TrainingQuery};
-use super::rows::RetainedRow;
+use super::rows::{RetainedRow, RowBucket};
 use super::visibility::VisiblePosition;
 use crate::shard::Shard;
 use crate::window::AsOf;
 
-impl TrainingHistory {
-    /// Evaluates all queries, entity by entity.
-    ///
-    /// # Errors
-    /// [`TrainingHistoryError::UnknownPartition`] or [`TrainingHistoryError::TooLarge`], before any result is
-    /// delivered.
-    pub fn evaluate(&mut self, mut handler: impl QueryHandler) -> Result<(), TrainingHistoryError> {
-        self.finish()?;
-        let this = &*self;
-        let entities = &this.queries.entities;
-        let queried = IndexesByEntity::new(0..entities.len(), this.queries.list.iter().map(|queried| queried.entity));
-        let mut replay = ReplayShard::new(&this.queries.plan);
+/// The queries of some entities, with their rows.
+pub struct TrainingPart<'a> {
+    history: &'a TrainingHistory,
+    bucket: &'a RowBucket,
+    queried: Arc<IndexesByEntity>,
+    shard: Shard,
+}
+
+impl TrainingPart<'_> {
+    /// Evaluates its queries, entity by entity.
+    pub fn evaluate(self, handler: &mut impl QueryHandler) {
+        let Self { history, bucket, queried, shard } = self;
+        let rows = IndexesByEntity::new(bucket.entities.clone(), bucket.iter().map(|held| held.entity));
+        let mut replay = ReplayShard::new(shard);
         let mut held = Vec::new();
-        for bucket in this.retained_rows().buckets() {
-            let rows = IndexesByEntity::new(bucket.entities.clone(), bucket.iter().map(|held| held.entity));
-            for number in bucket.entities.clone() {
-                held.clear();
-                held.extend(rows.of(number).iter().map(|row| bucket.get(*row as usize)));
-                let queries: Vec<u32> = queried.of(number).to_vec();
-                match this.queries.known {
-                    TrainingMode::AsHappened => {
-                        this.replay_as_happened(&entities[number], &mut held, queries, &mut replay, &mut handler)
-                    }
-                    TrainingMode::AsKnown => {
-                        this.replay_as_known(&entities[number], &mut held, queries, &mut replay, &mut handler)
-                    }
+        for number in bucket.entities.clone() {
+            held.clear();
+            held.extend(rows.of(number).iter().map(|row| bucket.get(*row as usize)));
+            let entity = &history.queries.entities[number];
+            let queries = queried.of(number).to_vec();
+            match history.queries.known {
+                TrainingMode::AsHappened => {
+                    history.replay_as_happened(entity, &mut held, queries, &mut replay, handler)
                 }
+                TrainingMode::AsKnown => history.replay_as_known(entity, &mut held, queries, &mut replay, handler),
             }
         }
+    }
+}
+
+impl TrainingHistory {
+    /// Evaluates all queries on this thread.
+    ///
+    /// # Errors
+    /// As [`Self::parts`], before any result is delivered.
+    pub fn evaluate(&mut self, mut handler: impl QueryHandler) -> Result<(), TrainingHistoryError> {
+        self.parts()?.for_each(|part| part.evaluate(&mut handler));
         Ok(())
+    }
+
+    /// Ends the reading of records, and splits the queries into parts that can be evaluated in parallel.
+    ///
+    /// # Errors
+    /// [`TrainingHistoryError::UnknownPartition`] or [`TrainingHistoryError::TooLarge`].
+    pub fn parts(&mut self) -> Result<impl Iterator<Item = TrainingPart<'_>>, TrainingHistoryError> {
+        self.finish()?;
+        let history = &*self;
+        let entities = history.queries.list.iter().map(|query| query.entity);
+        let queried = Arc::new(IndexesByEntity::new(0..history.queries.entities.len(), entities));
+        let buckets = history.retained_rows().buckets().iter();
+        let first = Shard::new(Arc::clone(&history.queries.plan));
+        Ok(buckets.map(move |bucket| TrainingPart {
+            history,
+            bucket,
+            queried: Arc::clone(&queried),
+            shard: first.sibling(),
+        }))
     }
 
     /// Replays events in event time order. T is one tick before each evaluation time, so that features with and without
@@ -185,9 +211,9 @@ struct ReplayShard {
 }
 
 impl ReplayShard {
-    fn new(plan: &Arc<Plan>) -> Self {
+    fn new(shard: Shard) -> Self {
         let frame = DecodedChunk {
-            index: plan.index,
+            index: shard.plan().index,
             from: 0,
             to: 0,
             max_before: Timestamp::MIN,
@@ -196,7 +222,7 @@ impl ReplayShard {
             rows: RowBatch::default(),
         }
         .into_local_frame(PartitionId::default());
-        Self { shard: Shard::new(Arc::clone(plan)), ranges: RangeSet::from_iter([RangeId::WHOLE]), frame }
+        Self { shard, ranges: RangeSet::from_iter([RangeId::WHOLE]), frame }
     }
 
     fn reset(&mut self) {

@@ -3,12 +3,13 @@
 //!
 //! Parts: [`spine`] and [`events`] read the input, [`results`] holds the values, [`table`] writes
 //! the output, [`compare`] checks it against served values. [`completeness`] and [`versions`] check the spine against
-//! the event history, [`progress`] counts the work, and `warnings` points out suspicious input.
+//! the event history, [`progress`] counts the work, `parallel` spreads it, and `warnings` points out suspicious input.
 
 pub mod results;
 pub mod compare;
 pub mod completeness;
 pub mod events;
+mod parallel;
 pub mod progress;
 pub mod spine;
 pub mod table;
@@ -28,6 +29,8 @@ use featuregrid_protocol::limits::{KEY_PART_BYTES_MAX, TRAINING_PARTS_MAX};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_protocol::request::TypedRequestColumns;
+
+use parking_lot::Mutex;
 
 use self::events::{EventFindings, EventInput, EventSink};
 use self::progress::TrainingProgress;
@@ -186,7 +189,12 @@ impl TrainingJob<'_> {
                 self.events,
                 &mut EventSink { plan, history: &mut history, order, progress, findings, schemas },
             )?;
-            history.evaluate(SpineQueries { plan, spine, places: &places, answers, progress })?;
+            let answers = &Mutex::new(&mut *answers);
+            parallel::map(history.parts()?, |part| {
+                let mut queries = SpineQueries { plan, spine, places: &places, answers, progress, pending: Vec::new() };
+                part.evaluate(&mut queries);
+                queries.store();
+            });
             totals.counters = history.counters();
             totals.applied += history.rows();
             totals.duplicate += history.duplicates();
@@ -216,15 +224,33 @@ impl TrainingJob<'_> {
 }
 
 /// Maps each query to its spine row and view.
-struct SpineQueries<'a> {
+struct SpineQueries<'a, 'r> {
     plan: &'a Plan,
     spine: &'a Spine,
     places: &'a [(u32, u16)],
-    answers: &'a mut TrainingResults,
+    answers: &'a Mutex<&'r mut TrainingResults>,
     progress: &'a TrainingProgress,
+    /// Results that are not stored yet, by query.
+    pending: Vec<(usize, ViewReading)>,
 }
 
-impl QueryHandler for SpineQueries<'_> {
+impl SpineQueries<'_, '_> {
+    /// Results that a thread collects before it takes the lock.
+    const PENDING_MAX: usize = 64;
+
+    fn store(&mut self) {
+        let mut answers = self.answers.lock();
+        for (query, reading) in &self.pending {
+            let (row, view) = self.places[*query];
+            answers.put(row as usize, view.into(), reading);
+            self.progress.evaluated.increment();
+        }
+        drop(answers);
+        self.pending.clear();
+    }
+}
+
+impl QueryHandler for SpineQueries<'_, '_> {
     fn request_values(&self, query: usize) -> TypedRequestColumns {
         let (row, view) = self.places[query];
         // Cannot fail: the values were validated when the query was built.
@@ -232,9 +258,10 @@ impl QueryHandler for SpineQueries<'_> {
     }
 
     fn on_result(&mut self, query: usize, reading: ViewReading) {
-        let (row, view) = self.places[query];
-        self.answers.put(row as usize, view.into(), &reading);
-        self.progress.evaluated.increment();
+        self.pending.push((query, reading));
+        if self.pending.len() == Self::PENDING_MAX {
+            self.store();
+        }
     }
 }
 

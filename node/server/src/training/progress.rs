@@ -12,7 +12,7 @@ pub struct TrainingProgress {
     pub evaluated: ProgressCounter,
 }
 
-/// A counter with one writer, which therefore needs no atomic addition.
+/// A counter with one writer at a time, which therefore needs no atomic addition.
 #[derive(Debug, Default)]
 pub struct ProgressCounter(AtomicU64);
 

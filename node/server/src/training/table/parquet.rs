@@ -8,20 +8,20 @@ use std::sync::Arc;
 
 use arrow_array::{
     Array as _, ArrayRef, BooleanArray, Decimal128Array, DictionaryArray, Float64Array, Int8Array, Int64Array,
-    StringArray,
+    StringArray, new_empty_array,
 };
 use arrow_schema::{DataType, Field, Schema};
 use featuregrid_protocol::value::{Value, ValueStatus};
 use parquet::arrow::ArrowWriter;
-use parquet::arrow::arrow_writer::{ArrowColumnWriter, compute_leaves};
+use parquet::arrow::arrow_writer::{ArrowColumnChunk, ArrowColumnWriter, compute_leaves};
 use parquet::basic::Compression;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::ColumnPath;
 
 use super::labels;
-use crate::training::TrainingSet;
 use crate::training::results::{TrainingColumn, TrainingValues};
 use crate::training::spine::SpineCells;
+use crate::training::{TrainingSet, parallel};
 
 /// Rows handed to the writer of a column at a time.
 const BATCH_ROWS: usize = 8192;
@@ -56,25 +56,39 @@ pub(super) fn write(set: &TrainingSet, path: &Path) -> anyhow::Result<()> {
         let until = (from + GROUP_ROWS).min(set.answers.rows());
         let mut group = file.next_row_group()?;
         let mut unused = writers.create_column_writers(number)?.into_iter();
+        let mut jobs = Vec::new();
         for (field, column) in fields.iter().zip(&columns) {
             // A nested column has one writer for each of its leaves.
-            let mut own: Vec<ArrowColumnWriter> = Vec::new();
-            let mut row = from;
-            while row < until {
-                let array = array(set, *column, field.data_type(), row..(row + BATCH_ROWS).min(until))?;
-                row += array.len();
-                let leaves = compute_leaves(field, &array)?;
-                own.extend(unused.by_ref().take(leaves.len() - own.len()));
-                own.iter_mut().zip(&leaves).try_for_each(|(writer, leaf)| writer.write(leaf))?;
-            }
-            for writer in own {
-                writer.close()?.append_to_row_group(&mut group)?;
+            let leaves = compute_leaves(field, &new_empty_array(field.data_type()))?.len();
+            jobs.push((field, *column, unused.by_ref().take(leaves).collect::<Vec<_>>()));
+        }
+        // Encoded columns wait in memory for their turn, so only a few are begun at a time.
+        while !jobs.is_empty() {
+            let wave = jobs.drain(..jobs.len().min(2 * parallel::cores()));
+            for chunks in parallel::map(wave, |(field, column, own)| encode(set, field, column, from..until, own)) {
+                chunks?.into_iter().try_for_each(|chunk| chunk.append_to_row_group(&mut group))?;
             }
         }
         group.close()?;
     }
     file.close()?;
     Ok(())
+}
+
+fn encode(
+    set: &TrainingSet,
+    field: &Field,
+    column: Column<'_>,
+    rows: Range<usize>,
+    mut writers: Vec<ArrowColumnWriter>,
+) -> anyhow::Result<Vec<ArrowColumnChunk>> {
+    let mut row = rows.start;
+    while row < rows.end {
+        let array = array(set, column, field.data_type(), row..(row + BATCH_ROWS).min(rows.end))?;
+        row += array.len();
+        writers.iter_mut().zip(&compute_leaves(field, &array)?).try_for_each(|(writer, leaf)| writer.write(leaf))?;
+    }
+    Ok(writers.into_iter().map(ArrowColumnWriter::close).collect::<Result<_, _>>()?)
 }
 
 /// The source of an output column.

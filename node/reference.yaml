@@ -20,6 +20,11 @@ node:
   # Range: a power of two, 1 to 16384. Default: 256. Flag: --ranges.
   ranges: 256
 
+  # Number of shards: the actors that hold this node's ranges and work in parallel. By default four for each core, and never more
+  # than there are ranges. It affects no value, and may differ between nodes and starts.
+  # Range: 1 to 16384. Default: not set. Flag: --shards.
+  shards: ~
+
   # Limit for entity state in memory. When it is reached, the node stops consuming events until there is room; it still answers
   # reads. At 75 % of the limit, the least recently used entities are evicted to disk (node.disk_budget). A record or a read loads
   # them again.

@@ -1,8 +1,8 @@
 //! Runs shards as ractor actors. This is the only module of the crate that uses an async runtime. Its parts are the
-//! actor (`shard`), its `handle`, its `message` types and the `supervisor`.
+//! actor (`shard`), its `handle` and `mailbox`, its `message` types and the `supervisor`.
 //!
 //! ```text
-//!   reader thread --(permit, frame)--> [shard actor] <--(permit, read)-- a request
+//!   reader thread --(permit, batch)--> [shard actor] <--(permit, read)-- a request
 //!                                           |  supervised
 //!                                      [supervisor] --restarted--> the feed resubscribes from the shard's offsets
 //! ```
@@ -13,14 +13,13 @@
 //! [`SHARD_ROW_BATCHES_MAX`]: featuregrid_protocol::limits::SHARD_ROW_BATCHES_MAX
 //! [`SHARD_READ_BATCHES_MAX`]: featuregrid_protocol::limits::SHARD_READ_BATCHES_MAX
 
+mod mailbox;
 pub mod message;
 pub mod handle;
 pub mod shard;
 pub mod supervisor;
 
 pub use handle::{ShardHandle, ShardStopped};
-pub use message::{
-    OwnedPage, RangeActivity, RangePages, ShardRead, ShardReadItem, ShardReadOutcome, ShardStatus, SharedFrame,
-};
-pub use shard::{ShardActor, ShardArguments, SliceHook};
+pub use message::{OwnedPage, RangeActivity, RangePages, ShardRead, ShardReadItem, ShardReadOutcome, ShardStatus};
+pub use shard::{ApplyHook, ShardActor, ShardArguments, SliceHook};
 pub use supervisor::{ActorSupervisor, SupervisedChild};

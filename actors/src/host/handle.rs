@@ -13,10 +13,11 @@ use thiserror::Error;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::replicas::InstallRequest;
-use crate::shard::ActorFacts;
+use crate::shard::{ActorFacts, FrameShare};
 use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
 
-use super::message::{RangeActivity, RangePages, ShardMessage, ShardRead, ShardReadOutcome, ShardStatus, SharedFrame};
+use super::mailbox::ShardMailbox;
+use super::message::{RangeActivity, RangePages, ShardMessage, ShardRead, ShardReadOutcome, ShardStatus};
 use crate::shard::ScannedRange;
 use crate::snapshot::RebuildError;
 
@@ -28,7 +29,7 @@ pub struct ShardStopped;
 /// A handle to one instance of a shard actor. It is invalid after a restart.
 #[derive(Clone, Debug)]
 pub struct ShardHandle {
-    actor: ActorRef<ShardMessage>,
+    mailbox: Arc<ShardMailbox>,
     rows: Arc<Semaphore>,
     reads: Arc<Semaphore>,
     bytes: Arc<AtomicUsize>,
@@ -37,27 +38,34 @@ pub struct ShardHandle {
 impl ShardHandle {
     pub(super) fn new(actor: ActorRef<ShardMessage>, bytes: Arc<AtomicUsize>) -> Self {
         Self {
-            actor,
+            mailbox: Arc::new(ShardMailbox::new(actor)),
             rows: Arc::new(Semaphore::new(SHARD_ROW_BATCHES_MAX)),
             reads: Arc::new(Semaphore::new(SHARD_READ_BATCHES_MAX)),
             bytes,
         }
     }
 
-    /// Waits for a permit and enqueues the frame. Frames are applied in order.
+    /// Enqueues the share of a frame, after waiting for a permit if it needs one. It is applied before any later
+    /// request, and otherwise when its batch is full or at [`Self::flush`].
     ///
     /// # Errors
     /// [`ShardStopped`]: the frame was not applied here.
-    pub async fn apply(&self, rows: Arc<SharedFrame>) -> Result<(), ShardStopped> {
-        let permit = permit(&self.rows).await?;
-        self.actor.cast(ShardMessage::Apply(rows, permit)).map_err(|_| ShardStopped)
+    pub async fn apply(&self, share: FrameShare<'_>) -> Result<(), ShardStopped> {
+        if !self.try_apply(share)? {
+            let permit = permit(&self.rows).await?;
+            self.mailbox.push(share, || Some(permit))?;
+        }
+        Ok(())
     }
 
-    /// Enqueues the frame if a permit is free, and returns whether it did.
-    pub fn try_apply(&self, rows: &Arc<SharedFrame>) -> Result<bool, ShardStopped> {
-        let Ok(permit) = Arc::clone(&self.rows).try_acquire_owned() else { return Ok(false) };
-        self.actor.cast(ShardMessage::Apply(Arc::clone(rows), permit)).map_err(|_| ShardStopped)?;
-        Ok(true)
+    /// Like [`Self::apply`], but returns `false` instead of waiting.
+    pub fn try_apply(&self, share: FrameShare<'_>) -> Result<bool, ShardStopped> {
+        self.mailbox.push(share, || Arc::clone(&self.rows).try_acquire_owned().ok())
+    }
+
+    /// Wakes the shard if frames wait for it.
+    pub fn flush(&self) -> Result<(), ShardStopped> {
+        self.mailbox.flush()
     }
 
     /// Simulates a stuck shard by holding all frame permits until the result is dropped.
@@ -101,7 +109,7 @@ impl ShardHandle {
 
     /// Removes a range after all queued messages. No reader may still feed it. Rare, so it takes no permit.
     pub fn remove(&self, range: RangeId) -> Result<(), ShardStopped> {
-        self.actor.cast(ShardMessage::Remove(range)).map_err(|_| ShardStopped)
+        self.mailbox.send(ShardMessage::Remove(range))
     }
 
     /// Takes a snapshot of a range at its offsets when the message is processed: a full one, or the changes since
@@ -127,6 +135,8 @@ impl ShardHandle {
         ranges: Vec<RangeId>,
         at_least: OffsetVector,
     ) -> Result<RangePositions, ShardStopped> {
+        let at_least = Arc::new(at_least);
+        self.mailbox.await_offsets(&at_least);
         self.call(|reply| ShardMessage::Positions(ranges, at_least, reply)).await
     }
 
@@ -137,23 +147,23 @@ impl ShardHandle {
 
     /// Activates a plan after all queued messages. Takes no permit: each activation first needs a control log decision.
     pub fn switch(&self, plan: Arc<Plan>, at: OffsetVector) -> Result<(), ShardStopped> {
-        self.actor.cast(ShardMessage::Switch(plan, at)).map_err(|_| ShardStopped)
+        self.mailbox.send(ShardMessage::Switch(plan, at))
     }
 
     pub(super) fn actor(&self) -> &ActorRef<ShardMessage> {
-        &self.actor
+        &self.mailbox.actor
     }
 
-    /// Whether no frame is in flight.
+    /// Whether the shard has applied every batch that was sent to it.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        self.rows.available_permits() == SHARD_ROW_BATCHES_MAX
+        self.rows.available_permits() + usize::from(self.mailbox.has_open_batch()) >= SHARD_ROW_BATCHES_MAX
     }
 
     /// Whether both handles refer to the same actor instance.
     #[must_use]
     pub fn is_same_instance(&self, other: &Self) -> bool {
-        self.actor.get_id() == other.actor.get_id()
+        Arc::ptr_eq(&self.mailbox, &other.mailbox)
     }
 
     /// Bytes of pages and index after the last frame.
@@ -172,7 +182,7 @@ impl ShardHandle {
 
     async fn call<T>(&self, message: impl FnOnce(oneshot::Sender<T>) -> ShardMessage) -> Result<T, ShardStopped> {
         let (reply, answer) = oneshot::channel();
-        self.actor.cast(message(reply)).map_err(|_| ShardStopped)?;
+        self.mailbox.send(message(reply))?;
         answer.await.map_err(|_| ShardStopped)
     }
 }

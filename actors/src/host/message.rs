@@ -2,49 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
-use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::{ControlIndex, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, PartitionPositions, RangePositions};
-use featuregrid_protocol::range::{RangeId, RangeSet};
+use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::request::TypedRequestColumns;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use crate::ports::MonotonicTime;
 use crate::replicas::InstallRequest;
-use crate::shard::{ActorFacts, HotKey, ResultSelection, RowCounts, ScannedRange, ViewReading};
+use crate::shard::{ActorFacts, FrameBatch, HotKey, ResultSelection, RowCounts, ScannedRange, ViewReading};
 use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
 use crate::snapshot::RebuildError;
 use crate::window::AsOf;
-
-/// An admitted frame, shared by the shards of a node.
-#[derive(Debug)]
-pub struct SharedFrame {
-    pub frame: Frame,
-    /// The ranges that it advances.
-    pub ranges: Arc<RangeSet>,
-    /// The dispatch time on the sender's clock. Not used by shards.
-    pub dispatched_at: MonotonicTime,
-    /// Shards that have not applied it yet.
-    waiting: AtomicUsize,
-}
-
-impl SharedFrame {
-    /// A frame for `shards` shards.
-    #[must_use]
-    pub fn new(frame: Frame, ranges: Arc<RangeSet>, shards: usize, dispatched_at: MonotonicTime) -> Self {
-        Self { frame, ranges, dispatched_at, waiting: AtomicUsize::new(shards) }
-    }
-
-    /// Records that one shard applied the frame. Returns true for the last one, when the frame is fully visible.
-    pub(super) fn mark_applied(&self) -> bool {
-        self.waiting.fetch_sub(1, Ordering::AcqRel) == 1
-    }
-}
 
 /// A read of one view of one entity.
 #[derive(Clone, Debug)]
@@ -134,8 +106,8 @@ pub struct RangeActivity {
 }
 
 pub enum ShardMessage {
-    /// Apply a frame.
-    Apply(Arc<SharedFrame>, OwnedSemaphorePermit),
+    /// Apply frames.
+    Apply(FrameBatch, OwnedSemaphorePermit),
     /// Read a batch. Each outcome is paired with its item's slot.
     Read(ShardRead, OwnedSemaphorePermit, oneshot::Sender<Vec<(usize, ShardReadOutcome)>>),
     /// Compute the records of a sink for these ranges.
@@ -158,6 +130,6 @@ pub enum ShardMessage {
     /// Whether a range received rows since these offsets; `None` if unknown.
     Changed(RangeId, OffsetVector, oneshot::Sender<Option<RangeActivity>>),
     /// Return the positions of those of the ranges that the shard holds, once all have reached these offsets.
-    Positions(Vec<RangeId>, OffsetVector, oneshot::Sender<RangePositions>),
+    Positions(Vec<RangeId>, Arc<OffsetVector>, oneshot::Sender<RangePositions>),
     Status(OwnedSemaphorePermit, oneshot::Sender<ShardStatus>),
 }

@@ -6,6 +6,7 @@ use std::iter::once;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::ViewId;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::SLICE_WORDS;
@@ -16,17 +17,16 @@ use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr};
 use tokio::sync::oneshot;
 
 use super::handle::ShardHandle;
-use super::message::{
-    OwnedPage, RangeActivity, RangePages, ShardMessage, ShardRead, ShardReadOutcome, ShardStatus, SharedFrame,
+use super::message::{OwnedPage, RangeActivity, RangePages, ShardMessage, ShardRead, ShardReadOutcome, ShardStatus};
+use crate::shard::{
+    ActorFacts, BoundedShard, FrameBatch, MemoryBound, ResultSelection, ScanProgress, ScannedRange, Shard,
 };
-use crate::shard::{ActorFacts, BoundedShard, MemoryBound, ResultSelection, ScanProgress, ScannedRange, Shard};
 
 /// Pages prefetched together: about the number of cache misses that a CPU can have in flight.
 const PREFETCH_BATCH: usize = 16;
 
 /// Instrumentation hook that wraps the application of each frame. It must call the closure once, be fast and not block.
-/// The closure returns whether all shards have now applied the frame.
-pub type ApplyHook = Arc<dyn Fn(&SharedFrame, &mut dyn FnMut() -> bool) + Send + Sync>;
+pub type ApplyHook = Arc<dyn Fn(&Frame, &mut dyn FnMut()) + Send + Sync>;
 
 /// Instrumentation hook that wraps each snapshot slice. It must call the closure once, be fast and not block.
 pub type SliceHook = Arc<dyn Fn(&mut dyn FnMut()) + Send + Sync>;
@@ -41,7 +41,7 @@ pub struct ShardArguments {
     pub slice_hook: SliceHook,
 }
 
-type PositionsRequest = (Vec<RangeId>, OffsetVector, oneshot::Sender<RangePositions>);
+type PositionsRequest = (Vec<RangeId>, Arc<OffsetVector>, oneshot::Sender<RangePositions>);
 
 pub struct ShardActor;
 
@@ -97,8 +97,8 @@ impl Actor for ShardActor {
     ) -> Result<(), ActorProcessingErr> {
         // Send errors are ignored: the caller no longer waits for the reply.
         match message {
-            ShardMessage::Apply(rows, permit) => {
-                state.apply(&rows)?;
+            ShardMessage::Apply(batch, permit) => {
+                state.apply(&batch)?;
                 state.report_positions();
                 drop(permit);
             }
@@ -217,12 +217,13 @@ impl ShardState {
         Ok(false)
     }
 
-    fn apply(&mut self, rows: &SharedFrame) -> io::Result<()> {
-        let shard = self.shard.with_entities(rows.frame.chunk.rows.iter().map(|row| row.head.hash))?;
-        (self.apply_hook)(rows, &mut || {
-            shard.apply(&rows.frame, &rows.ranges);
-            rows.mark_applied()
-        });
+    fn apply(&mut self, batch: &FrameBatch) -> io::Result<()> {
+        for (frame, ranges) in batch.frames() {
+            let shard = self.shard.with_entities(frame.chunk.rows.heads().iter().map(|head| head.hash))?;
+            (self.apply_hook)(frame, &mut || {
+                shard.apply(frame, ranges);
+            });
+        }
         self.enforce_memory_limit()
     }
 
@@ -231,8 +232,8 @@ impl ShardState {
             return Ok(read.items.iter().map(|item| (item.slot, ShardReadOutcome::Redefined)).collect());
         }
         let shard = self.shard.with_entities(read.items.iter().map(|item| KeyHash::of(&item.key)))?;
-        // Keys of one range share a token and callers sort by range, so it is computed once per run.
-        let mut token: Option<(RangeId, Arc<OffsetVector>)> = None;
+        // Most ranges share a frontier and callers sort by range, so its token is computed once per run.
+        let mut token: Option<(Option<usize>, Arc<OffsetVector>, bool)> = None;
         let mut outcomes = Vec::with_capacity(read.items.len());
         for (at, item) in read.items.iter().enumerate() {
             if at % PREFETCH_BATCH == 0 {
@@ -245,17 +246,17 @@ impl ShardState {
                 outcomes.push((item.slot, ShardReadOutcome::NotLocal));
                 continue;
             };
-            let known = token.take().filter(|(range, _)| *range == reading.range);
-            let (range, v) = known.unwrap_or_else(|| {
-                let positions = shard.positions(reading.range);
-                (reading.range, Arc::new(positions.map(offsets).unwrap_or_default()))
-            });
-            let outcome = if v.covers(&read.at_least) {
-                ShardReadOutcome::Reading(reading, Arc::clone(&v))
-            } else {
-                ShardReadOutcome::Behind
+            let frontier = shard.frontier_of(reading.range);
+            let (_, v, is_reached) = match &mut token {
+                Some(known) if known.0 == frontier => known,
+                other => {
+                    let v = shard.positions(reading.range).map(offsets).unwrap_or_default();
+                    let is_reached = v.covers(&read.at_least);
+                    other.insert((frontier, Arc::new(v), is_reached))
+                }
             };
-            token = Some((range, v));
+            let outcome =
+                if *is_reached { ShardReadOutcome::Reading(reading, Arc::clone(v)) } else { ShardReadOutcome::Behind };
             outcomes.push((item.slot, outcome));
         }
         // A read adds memory only if it reloads evicted entities.

@@ -1,10 +1,11 @@
 //! Benchmarks. Each result comes with a baseline (its "limit") that is measured in the same run.
 //!
-//! - In-process: `fold`, `windows`, `memory`, `ids`, `history`, `training`, `sinks`.
+//! - In-process: `decode`, `fold`, `windows`, `memory`, `ids`, `history`, `training`, `sinks`.
 //! - With a running node: `ingest` (in each of the `formats`), `read`, `durable`.
 //! - Support: `cpu` (CPU time), `rows` (synthetic frames), `six_windows` (definitions), `traffic` (clients and load).
 
 pub mod cpu;
+pub mod decode;
 pub mod durable;
 pub mod fold;
 pub mod formats;

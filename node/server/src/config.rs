@@ -70,6 +70,8 @@ pub struct NodeConfig {
     pub data: Option<PathBuf>,
     /// `node.ranges`
     pub ranges: u32,
+    /// `node.shards`; `None` depends on the number of cores.
+    pub shards: Option<usize>,
     /// `node.memory_budget`; `None` is half of the memory.
     pub memory_budget: Option<usize>,
     /// `node.disk_budget`
@@ -135,6 +137,7 @@ impl NodeConfig {
             definitions: text("node.definitions").map(PathBuf::from),
             data: text("node.data").map(PathBuf::from),
             ranges: ranges.ok_or_else(|| missing("node.ranges"))?,
+            shards: effective.get("node.shards").and_then(|text| text.parse().ok()),
             memory_budget: size(budget).ok(),
             disk_budget,
             one_after_the_other: effective.get("node.one_partition_after_the_other") == Some("true"),

@@ -65,6 +65,8 @@ pub struct NodeSettings {
     pub objects: Option<Arc<dyn ObjectStore>>,
     /// Number of ranges of a new cluster, a power of two.
     pub ranges: u32,
+    /// `None` depends on the number of cores.
+    pub shards: Option<usize>,
     /// Bytes of entity state at which reading pauses.
     pub memory_budget: usize,
     /// Bytes of disk space in `data` for evicted entities; 0 disables eviction.
@@ -98,6 +100,7 @@ impl NodeSettings {
             data,
             objects: None,
             ranges,
+            shards: None,
             memory_budget: usize::MAX,
             eviction_disk_bytes: 0,
             sequential_partitions: false,

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::host::{ShardHandle, ShardRead, ShardReadItem, ShardReadOutcome, ShardStatus};
 use featuregrid_actors::replicas::{ReplicaState, ReplicaView};
-use featuregrid_actors::shard::{ActorFacts, ResultSelection, ViewReading};
+use featuregrid_actors::shard::{ActorFacts, ResultSelection, ShardAssignment, ViewReading};
 use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::key::KeyHash;
@@ -30,7 +30,6 @@ use futures_util::stream::FuturesUnordered;
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
-use tokio::sync::Notify;
 
 pub use self::remote_reads::{RemoteFuture, RemoteReads};
 pub use self::remote_request::{RemoteReply, RemoteRequest};
@@ -38,6 +37,7 @@ use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
 use crate::state::recovery::RecoveryTracker;
 use crate::state::replicas::PublishedReplicas;
+use crate::state::visibility::VisibleState;
 
 /// Retry interval while no node answers for a range, or a shard switches definitions.
 pub const RETRY_INTERVAL: Duration = Duration::from_millis(10);
@@ -110,29 +110,29 @@ pub struct RouterDependencies {
     pub remote_reads: Option<Arc<dyn RemoteReads>>,
     pub progress: Arc<IngestProgress>,
     pub recovery: Arc<RecoveryTracker>,
+    pub assignment: ShardAssignment,
+    pub visible: Arc<VisibleState>,
 }
 
 /// Routes reads to local shards and to other nodes.
 pub struct ReadRouter {
     plans: Arc<PlanRegistry>,
-    bits: u8,
+    assignment: ShardAssignment,
     replicas: PublishedReplicas,
     remote_reads: Option<Arc<dyn RemoteReads>>,
     shards: Vec<RwLock<ShardHandle>>,
     progress: Arc<IngestProgress>,
     recovery: Arc<RecoveryTracker>,
-    /// Notified when a frame or a restored range becomes visible, and when the replica table changes.
-    pub visible: Notify,
+    visible: Arc<VisibleState>,
 }
 
 impl ReadRouter {
-    /// Each shard is assigned an equal, contiguous share of all ranges, and holds those that this node replicates.
+    /// Each shard holds those of its assigned ranges that this node replicates.
     #[must_use]
     pub fn new(parts: RouterDependencies, shards: Vec<ShardHandle>) -> Self {
         let shards = shards.into_iter().map(RwLock::new).collect();
-        let RouterDependencies { plans, replicas, remote_reads, progress, recovery } = parts;
-        let bits = replicas.view().states().len().trailing_zeros() as u8;
-        Self { plans, bits, replicas, remote_reads, shards, progress, recovery, visible: Notify::new() }
+        let RouterDependencies { plans, replicas, remote_reads, progress, recovery, assignment, visible } = parts;
+        Self { plans, assignment, replicas, remote_reads, shards, progress, recovery, visible }
     }
 
     #[must_use]
@@ -150,17 +150,6 @@ impl ReadRouter {
         &self.recovery
     }
 
-    /// The ranges of each of `shards` shards.
-    #[must_use]
-    pub fn split(ranges: u32, shards: usize) -> Vec<Vec<RangeId>> {
-        let all = RangeId::split_evenly(ranges);
-        let mut split = vec![Vec::new(); shards];
-        for range in all {
-            split[shard_of(range, ranges as usize, shards)].push(range);
-        }
-        split
-    }
-
     /// The current definitions.
     #[must_use]
     pub fn plan(&self) -> Arc<Plan> {
@@ -170,7 +159,7 @@ impl ReadRouter {
     /// How many ranges there are.
     #[must_use]
     pub fn ranges(&self) -> u32 {
-        1 << self.bits
+        self.assignment.ranges()
     }
 
     #[must_use]
@@ -186,7 +175,7 @@ impl ReadRouter {
     /// The current handle of the shard for a range.
     #[must_use]
     pub fn shard_of(&self, range: RangeId) -> ShardHandle {
-        let slot = &self.shards[shard_of(range, 1 << self.bits, self.shards.len())];
+        let slot = &self.shards[self.assignment.shard_of(range)];
         slot.read().clone()
     }
 
@@ -214,7 +203,7 @@ impl ReadRouter {
     }
 
     fn range_of(&self, key: &[u8]) -> RangeId {
-        RangeId::of(KeyHash::of(key), self.bits)
+        self.assignment.range_of(KeyHash::of(key))
     }
 
     #[must_use]
@@ -227,7 +216,7 @@ impl ReadRouter {
         let mut answers: Vec<Option<ViewAnswer>> = vec![None; read.entities.len() * views];
         let mut waiting = self.items(read);
         loop {
-            let shown = self.visible.notified();
+            let shown = self.visible.changed.notified();
             tokio::pin!(shown);
             shown.as_mut().enable();
             let (behind, rebuilding) =
@@ -263,7 +252,7 @@ impl ReadRouter {
             read.entities.iter().enumerate().map(|(at, entity)| (KeyHash::of(&entity.key), at)).collect();
         order.sort_unstable();
         for (hash, entity) in order {
-            let at = shard_of(RangeId::of(hash, self.bits), 1 << self.bits, self.shards.len());
+            let at = self.assignment.shard_of(self.assignment.range_of(hash));
             let of_shard = items.entry(at).or_default();
             for selection in 0..views {
                 let EntityLookup { key, as_of } = read.entities[entity].clone();
@@ -403,7 +392,7 @@ impl ReadRouter {
     pub fn by_shard(&self, ranges: &RangeSet) -> Vec<(ShardHandle, Vec<RangeId>)> {
         let mut by_shard: BTreeMap<usize, Vec<RangeId>> = BTreeMap::new();
         for range in ranges.iter() {
-            by_shard.entry(shard_of(range, 1 << self.bits, self.shards.len())).or_default().push(range);
+            by_shard.entry(self.assignment.shard_of(range)).or_default().push(range);
         }
         by_shard.into_values().map(|ranges| (self.shard_of(ranges[0]), ranges)).collect()
     }
@@ -413,8 +402,4 @@ impl ReadRouter {
     pub fn bytes(&self) -> usize {
         self.handles().iter().map(ShardHandle::bytes).sum()
     }
-}
-
-fn shard_of(range: RangeId, ranges: usize, shards: usize) -> usize {
-    range.index() * shards / ranges
 }

@@ -1,8 +1,9 @@
 //! State that the tasks of a node share: the active [`plans`], the view of the [`replicas`], the [`progress`] in each
-//! partition, and the [`recovery`] of ranges and [`rebuild`] from the log after a start.
+//! partition, the [`visibility`] of frames, and the [`recovery`] of ranges and [`rebuild`] from the log after a start.
 
 pub mod plans;
 pub mod progress;
 pub mod rebuild;
 pub mod recovery;
 pub mod replicas;
+pub mod visibility;

@@ -74,6 +74,14 @@ pub(super) enum BenchCommand {
         #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
         report: ReportFormat,
     },
+    /// Measure the time to extract the fields of a JSON record.
+    ///
+    /// The limit is `serde_json` with a struct of just these fields.
+    Decode {
+        /// Output format.
+        #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
+        report: ReportFormat,
+    },
     /// Measure the CPU time per event from a Kafka topic to features.
     ///
     /// The limit is a loop that only reads the topic.
@@ -134,6 +142,9 @@ pub(super) struct IngestBenchArguments {
     /// Format of the records.
     #[arg(long, value_enum, default_value = "json")]
     format: BenchFormat,
+    /// Number of shards of the node; by default four for each core.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    shards: Option<u16>,
     /// Run one stage in this process.
     #[arg(long, value_enum, requires = "topic", hide = true)]
     stage: Option<IngestBenchStage>,
@@ -183,6 +194,17 @@ pub(super) async fn run(command: BenchCommand) -> anyhow::Result<ExitCode> {
             }
             print(report, &json!({ "cases": cases }));
         }
+        BenchCommand::Decode { report } => {
+            let measured = bench::decode::decode(&bench::plan()?)?;
+            let result = json!({
+                "workload": format!("four fields of W1's records of {} bytes", measured.bytes_per_record),
+                "value": round(measured.decoder, 1),
+                "unit": "ns/record",
+                "limit": round(measured.fixed_struct, 1),
+                "ratio": round(measured.decoder / measured.fixed_struct, 2),
+            });
+            print(report, &result);
+        }
         BenchCommand::Training { events, rows, report } => {
             let mut cases = Vec::new();
             for (known, measured) in training(&Arc::new(bench::plan()?), events, rows)? {
@@ -231,7 +253,7 @@ pub(super) async fn run(command: BenchCommand) -> anyhow::Result<ExitCode> {
 async fn ingest(arguments: IngestBenchArguments) -> anyhow::Result<ExitCode> {
     let brokers = &arguments.brokers;
     if let (Some(stage), Some(topic)) = (arguments.stage, &arguments.topic) {
-        say!("{}", serde_json::to_string(&run_stage(brokers, topic, stage, arguments.format).await?)?);
+        say!("{}", serde_json::to_string(&run_stage(&arguments, topic, stage).await?)?);
         return Ok(ExitCode::SUCCESS);
     }
     let topic = match &arguments.topic {
@@ -246,7 +268,7 @@ async fn ingest(arguments: IngestBenchArguments) -> anyhow::Result<ExitCode> {
         IngestBenchStage::Feed,
         IngestBenchStage::Node,
     ] {
-        used.push(spawn_stage(brokers, &topic, stage, arguments.format).await?);
+        used.push(spawn_stage(&arguments, &topic, stage).await?);
     }
     let [limit, poll, decode, feed, node] = used[..] else { bail!("a stage has no result") };
     let value = node.cpu_us_per_event;
@@ -295,15 +317,15 @@ pub(in crate::cli) async fn create_filled_topic(
 
 /// Runs one stage in a process of its own.
 async fn spawn_stage(
-    brokers: &str,
+    IngestBenchArguments { brokers, format, shards, .. }: &IngestBenchArguments,
     topic: &str,
     stage: IngestBenchStage,
-    format: BenchFormat,
 ) -> anyhow::Result<ResourceUsage> {
     let program: PathBuf = std::env::current_exe().context("cannot find the path of this program")?;
     let name = format!("{stage:?}").to_lowercase();
     let output = tokio::process::Command::new(program)
         .args(["bench", "ingest", "--brokers", brokers, "--topic", topic, "--stage", &name, "--format", format.name()])
+        .args(shards.map(|shards| format!("--shards={shards}")))
         .stderr(std::process::Stdio::inherit())
         .output()
         .await
@@ -316,15 +338,14 @@ async fn spawn_stage(
 }
 
 async fn run_stage(
-    brokers: &str,
+    IngestBenchArguments { brokers, format, shards, .. }: &IngestBenchArguments,
     topic: &str,
     stage: IngestBenchStage,
-    format: BenchFormat,
 ) -> anyhow::Result<ResourceUsage> {
     match stage {
         IngestBenchStage::Limit => ingest::limit(brokers, topic),
         IngestBenchStage::Poll | IngestBenchStage::Decode | IngestBenchStage::Feed => {
-            ingest::read(brokers, topic, stage, format)
+            ingest::read(brokers, topic, stage, *format)
         }
         IngestBenchStage::Node => {
             let folder = WorkFolder::open(None)?;
@@ -334,7 +355,8 @@ async fn run_stage(
             let data = DataDir::open(folder.path())?;
             let definitions = format.definitions();
             let settings = NodeSettings::new(definitions, "W1", open, Arc::new(data), super::RANGES);
-            let settings = NodeSettings { memory_budget: super::memory_budget(None), ..settings };
+            let shards = shards.map(usize::from);
+            let settings = NodeSettings { shards, memory_budget: super::memory_budget(None), ..settings };
             let node = Node::start(settings).await?;
             let ends = node.log_ends()?;
             if !node.reaches(&ends, Instant::now() + Duration::from_secs(600)).await {

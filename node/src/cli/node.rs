@@ -149,6 +149,7 @@ impl<'c> PreparedNode<'c> {
             data,
             objects: Some(objects),
             ranges: config.ranges,
+            shards: config.shards,
             memory_budget: super::memory_budget(config.memory_budget),
             eviction_disk_bytes: disk,
             sequential_partitions: config.one_after_the_other,

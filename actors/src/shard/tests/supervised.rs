@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::CHILD_RESTARTS_MAX;
 use featuregrid_protocol::plan::Plan;
@@ -15,15 +16,16 @@ use parking_lot::Mutex;
 use proptest::prelude::*;
 use tokio::task::yield_now;
 
-use super::support::{SECOND, ShardTestLog, events, key_bytes, plans, schedules, shard, start};
+use super::support::{
+    SECOND, ShardTestLog, events, key_bytes, plans, schedules, shard, six_events, start, two_level_plan,
+};
 use crate::host::{
-    ActorSupervisor, ShardActor, ShardArguments, ShardHandle, ShardRead, ShardReadItem, ShardReadOutcome, ShardStopped,
-    SharedFrame, SupervisedChild,
+    ActorSupervisor, ApplyHook, ShardActor, ShardArguments, ShardHandle, ShardRead, ShardReadItem, ShardReadOutcome,
+    ShardStopped, SupervisedChild,
 };
 use crate::ownership::control::ActivationHistory;
-use crate::ports::MonotonicTime;
 use crate::replicas::InstallRequest;
-use crate::shard::{RangeSnapshot, ResultSelection, Shard, ViewReading};
+use crate::shard::{FrameShare, RangeSnapshot, ResultSelection, Shard, ShardAssignment, ViewReading};
 use crate::window::AsOf;
 
 /// Ranges of each of two shards.
@@ -58,9 +60,7 @@ fn child(plan: &Arc<Plan>, slot: &Slot) -> SupervisedChild {
             let arguments = ShardArguments {
                 plan,
                 bound: None,
-                apply_hook: Arc::new(|_, fold| {
-                    fold();
-                }),
+                apply_hook: Arc::new(|_, fold| fold()),
                 slice_hook: Arc::new(|slice| slice()),
             };
             let handle = ShardActor::start(arguments, supervisor).await?;
@@ -96,7 +96,8 @@ impl World {
         let ranges: Arc<RangeSet> = Arc::new(self.ranges.iter().copied().collect());
         for (turn, (partition, from, to)) in self.cuts.iter().enumerate() {
             let frame = self.log.frame(&self.plan, *partition, *from, *to);
-            handle.apply(Arc::new(SharedFrame::new(frame, Arc::clone(&ranges), 1, MonotonicTime(0)))).await?;
+            let grouped = ShardAssignment::new(self.ranges.len() as u32, self.slots.len()).group(&frame.chunk.rows);
+            handle.apply(FrameShare { frame: &frame, ranges: &ranges, rows: grouped.of_shard(shard) }).await?;
             for _ in 0..pauses[turn % pauses.len()] % 4 {
                 yield_now().await;
             }
@@ -178,6 +179,48 @@ async fn run(world: &World, pauses: &[u8], acts: [&[(u8, u8)]; 2]) {
     for number in 0..world.ranges.len() as u8 {
         world.snapshot(number).await;
     }
+    supervisor.stop(None);
+}
+
+#[tokio::test]
+async fn frames_wait_in_one_batch_until_they_are_needed() {
+    let plan = two_level_plan(0);
+    let log = ShardTestLog::new(&six_events());
+    let applied = Arc::new(Mutex::new(Vec::new()));
+    let seen = Arc::clone(&applied);
+    let apply_hook: ApplyHook = Arc::new(move |frame, fold| {
+        seen.lock().push((frame.chunk.from, frame.chunk.to));
+        fold();
+    });
+    let (supervisor, _gave_up) = ActorSupervisor::start(Vec::new()).await.unwrap();
+    let arguments =
+        ShardArguments { plan: Arc::clone(&plan), bound: None, apply_hook, slice_hook: Arc::new(|slice| slice()) };
+    let handle = ShardActor::start(arguments, supervisor.get_cell()).await.unwrap();
+    let history = Arc::new(ActivationHistory::new(Arc::clone(&plan)));
+    let request = InstallRequest { range: RangeId::WHOLE, manifest: None, parts: Vec::new(), history, starts: start() };
+    handle.install(request).await.unwrap().unwrap();
+    let ranges = Arc::new(RangeSet::from_iter([RangeId::WHOLE]));
+    let push = |from, to| {
+        let frame = log.frame(&plan, 0, from, to);
+        let rows: Vec<_> = frame.chunk.rows.iter().collect();
+        assert_eq!(handle.try_apply(FrameShare { frame: &frame, ranges: &ranges, rows: &rows }), Ok(true));
+    };
+
+    (0..10).for_each(|from| push(from, from + 1));
+    yield_now().await;
+    assert!(applied.lock().is_empty() && handle.is_idle());
+    handle.status().await.unwrap();
+    assert_eq!(*applied.lock(), [(0, 10)]);
+
+    // Nothing flushes here, so the reply depends on the awaited frame being sent at once.
+    let awaited = handle.positions(vec![RangeId::WHOLE], OffsetVector([(PartitionId(0), 12)].into()));
+    let (reached, ()) = tokio::join!(biased; awaited, async { (10..13).for_each(|from| push(from, from + 1)) });
+    assert_eq!(offsets(&reached.unwrap()[&RangeId::WHOLE]).get(PartitionId(0)), 12);
+    handle.flush().unwrap();
+    while !handle.is_idle() {
+        yield_now().await;
+    }
+    assert_eq!(*applied.lock(), [(0, 10), (10, 12), (12, 13)]);
     supervisor.stop(None);
 }
 

@@ -27,15 +27,11 @@ use crate::ingest::context::{IngestContext, ReaderCommand};
 use crate::ingest::reader::ReaderChannels;
 use crate::routing::ReadRouter;
 
-/// Offsets that some read of this process may have seen.
-pub type VisibleOffsetsFn = Box<dyn Fn() -> OffsetVector + Send + Sync>;
-
 pub struct ReplicaContext {
     pub router: Arc<ReadRouter>,
     pub ingest: IngestContext,
     pub ownership: OwnershipHandle,
     pub readers: ReaderChannels,
-    pub visible_offsets: VisibleOffsetsFn,
 }
 
 /// Stops on drop.
@@ -65,7 +61,7 @@ async fn run(context: Arc<ReplicaContext>, mut commands: Receiver<ReplicaCommand
                     context.ownership.report(event);
                 }
             }
-            _ = views.changed() => context.router.visible.notify_waiters(),
+            _ = views.changed() => context.ingest.visible.changed.notify_waiters(),
         }
     }
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::host::ShardHandle;
 use featuregrid_actors::ownership::placement::PlacementCandidate;
+use featuregrid_actors::shard::ShardAssignment;
 use featuregrid_protocol::ids::{Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::position::RangePositions;
 use featuregrid_protocol::range::RangeSet;
@@ -19,6 +20,7 @@ use super::sink_gate::SinkGate;
 use crate::schemas::SchemaCatalog;
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
+use crate::state::visibility::VisibleState;
 use crate::telemetry::NodeMetrics;
 use crate::telemetry::freshness::FreshnessTracker;
 
@@ -57,6 +59,8 @@ pub struct IngestContext {
     pub dead_letters: Option<Arc<DeadLetterWriter>>,
     pub sinks: SinkGate,
     pub progress: Arc<IngestProgress>,
+    pub assignment: ShardAssignment,
+    pub visible: Arc<VisibleState>,
     pub metrics: Arc<NodeMetrics>,
     /// Indicates whether the initial replay has finished.
     pub freshness: Arc<FreshnessTracker>,

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use featuregrid_actors::host::SharedFrame;
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::sinks::{HeldFrames, SinkFeed, TriggerChunk};
 use featuregrid_protocol::frame::Frame;
@@ -35,9 +34,9 @@ impl SinkGate {
         if self.is_replay { held.pop_following(&feed) } else { held.pop(&mut feed, clock::wall()) }
     }
 
-    pub(super) fn on_dispatched(&self, history: &ActivationHistory, SharedFrame { frame, ranges, .. }: &SharedFrame) {
+    pub(super) fn on_dispatched(&self, history: &ActivationHistory, frame: &Frame, ranges: Arc<RangeSet>) {
         if !self.is_replay {
-            let chunk = TriggerChunk::new(history, frame.partition, &frame.chunk, Some(Arc::clone(ranges)));
+            let chunk = TriggerChunk::new(history, frame.partition, &frame.chunk, Some(ranges));
             self.feed.lock().push(chunk);
         }
     }

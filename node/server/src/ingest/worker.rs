@@ -5,6 +5,8 @@
 //! of its partition; if that takes long, the partition is not fetched meanwhile. A shard without a free permit blocks
 //! the loop, and with it fetching.
 
+mod dispatch;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::{DecodedChunk, RecordOutcome};
 use featuregrid_actors::feed::{FeedAction, FeedMessage, PartitionFeed};
-use featuregrid_actors::host::{ShardHandle, ShardStopped, SharedFrame};
+use featuregrid_actors::host::ShardHandle;
 use featuregrid_actors::ownership::control::{ActivationHistory, PlanActivation};
 use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_actors::sinks::HeldFrames;
@@ -27,7 +29,7 @@ use super::LogEvent;
 use super::barrier::BarrierParticipant;
 use super::context::{IngestContext, ReaderCommand};
 use super::dead_letters::writer::DeadLetterTicket;
-use super::pause::{PAUSE_AFTER, PauseReason, PauseState, STOP_CHECK_INTERVAL};
+use super::pause::{PauseReason, PauseState};
 use super::rejection::dead_letter;
 use super::replay::ActiveReplays;
 use super::retrying_consumer::RetryingConsumer;
@@ -182,6 +184,7 @@ impl IngestWorker {
             if self.ticked.elapsed() >= Duration::from_micros(IDLE_FRAME_EVERY.0.unsigned_abs()) {
                 self.ticked = Instant::now();
                 self.tick();
+                self.flush_shards();
             }
         }
     }
@@ -455,9 +458,8 @@ impl IngestWorker {
                 self.needs_assignment |= std::mem::replace(&mut state.is_paced, is_paced) != is_paced;
                 return;
             };
-            let frame = Arc::new(SharedFrame::new(frame, ranges, self.shards.len(), clock::monotonic()));
-            self.apply(Arc::clone(&frame));
-            self.context.sinks.on_dispatched(&self.plans, &frame);
+            self.dispatch(&frame, &ranges);
+            self.context.sinks.on_dispatched(&self.plans, &frame, ranges);
         }
     }
 
@@ -546,10 +548,7 @@ impl IngestWorker {
                     state.paced.push(frame, ranges);
                     self.release_paced(partition);
                 }
-                FeedAction::Apply(frame, ranges) => {
-                    let handed = clock::monotonic();
-                    self.apply(Arc::new(SharedFrame::new(frame, ranges, self.shards.len(), handed)));
-                }
+                FeedAction::Apply(frame, ranges) => self.dispatch(&frame, &ranges),
                 FeedAction::OpenReplay { id, from, until } => {
                     self.replays.open(&self.context, partition, id, from, until)
                 }
@@ -571,56 +570,6 @@ impl IngestWorker {
                 FeedAction::Warn(fault) => tracing::warn!(%partition, "{fault}"),
             }
         }
-    }
-
-    /// Every shard gets every frame, so that shards without rows in it advance too.
-    fn apply(&mut self, rows: Arc<SharedFrame>) {
-        for at in 0..self.shards.len() {
-            let Some(handle) = &self.shards[at] else { continue };
-            let done = match handle.try_apply(&rows) {
-                Ok(true) => Ok(()),
-                Ok(false) => {
-                    let begin = clock::monotonic();
-                    let done = self.wait_for_shard(at, &handle.clone(), &rows);
-                    self.context.metrics.record_backpressure(BackpressureCause::Shards, clock::monotonic() - begin);
-                    done
-                }
-                Err(gone) => Err(gone),
-            };
-            // A command delivers the restarted shard; until then its ranges get no frames.
-            if done == Err(ShardStopped) {
-                self.shards[at] = None;
-            }
-        }
-    }
-
-    /// Delivers a frame to a shard that has no free permit. A long wait pauses consumption, so that fetched records do
-    /// not pile up.
-    fn wait_for_shard(&mut self, at: usize, handle: &ShardHandle, rows: &Arc<SharedFrame>) -> Result<(), ShardStopped> {
-        if let Some(done) = self.try_for(PAUSE_AFTER, handle, rows) {
-            return done;
-        }
-        self.pause(PauseReason::Shard(at), true);
-        let done = loop {
-            if let Some(done) = self.try_for(STOP_CHECK_INTERVAL, handle, rows) {
-                break done;
-            }
-            if self.context.stop.load(Ordering::Relaxed) {
-                break Ok(()); // the state ends with the node
-            }
-        };
-        self.pause(PauseReason::Shard(at), false);
-        done
-    }
-
-    fn try_for(
-        &self,
-        timeout: Duration,
-        handle: &ShardHandle,
-        rows: &Arc<SharedFrame>,
-    ) -> Option<Result<(), ShardStopped>> {
-        let applied = async { tokio::time::timeout(timeout, handle.apply(Arc::clone(rows))).await };
-        self.context.runtime.block_on(applied).ok()
     }
 }
 

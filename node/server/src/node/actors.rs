@@ -22,9 +22,6 @@ use crate::ingest::reader::{PartitionReader, ReaderArguments, ReaderChannels};
 use crate::routing::{ReadRouter, RemoteReads, RouterDependencies};
 use crate::state::recovery::RecoveryTracker;
 
-/// Shards of a node: four for each core, so that batches fill and cores do not wait for one another.
-const SHARDS_PER_CORE: usize = 4;
-
 /// Percentage of the memory budget at which shards evict entities. Reading pauses only at 100.
 const EVICTION_PERCENT: usize = 75;
 
@@ -42,8 +39,6 @@ pub(super) struct RunningActors {
 pub(super) struct ActorDependencies {
     pub(super) context: IngestContext,
     pub(super) ownership: OwnershipHandle,
-    /// Number of ranges in the cluster.
-    pub(super) ranges: u32,
     pub(super) remote_reads: Option<Arc<dyn RemoteReads>>,
     pub(super) observer: Arc<ShardObserver>,
     pub(super) listeners: ReaderChannels,
@@ -64,10 +59,9 @@ type SpawnFuture = Pin<Box<dyn Future<Output = Result<ActorCell, SpawnErr>> + Se
 impl ActorDependencies {
     pub(super) async fn start(self) -> Result<RunningActors, NodeStartError> {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let shards = self.shards();
         let initial = InitialShards::default();
         let mut children = Vec::new();
-        for (at, set) in ReadRouter::split(self.ranges, shards).into_iter().enumerate() {
+        for (at, set) in self.context.assignment.split().into_iter().enumerate() {
             let dependencies = self.clone();
             let initial = initial.clone();
             let start = move |supervisor| {
@@ -96,15 +90,10 @@ impl ActorDependencies {
         Ok(RunningActors { router, readers, supervisor, fatal_error })
     }
 
-    fn shards(&self) -> usize {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        (SHARDS_PER_CORE * cores).min(self.ranges as usize)
-    }
-
     /// A shard's share of memory and disk; `None` if eviction is disabled or its file cannot be created.
     fn memory_bound(&self) -> Option<MemoryBound> {
         let EvictionFolder { path, bytes } = self.eviction_folder.clone()?;
-        let shards = self.shards();
+        let shards = self.context.assignment.shards();
         let folder = EvictionFolder { path, bytes: bytes / shards as u64 };
         let opened = folder.open(Arc::clone(&self.context.metrics)).inspect_err(|error| {
             let advice = "check the disk of node.data; all entities of this shard stay in memory";
@@ -125,7 +114,7 @@ impl ActorDependencies {
         let arguments = ShardArguments {
             plan: self.context.plans.latest(),
             bound: self.memory_bound(),
-            apply_hook: fold_hook(&self.observer, &initial.router),
+            apply_hook: fold_hook(&self.observer),
             slice_hook: slice_hook(&self.observer),
         };
         let handle = ShardActor::start(arguments, supervisor).await?;
@@ -156,6 +145,8 @@ impl ActorDependencies {
                 replicas: self.ownership.replicas().clone(),
                 remote_reads: self.remote_reads.clone(),
                 progress: Arc::clone(&self.context.progress),
+                assignment: self.context.assignment,
+                visible: Arc::clone(&self.context.visible),
                 recovery: Arc::clone(&self.recovery),
             };
             Arc::new(ReadRouter::new(parts, handles))

@@ -1,11 +1,11 @@
 //! The steps of a node's start: acquire a lease, open the log, start the actors, start the background tasks.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use featuregrid_actors::decode::LogEndSample;
 use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_actors::replicas::ReplicaCommand;
+use featuregrid_actors::shard::ShardAssignment;
 use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
@@ -52,6 +52,9 @@ use crate::state::progress::IngestProgress;
 use crate::telemetry::NodeMetrics;
 use crate::telemetry::freshness::FreshnessTracker;
 
+/// The default: batches fill, and cores do not wait for one another.
+const SHARDS_PER_CORE: usize = 4;
+
 impl Node {
     /// Starts a new incarnation. Ranges are restored in the background, requested ones first; then the log is replayed.
     /// [`Self::reaches`] waits for that, and [`Self::take_fatal_error`] reports a failure.
@@ -73,7 +76,7 @@ impl Node {
         let dead_letters = dead_letter_store(settings.dead_letters.as_ref(), &dead_letter_file, &plan)?;
         let context = ingest_context(&settings, &started, &plan, &opened, &dead_letters, barrier, &objects)?;
 
-        let parts = actor_parts(&settings, &started, &context, ownership_task.ownership());
+        let parts = actor_parts(&settings, &context, ownership_task.ownership());
         let RunningActors { router, readers, supervisor, fatal_error } = parts.clone().start().await?;
         let watch = opened.watch(&parts, readers)?;
         #[cfg(feature = "plants")]
@@ -262,6 +265,7 @@ fn ingest_context(
     let metrics = Arc::new(NodeMetrics::new(plan));
     let counted = Arc::new(CountedLetters::new(Arc::clone(dead_letters), Arc::clone(&metrics)));
     let writer = DeadLetterWriter::start(counted).map_err(|error| NodeStartError::System("dead letters", error))?;
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
     Ok(IngestContext {
         me: started.me,
         log: Arc::clone(&opened.log),
@@ -272,6 +276,8 @@ fn ingest_context(
         dead_letters: Some(Arc::new(writer)),
         sinks: if settings.sinks.is_enabled { SinkGate::default() } else { SinkGate::default().for_replay() },
         progress: Arc::clone(&opened.progress),
+        assignment: ShardAssignment::new(started.ranges, settings.shards.unwrap_or(SHARDS_PER_CORE * cores)),
+        visible: Arc::default(),
         freshness: Arc::new(FreshnessTracker::new(metrics.event_to_feature.clone())),
         metrics,
         memory_budget: settings.memory_budget,
@@ -282,19 +288,13 @@ fn ingest_context(
     })
 }
 
-fn actor_parts(
-    settings: &NodeSettings,
-    started: &StartedIncarnation,
-    context: &IngestContext,
-    ownership: &OwnershipHandle,
-) -> ActorDependencies {
+fn actor_parts(settings: &NodeSettings, context: &IngestContext, ownership: &OwnershipHandle) -> ActorDependencies {
     let bytes = settings.eviction_disk_bytes;
     ActorDependencies {
         context: context.clone(),
         ownership: ownership.clone(),
-        ranges: started.ranges,
         remote_reads: settings.cluster_members.clone().map(|cluster_members| cluster_members as Arc<dyn RemoteReads>),
-        observer: Arc::new(ShardObserver::new(Arc::clone(&context.freshness), Arc::clone(&context.metrics))),
+        observer: Arc::new(ShardObserver::new(Arc::clone(&context.metrics))),
         listeners: ReaderChannels::default(),
         recovery: Arc::default(),
         eviction_folder: (bytes > 0).then(|| EvictionFolder { path: settings.data.folder().to_owned(), bytes }),
@@ -318,12 +318,8 @@ fn start_replicas(
     parts: &ActorDependencies,
     commands: mpsc::Receiver<ReplicaCommand>,
 ) -> ReplicaTask {
-    let ActorDependencies { context: ingest, ownership, listeners: readers, observer, .. } = parts.clone();
-    let visible_offsets = Box::new(move || observer.visible_offsets());
-    ReplicaTask::start(
-        ReplicaContext { router: Arc::clone(router), ingest, ownership, readers, visible_offsets },
-        commands,
-    )
+    let ActorDependencies { context: ingest, ownership, listeners: readers, .. } = parts.clone();
+    ReplicaTask::start(ReplicaContext { router: Arc::clone(router), ingest, ownership, readers }, commands)
 }
 
 fn start_history(
@@ -331,20 +327,20 @@ fn start_history(
     parts: &ActorDependencies,
     objects: &Arc<dyn ObjectStore>,
 ) -> Result<HistoryWriter, NodeStartError> {
-    let observer = Arc::clone(&parts.observer);
+    let visible = Arc::clone(&parts.context.visible);
     let context = history::HistoryContext {
         log: Arc::clone(&parts.context.log),
         plans: Arc::clone(&parts.context.plans),
         progress: Arc::clone(&parts.context.progress),
         ownership: parts.ownership.clone(),
         store: Arc::clone(objects),
-        visible_offsets: Box::new(move || observer.visible_offsets()),
+        visible_offsets: Box::new(move || visible.offsets()),
     };
     HistoryWriter::start(context, settings).map_err(|error| NodeStartError::System("event history", error))
 }
 
 fn start_snapshots(interval: Span, router: &Arc<ReadRouter>, parts: &ActorDependencies) -> SnapshotTasks {
-    let observer = Arc::clone(&parts.observer);
-    let applied = Box::new(move || observer.applied.load(Ordering::Relaxed));
+    let visible = Arc::clone(&parts.context.visible);
+    let applied = Box::new(move || visible.records());
     SnapshotTasks::start(Arc::clone(router), parts.ownership.clone(), interval, applied)
 }

@@ -7,7 +7,7 @@ use featuregrid_actors::shard::ResultSelection;
 use featuregrid_protocol::plan::{Plan, ServiceResult};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
+use featuregrid_protocol::value::ValueStatus;
 use featuregrid_protocol::wire::v1;
 use featuregrid_protocol::wire::v1::feature_column::Values;
 
@@ -29,25 +29,20 @@ pub(super) fn response(
         let selection = selections.iter().position(|selection| selection.view == *view)?;
         Some((selection, selections[selection].index_of(*result)?, plan.views[*view].results().nth(*result)?))
     });
-    let places: Vec<(usize, usize, &str)> = places.collect();
-    let mut columns: Vec<Column> = places.iter().map(|_| Column::with_capacity(answers.len())).collect();
-    // Iterate by entity, in memory order: another core has just written the answers.
-    for views in answers {
-        for ((selection, place, _), column) in places.iter().zip(&mut columns) {
-            let reading = &views[*selection].0;
-            column.push(&reading.readings[*place], reading.edge);
-        }
-    }
     let counters = node.metrics.feature_status(plan);
-    let features = places.into_iter().zip(columns).map(|((selection, _, feature), column)| {
+    let features = places.map(|(selection, place, feature)| {
         let view = selections[selection].view;
-        feature_status::add(&counters, view, column.counts);
+        let readings: Vec<_> =
+            answers.iter().map(|views| &views[selection].0).map(|it| (&it.readings[place], it.edge)).collect();
+        let mut counts = [0; ValueStatus::ALL.len()];
+        readings.iter().for_each(|(reading, _)| counts[reading.status as usize] += 1);
+        feature_status::add(&counters, view, counts);
         v1::FeatureColumn {
             view: plan.views[view].name.clone(),
             feature: feature.to_owned(),
-            values: Values::of(column.values.iter()),
-            statuses: collapse_if_uniform(column.statuses),
-            flags: collapse_if_uniform(column.flags),
+            values: Values::of(readings.iter().map(|(reading, _)| &reading.value)),
+            statuses: collapse_if_uniform(readings.iter().map(|(it, _)| encode::status(it.status).into()).collect()),
+            flags: collapse_if_uniform(readings.iter().map(|(it, edge)| encode::flags(it, *edge)).collect()),
             r#type: None,
         }
     });
@@ -82,30 +77,6 @@ pub(super) fn response(
     }
 }
 
-/// The column of one feature, under construction.
-struct Column {
-    values: Vec<Value>,
-    statuses: Vec<i32>,
-    flags: Vec<u32>,
-    /// By status.
-    counts: [u64; ValueStatus::ALL.len()],
-}
-
-impl Column {
-    fn with_capacity(entities: usize) -> Self {
-        let values = Vec::with_capacity(entities);
-        let counts = [0; ValueStatus::ALL.len()];
-        Self { values, statuses: Vec::with_capacity(entities), flags: Vec::with_capacity(entities), counts }
-    }
-
-    fn push(&mut self, reading: &FeatureReading, edge: EdgePrecision) {
-        self.values.push(reading.value.clone());
-        self.statuses.push(encode::status(reading.status).into());
-        self.flags.push(encode::flags(reading, edge));
-        self.counts[reading.status as usize] += 1;
-    }
-}
-
 /// Collapses a list of equal items to one item.
 fn collapse_if_uniform<T: PartialEq>(mut items: Vec<T>) -> Vec<T> {
     if items.windows(2).all(|pair| pair[0] == pair[1]) {
@@ -116,21 +87,26 @@ fn collapse_if_uniform<T: PartialEq>(mut items: Vec<T>) -> Vec<T> {
 
 /// The distinct tokens of a reply. Ranges at the same offsets share one.
 #[derive(Default)]
-struct Tokens<'a>(Vec<&'a Arc<OffsetVector>>);
+struct Tokens<'a> {
+    distinct: Vec<&'a OffsetVector>,
+    /// The answers of a shard point to the same token, which then needs no comparison.
+    by_address: BTreeMap<*const OffsetVector, u32>,
+}
 
 impl<'a> Tokens<'a> {
-    /// The index of `token`, which is added if new. Results are grouped by range, so the search starts at the end.
+    /// The index of `token`, which is added if new.
     fn index_of(&mut self, token: &'a Arc<OffsetVector>) -> u32 {
-        let same = |known: &&Arc<OffsetVector>| Arc::ptr_eq(known, token) || ***known == **token;
-        let place = self.0.iter().rposition(same).unwrap_or_else(|| {
-            self.0.push(token);
-            self.0.len() - 1
-        });
-        place as u32
+        *self.by_address.entry(Arc::as_ptr(token)).or_insert_with(|| {
+            let known = self.distinct.iter().rposition(|known| *known == &**token);
+            known.unwrap_or_else(|| {
+                self.distinct.push(token);
+                self.distinct.len() - 1
+            }) as u32
+        })
     }
 
     fn wire(self) -> Vec<v1::Token> {
-        self.0.into_iter().map(|token| encode::token(token)).collect()
+        self.distinct.into_iter().map(encode::token).collect()
     }
 }
 

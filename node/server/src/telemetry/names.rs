@@ -122,8 +122,8 @@ pub const STAGE: MetricDescriptor = seconds(
     "featuregrid_stage_seconds",
     &["stage"],
     "Time of one batch in a stage: queue (append to the log until poll), decode, route (frames to all shards), \
-     fold (one frame in one shard), visible (from the hand-over to the shards until all have applied it), read \
-     (shards answer), snapshot (one slice in one shard), activate (evicted entities of a batch are read from disk)",
+     fold (consecutive frames in one shard), visible (from the start of the hand-over until reads see the frame), \
+     read (shards answer), snapshot (one slice in one shard), activate (evicted entities of a batch are read from disk)",
 );
 /// Reads.
 pub const READ: MetricDescriptor = seconds(

@@ -35,7 +35,7 @@ impl ReplicaContext {
     pub(super) async fn catch_up(&self, ranges: RangeSet) -> RangeSet {
         let began = Instant::now();
         let progress = &self.ingest.progress;
-        let visible = (self.visible_offsets)();
+        let visible = self.ingest.visible.offsets();
         let reached = loop {
             let stopped = progress.rebuild.stopped.notified();
             let mut target = progress.rebuild.target();
@@ -83,7 +83,7 @@ impl ReplicaContext {
         });
         let panicked = || RestoreError::Log("the reading thread panicked".to_owned());
         tokio::select! {
-            () = self.follow(ranges, REPLAY_LAG_MAX, || progress.reachable((self.visible_offsets)())) => {}
+            () = self.follow(ranges, REPLAY_LAG_MAX, || progress.reachable(self.ingest.visible.offsets())) => {}
             () = stopped => {}
             _ = &mut reading => return Err(panicked()),
         }

@@ -66,7 +66,7 @@ impl ReplicaContext {
         let mut loading = stream::iter(order).map(|range| self.load_range(&shard, range)).buffer_unordered(PREFETCH);
         while loading.next().await.transpose()?.is_some() {
             // Reads with `max_staleness` may accept the snapshot.
-            self.router.visible.notify_waiters();
+            self.ingest.visible.changed.notify_waiters();
             #[cfg(feature = "plants")]
             crate::crash::at(crate::crash::CrashPoint::InRecovery);
         }

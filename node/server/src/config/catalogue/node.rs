@@ -49,6 +49,20 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         }),
     },
     SettingSpec {
+        name: "node.shards",
+        kind: SettingKind::Count(1, RANGES_MAX),
+        default: None,
+        meaning: "Number of shards: the actors that hold this node's ranges and work in parallel. By default four for \
+            each core, and never more than there are ranges. It affects no value, and may differ between nodes and starts.",
+        range: "1 to 16384",
+        flag: Some(SettingFlag {
+            name: "--shards",
+            value_name: "SHARDS",
+            group: FlagGroup::Ingest,
+            help: "Number of shards of this node; by default four for each core",
+        }),
+    },
+    SettingSpec {
         name: "node.memory_budget",
         kind: SettingKind::Budget,
         default: Some("half"),

@@ -1,0 +1,95 @@
+//! Hands frames to the shards, each with its own rows.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use featuregrid_actors::host::{ShardHandle, ShardStopped};
+use featuregrid_actors::ports::MonotonicTime;
+use featuregrid_actors::shard::FrameShare;
+use featuregrid_protocol::frame::Frame;
+use featuregrid_protocol::range::RangeSet;
+
+use super::IngestWorker;
+use crate::clock;
+use crate::ingest::pause::{PAUSE_AFTER, PauseReason, STOP_CHECK_INTERVAL};
+use crate::telemetry::{BackpressureCause, PipelineStage};
+
+impl IngestWorker {
+    /// Every shard gets a share of every frame, so that shards without rows in it advance too.
+    pub(super) fn dispatch(&mut self, frame: &Frame, ranges: &Arc<RangeSet>) {
+        let began = clock::monotonic();
+        let grouped = self.context.assignment.group(&frame.chunk.rows);
+        for at in 0..self.shards.len() {
+            let Some(handle) = &self.shards[at] else { continue };
+            let share = FrameShare { frame, ranges, rows: grouped.of_shard(at) };
+            let done = match handle.try_apply(share) {
+                Ok(false) => {
+                    let begin = clock::monotonic();
+                    let done = self.wait_for_shard(at, &handle.clone(), share);
+                    self.context.metrics.record_backpressure(BackpressureCause::Shards, clock::monotonic() - begin);
+                    done
+                }
+                taken => taken.map(drop),
+            };
+            // A command delivers the restarted shard; until then its ranges get no frames.
+            if done == Err(ShardStopped) {
+                self.shards[at] = None;
+            }
+        }
+        self.record_visible(frame, began);
+    }
+
+    /// Lets shards that no request has woken catch up.
+    pub(super) fn flush_shards(&mut self) {
+        for shard in &mut self.shards {
+            shard.take_if(|handle| handle.flush().is_err());
+        }
+    }
+
+    fn record_visible(&self, frame: &Frame, began: MonotonicTime) {
+        let context = &self.context;
+        let is_new = context.visible.advance(frame);
+        // Empty frames arrive ten times a second and are not measured.
+        if frame.chunk.rows.is_empty() {
+            return;
+        }
+        if is_new {
+            context.freshness.record_visible(&frame.chunk.rows);
+        }
+        let took = clock::monotonic() - began;
+        context.metrics.record_stage(PipelineStage::Visible, took);
+        if let Some(traced) = &context.metrics.traced {
+            let wall = clock::wall();
+            traced.visible(frame.partition, frame.chunk.from, frame.chunk.to, wall - took, wall);
+        }
+    }
+
+    /// Delivers to a shard that has no free permit. A long wait pauses consumption, so that fetched records do not pile
+    /// up.
+    fn wait_for_shard(&mut self, at: usize, handle: &ShardHandle, share: FrameShare<'_>) -> Result<(), ShardStopped> {
+        if let Some(done) = self.try_for(PAUSE_AFTER, handle, share) {
+            return done;
+        }
+        self.pause(PauseReason::Shard(at), true);
+        let done = loop {
+            if let Some(done) = self.try_for(STOP_CHECK_INTERVAL, handle, share) {
+                break done;
+            }
+            if self.context.stop.load(Ordering::Relaxed) {
+                break Ok(()); // the state ends with the node
+            }
+        };
+        self.pause(PauseReason::Shard(at), false);
+        done
+    }
+
+    fn try_for(
+        &self,
+        timeout: Duration,
+        handle: &ShardHandle,
+        share: FrameShare<'_>,
+    ) -> Option<Result<(), ShardStopped>> {
+        self.context.runtime.block_on(async { tokio::time::timeout(timeout, handle.apply(share)).await }).ok()
+    }
+}

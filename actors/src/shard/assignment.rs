@@ -97,7 +97,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn each_shard_gets_the_rows_of_its_ranges_in_order(bits in 0..7, shards in 0_usize..80, hashes: Vec<u64>) {
+        fn each_shard_gets_the_rows_of_its_ranges_in_order(bits in 0..7_u32, shards in 0_usize..80, hashes: Vec<u64>) {
             let assignment = ShardAssignment::new(1 << bits, shards);
             let mut batch = RowBatch::default();
             for (hash, offset) in hashes.into_iter().map(KeyHash).zip(0..) {

@@ -6,12 +6,11 @@ use std::sync::Arc;
 use featuregrid_actors::decode::RecordDecoder;
 use featuregrid_actors::host::{
     ActorSupervisor, ShardActor, ShardArguments, ShardHandle, ShardRead, ShardReadItem, ShardReadOutcome, ShardStopped,
-    SharedFrame, SupervisedChild,
+    SupervisedChild,
 };
 use featuregrid_actors::ownership::control::ActivationHistory;
-use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_actors::replicas::InstallRequest;
-use featuregrid_actors::shard::{MemoryBound, MemoryEvictionStore, ResultSelection, ScannedRange};
+use featuregrid_actors::shard::{FrameShare, MemoryBound, MemoryEvictionStore, ResultSelection, ScannedRange};
 use featuregrid_actors::{decode, window};
 use featuregrid_oracle::ReferenceAsOf;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Nonce, PartitionId, TopicId};
@@ -95,10 +94,12 @@ fn child(number: usize, shard_handle: &ShardSlot, plan: &Arc<Plan>) -> Supervise
         let shard_handle = Arc::clone(&shard_handle);
         let plan = Arc::clone(&plan);
         let bound = Some(MemoryBound { bytes: MEMORY, store: Box::new(MemoryEvictionStore::default()) });
-        let folding = Arc::new(|_: &SharedFrame, fold: &mut dyn FnMut() -> bool| {
-            fold();
-        });
-        let arguments = ShardArguments { plan, bound, apply_hook: folding, slice_hook: Arc::new(|slice| slice()) };
+        let arguments = ShardArguments {
+            plan,
+            bound,
+            apply_hook: Arc::new(|_, fold| fold()),
+            slice_hook: Arc::new(|slice| slice()),
+        };
         let starting = async move {
             let handle = ShardActor::start(arguments, supervisor).await?;
             let cell = handle.cell();
@@ -243,14 +244,19 @@ impl ActorWorld {
         let mut waited = 0;
         let mut is_gone = false;
         for frame in frames {
-            let rows = Arc::new(SharedFrame::new(frame, Arc::clone(&ranges), 1, MonotonicTime(0)));
-            match shard_handle.try_apply(&rows) {
+            let rows: Vec<_> = frame.chunk.rows.iter().collect();
+            let share = FrameShare { frame: &frame, ranges: &ranges, rows: &rows };
+            match shard_handle.try_apply(share) {
                 Ok(true) => {}
                 Ok(false) => {
                     waited += 1;
-                    is_gone |= shard_handle.apply(rows).await.is_err();
+                    is_gone |= shard_handle.apply(share).await.is_err();
                 }
                 Err(ShardStopped) => is_gone = true,
+            }
+            // These frames would not fill a batch. Some merge, and the others use up the permits.
+            if !frame.chunk.to.is_multiple_of(3) {
+                is_gone |= shard_handle.flush().is_err();
             }
         }
         if is_gone {

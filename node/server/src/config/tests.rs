@@ -24,6 +24,7 @@ fn defaults_equal_the_constants() {
         definitions: None,
         data: None,
         ranges: RANGES,
+        shards: None,
         memory_budget: None,
         disk_budget: DiskBudget::Half,
         snapshot_interval: crate::node::SNAPSHOT_INTERVAL,

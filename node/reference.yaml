@@ -212,7 +212,7 @@ kafka:
 
 sinks:
   # Memory per sink for records that wait for a model or a destination. Further events wait in the log.
-  # Range: a size. Unit: bytes, KiB, MiB or GiB. Default: 64MiB.
+  # Range: a size. Unit: bytes, KiB, MiB or GiB. Default: 64MiB. Flag: --sink-buffer.
   buffer: 64MiB
 
 # The addresses behind the `connection` of a sink or a model. Variables: FEATUREGRID_CONNECTIONS__NAME__KEY.

@@ -23,6 +23,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
             "apply",
             "definitions",
             "upgrade",
+            "sinks",
             "dlq",
             "snapshot",
             "state",

@@ -31,6 +31,11 @@ fn invariants_hold_in_every_scenario() {
         let plan = (scenario.expand)(0);
         let run = super::run(&plan, None);
         assert_eq!(run.violation, None, "{}", scenario.name);
+        if plan.workload.sinks.is_some() {
+            let records = run.marks.get("sink_records").copied().unwrap_or(0);
+            assert!(records > 200, "{} idles: {records} records", scenario.name);
+            continue;
+        }
         // On average, a record has half of the maximum number of rows.
         let rows = run.events * u64::from(plan.workload.rows / 2).max(1);
         assert!(run.reads > 200 && rows > 1_000, "{} idles: {} reads, {rows} rows", scenario.name, run.reads);

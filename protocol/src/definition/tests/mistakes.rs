@@ -488,7 +488,7 @@ fn invalid_sections_are_reported() {
         (
             "    source: s\n",
             "    source: s\n    derived: { x: a_5m / event.amount }\n",
-            "14:31 derived `x`: `amount` cannot be selected here",
+            "14:26 this view has no result `event.amount`",
         ),
         ("[5m]", "[5q]", "15:35 feature `a`, `windows`: `5q` is not a duration"),
         ("    source: s\n", "    source: s\n    where: nope == 1\n", "14:12 the source has no field `nope`"),

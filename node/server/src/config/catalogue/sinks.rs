@@ -1,6 +1,6 @@
 //! The settings of the section `sinks`, and those of each entry of `connections`.
 
-use super::{SettingKind, SettingSpec};
+use super::{FlagGroup, SettingFlag, SettingKind, SettingSpec};
 
 pub(super) const SETTINGS: &[SettingSpec] = &[SettingSpec {
     name: "sinks.buffer",
@@ -8,7 +8,12 @@ pub(super) const SETTINGS: &[SettingSpec] = &[SettingSpec {
     default: Some("64MiB"),
     meaning: "Memory per sink for records that wait for a model or a destination. Further events wait in the log.",
     range: "a size",
-    flag: None,
+    flag: Some(SettingFlag {
+        name: "--sink-buffer",
+        value_name: "SIZE",
+        group: FlagGroup::Serve,
+        help: "Memory per sink for records that wait for a model or a destination",
+    }),
 }];
 
 /// Key, kind and meaning.

@@ -11,7 +11,7 @@ use tonic::{Code, Request, Status};
 use tonic_prost::ProstCodec;
 
 use super::choose_output;
-use super::tensors::Tensor;
+use super::tensors::ModelTensor;
 use crate::sinks::{SinkSettings, duration, excerpt, unavailable};
 
 const METHOD: &str = "/inference.GRPCInferenceService/ModelInfer";
@@ -23,13 +23,13 @@ struct InferRequest {
     #[prost(string, tag = "3")]
     id: String,
     #[prost(message, repeated, tag = "5")]
-    inputs: Vec<Tensor>,
+    inputs: Vec<ModelTensor>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct InferResponse {
     #[prost(message, repeated, tag = "5")]
-    outputs: Vec<Tensor>,
+    outputs: Vec<ModelTensor>,
     /// If present, the little-endian contents of each output. Triton always answers in this form.
     #[prost(bytes = "vec", repeated, tag = "6")]
     raw_outputs: Vec<Vec<u8>>,
@@ -60,7 +60,7 @@ impl InferenceChannel {
         &self,
         model: &ModelPlan,
         headers: Vec<(&'static str, String)>,
-        inputs: Vec<Tensor>,
+        inputs: Vec<ModelTensor>,
     ) -> Result<Option<Vec<f64>>, SinkError> {
         let mut request =
             Request::new(InferRequest { model_name: model.target.clone(), id: headers[0].1.clone(), inputs });

@@ -12,7 +12,7 @@ use super::{choose_output, flatten};
 
 /// `InferInputTensor` and `InferOutputTensor`, which have the same fields.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Tensor {
+pub(super) struct ModelTensor {
     #[prost(string, tag = "1")]
     pub(super) name: String,
     #[prost(string, tag = "2")]
@@ -40,7 +40,7 @@ struct TensorContents {
     texts: Vec<Vec<u8>>,
 }
 
-impl Tensor {
+impl ModelTensor {
     pub(super) fn numbers(&self) -> Vec<f64> {
         let TensorContents { bools, int32, int64, fp32, fp64, .. } = &self.contents;
         let whole = bools
@@ -53,7 +53,7 @@ impl Tensor {
 }
 
 /// One row per record. Null is NaN or the empty text.
-pub(super) fn inputs(model: &ModelPlan, batch: &SinkBatch) -> Vec<Tensor> {
+pub(super) fn inputs(model: &ModelPlan, batch: &SinkBatch) -> Vec<ModelTensor> {
     let tensor = |name: &str, slots: &[usize]| {
         let values = batch.records.iter().flat_map(|record| slots.iter().map(|slot| &record.values[*slot]));
         let numbers = values.clone().map(|value| to_float(value).unwrap_or(f64::NAN));
@@ -66,7 +66,7 @@ pub(super) fn inputs(model: &ModelPlan, batch: &SinkBatch) -> Vec<Tensor> {
             (_, TensorType::Fp32) => ("FP32", TensorContents { fp32: numbers.map(|it| it as f32).collect(), ..empty }),
             (_, TensorType::Fp64) => ("FP64", TensorContents { fp64: numbers.collect(), ..empty }),
         };
-        Tensor {
+        ModelTensor {
             name: name.to_owned(),
             datatype: datatype.to_owned(),
             shape: vec![batch.records.len() as i64, slots.len() as i64],
@@ -80,7 +80,7 @@ pub(super) fn inputs(model: &ModelPlan, batch: &SinkBatch) -> Vec<Tensor> {
 }
 
 /// JSON has no NaN, so that becomes null again.
-pub(super) fn json_request(id: &str, inputs: &[Tensor]) -> String {
+pub(super) fn json_request(id: &str, inputs: &[ModelTensor]) -> String {
     let inputs = inputs.iter().map(|tensor| {
         let texts = tensor.contents.texts.iter().map(|text| json!(String::from_utf8_lossy(text)));
         let data: Json = tensor.numbers().into_iter().map(Json::from).chain(texts).collect();

@@ -20,6 +20,7 @@ def main():
             grid.pay(f"u{number % 1000}")
         grid.delivered("cache")
         first = compare()
+        assert first["differing"] == 0, first
         assert first["first_count_5m"] == 3 and redis("FLUSHALL") == "OK" and redis("DBSIZE") == "0"
         grid.nodes[1].command("sinks", "resend", "cache")
         assert redis("DBSIZE") == "1000"

@@ -19,7 +19,6 @@ const DOUBLE: u32 = 5;
 const BOOL: u32 = 7;
 /// Added to the number of the element's type.
 const LIST: u32 = 10;
-const NULL: u32 = 19;
 const MAP: u32 = 20;
 
 /// The name of the project follows it in the Redis key.
@@ -84,7 +83,8 @@ pub(super) fn value(of: ResultType, value: &Value) -> Vec<u8> {
             }
             bytes::encode(MAP, &inner, &mut out);
         }
-        _ => int64::encode(NULL, &0, &mut out),
+        // Feast writes a null as an empty message. Its client would read the member `null_val` as the number 0.
+        _ => {}
     }
     out
 }
@@ -130,7 +130,7 @@ mod tests {
             (Value::Int(42), "202a"),
             (Value::Int(0), "2000"),
             (Value::Int(-1), "20ffffffffffffffffff01"),
-            (Value::Null, "980100"),
+            (Value::Null, ""),
         ] {
             assert_eq!(hex(value(ResultType::Scalar(ValueType::Float), &written)), expected);
         }

@@ -45,7 +45,7 @@ fn divide_words(numerator: u128, denominator: u64) -> f64 {
     scale((quotient | u128::from(has_rest)) as f64, -(shift as i32))
 }
 
-/// Like [`wide`], for magnitudes below 2^511 that differ by a factor of less than 2^510.
+/// Like [`wide()`], for magnitudes below 2^511 that differ by a factor of less than 2^510.
 #[must_use]
 pub(super) fn widest(numerator: WideUint, denominator: WideUint) -> f64 {
     let short = |number: WideUint| number.narrow().filter(|number| number.leading_zeros() > 0);

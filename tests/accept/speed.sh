@@ -70,7 +70,7 @@ fi
 
 if selected 3 "5,000 events/s"; then
   kafka
-  # quiet BINARY: the CPU time of a node, and how old events are when reads see them, over 10 s.
+  # quiet BINARY: the CPU time of a node over 10 s. Then 200 pushes, each of which returns when a read has seen its event.
   quiet() {
     local name=quiet-$RANDOM$RANDOM node producer
     sed "s/topic: payments/topic: $name/" tests/accept/fraud.yaml > "$work/quiet.yaml"
@@ -79,7 +79,7 @@ if selected 3 "5,000 events/s"; then
       --metrics 127.0.0.1:7483 --snapshot-interval 1h >&2 & node=$!
     "$new" produce payments --brokers "$brokers" --topic "$name" --rate 5000/s >&2 & producer=$!
     sleep 5
-    python3 tests/accept/quiet.py $node http://127.0.0.1:7483/metrics 10 || true
+    python3 tests/accept/quiet.py $node http://127.0.0.1:7483/metrics 10 "$new" 127.0.0.1:7481 || true
     kill -9 $node $producer
   }
   quiet_old() { quiet "$old"; }

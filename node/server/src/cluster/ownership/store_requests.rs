@@ -67,7 +67,10 @@ impl StoreRequests {
             && !self.published.replicas.is_leased()
         {
             let refused_effects = self.published.counters.refused_effects.fetch_add(1, Ordering::Relaxed) + 1;
-            tracing::warn!(%key, refused_effects, "a write was not sent, because the lease is no longer valid");
+            // Each range repeats its write until the lease is renewed. The metric counts them all.
+            if refused_effects.is_power_of_two() {
+                tracing::warn!(%key, refused_effects, "a write was not sent, because the lease is no longer valid");
+            }
             return request.unanswered();
         }
         self.store.perform(request).await

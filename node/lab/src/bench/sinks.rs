@@ -34,8 +34,9 @@ pub struct SinkBenchReport {
 }
 
 pub fn sinks(events: u64) -> anyhow::Result<SinkBenchReport> {
-    let parameters =
-        W1Parameters { partitions: 1, span: Span::millis(10 * events as i64), late: 0, ..W1Parameters::new(1, events) };
+    // Without a log timestamp, a malformed event from the future would make all others late.
+    let span = Span::millis(10 * events as i64);
+    let parameters = W1Parameters { partitions: 1, span, late: 0, malformed: 0, ..W1Parameters::new(1, events) };
     let payloads: Vec<_> = W1Workload::new(parameters).filter_map(|record| record.payload).collect();
     let (without, _) = run("", &payloads)?;
     let (with, records) = run(SINK, &payloads)?;
@@ -78,4 +79,12 @@ fn run(sinks: &str, payloads: &[Vec<u8>]) -> anyhow::Result<(f64, u64)> {
         }
     }
     Ok(((cpu::used() - began).as_secs_f64() * 1e6, records))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn every_event_has_a_record() {
+        assert_eq!(super::sinks(10_000).unwrap().records, 10_000);
+    }
 }

@@ -180,7 +180,12 @@ fn apply_older(
     let is_new = state.ids.admit(frame.partition, old.id, row, ids_known_for(plan, frame.partition));
     let Some((view, ladders)) = &scratch.translations[usize::from(row.head.view)] else {
         let rows = state.retired.entry(old.id).or_default();
-        *if is_new { &mut rows.applied } else { &mut rows.duplicate } += 1;
+        if is_new {
+            rows.applied += 1;
+        } else {
+            rows.duplicate += 1;
+            state.remember_duplicate(old.id, frame.partition, row.head.place);
+        }
         return true;
     };
     if !is_new {

@@ -94,8 +94,12 @@ impl RangeState {
 
     pub(crate) fn count_duplicate(&mut self, view: usize, partition: PartitionId, place: RowPlace) {
         self.rows[view].duplicate += 1;
+        self.remember_duplicate(self.layout.views[view].id, partition, place);
+    }
+
+    pub(crate) fn remember_duplicate(&mut self, view: ViewId, partition: PartitionId, place: RowPlace) {
         if !self.layout.plan.sinks.is_empty() {
-            self.duplicates.insert((partition, self.layout.views[view].id, place));
+            self.duplicates.insert((partition, view, place));
         }
     }
 

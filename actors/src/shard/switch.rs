@@ -104,6 +104,7 @@ fn switch_state(state: &mut RangeState, slab: &mut PageSlab, new: Arc<PlanLayout
     let mut next = RangeState::new(state.range, Arc::clone(&new), state.frontier, state.marks.clone());
     (next.generation, next.changed, next.scan) = (state.generation, state.changed, state.scan.take());
     next.ids = std::mem::take(&mut state.ids);
+    next.duplicates = std::mem::take(&mut state.duplicates);
     // If pages change, the caller has reloaded all evicted entities.
     next.evicted = std::mem::take(&mut state.evicted);
     next.set_rows(state.rows_by_view());

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use featuregrid_protocol::definition::compile;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::ID_OFFSETS_MAX;
@@ -60,6 +61,35 @@ fn ids_outlive_their_view() {
     }
     // In both cases the pages restarted empty at entry 2.
     assert_eq!(ends[0], ends[1]);
+}
+
+/// A sink asks after the id has expired, so only the list of recent duplicates can tell.
+#[test]
+fn duplicates_stay_known_to_sinks_when_definitions_change() {
+    let definitions = "project: test
+entities: { user: { join_keys: [user_id] } }
+sources: { events: { kafka: { topic: events }, format: json, fields: { user_id: user }, event_timestamp: ts } }
+feature_views: { spend: { entity: user, source: events, features: { events: { count: true, window: 10s } } } }
+sinks: { out: { trigger: event, features: [spend], kafka: { topic: out } } }";
+    let sinks = compile(definitions, "test", None, ControlIndex(0)).unwrap().sinks;
+    let [first, second] = [0, 1].map(|index| Plan { sinks: sinks.clone(), ..Plan::clone(&two_level_plan(index)) });
+    let without_view = Plan { views: Vec::new(), ..second.clone() };
+    let first = Arc::new(first);
+    let log = ShardTestLog::new(&[event(0, 0, 7), event(1, 1, 7), event(2, 50, 8)]);
+    let frame = log.frame(&first, 0, 0, 3);
+    for (next, switches_early) in [(&second, false), (&second, true), (&without_view, false), (&without_view, true)] {
+        let next = Arc::new(next.clone());
+        let (mut shard, set) = shard(&first, 1);
+        if switches_early {
+            assert!(shard.switch(Arc::clone(&next), &far()).is_empty());
+        }
+        shard.apply(&frame, &set);
+        assert!(shard.switch(Arc::clone(&next), &far()).is_empty());
+        let rows = frame.chunk.rows.iter();
+        let known: Vec<_> =
+            rows.map(|row| shard.was_duplicate(PartitionId(0), VIEW, row.head, *row.id.unwrap())).collect();
+        assert_eq!(known, [false, true, false], "{} views, early: {switches_early}", next.views.len());
+    }
 }
 
 #[test]

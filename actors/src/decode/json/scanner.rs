@@ -147,11 +147,7 @@ fn escape(bytes: &[u8], at: usize) -> Option<usize> {
     if let [b'\\', b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't', ..] = bytes[at..] {
         return Some(at + 2);
     }
-    match surrogates::unit(bytes, at)? {
-        0xd800..0xdc00 => matches!(surrogates::unit(bytes, at + 6)?, 0xdc00..0xe000).then_some(at + 12),
-        0xdc00..0xe000 => None,
-        _ => Some(at + 6),
-    }
+    surrogates::end_of_character(bytes, at)
 }
 
 fn number(bytes: &[u8], mut at: usize) -> Option<usize> {

@@ -2,9 +2,9 @@
 //! straight into the page's words. [`super::apply_row`] handles all others, and gives the same page for these.
 
 use super::apply_row::RAW_FLUSH_THRESHOLD;
-use super::page::{COUNTS, END, END_BITS, POSITION_WORDS, WEIGHT, positions_at};
+use super::page::{COUNTS, END, POSITION_WORDS, WEIGHT, advance_position, positions_at};
 use super::raw::{self, IncomingRow};
-use super::weight::{bits, fits};
+use super::weight::{fits, with_row};
 use crate::window::LadderShape;
 
 /// Returns whether the row was applied. If not, the page is unchanged.
@@ -15,8 +15,7 @@ pub(crate) fn append_row(shape: &LadderShape, words: &mut [u64], arrival: Incomi
     let raw_len = usize::from(counts as u16);
     let row_words = shape.row_words();
     let raw_at = words.len() - raw_len * row_words;
-    let weight = words[WEIGHT] + 1;
-    let end = words[END].max(words[END] & END_BITS | u64::from(bits(raw::magnitude(shape, row))));
+    let (weight, end) = with_row(words, raw::magnitude(shape, row));
     let has_room = raw_len < RAW_FLUSH_THRESHOLD && (end >> 32) as usize + row_words <= raw_at;
     let is_newest = words.get(raw_at).is_none_or(|newest| (*newest as i64) < row.head.ts.0);
     if !has_room || !is_newest || shape.text_columns > 0 || !fits(weight, end as u32) {
@@ -25,9 +24,8 @@ pub(crate) fn append_row(shape: &LadderShape, words: &mut [u64], arrival: Incomi
     let at = positions_at(shape, counts);
     let positions = words[at..].as_chunks_mut::<POSITION_WORDS>().0.iter_mut();
     let mut positions = positions.take(usize::from((counts >> 32) as u16));
-    let Some([_, place, newest]) = positions.find(|[of, ..]| *of == u64::from(partition.0)) else { return false };
-    *place = row.head.place.word().max(*place);
-    *newest = row.head.ts.0.max(*newest as i64) as u64;
+    let Some(position) = positions.find(|[of, ..]| *of == u64::from(partition.0)) else { return false };
+    advance_position(position, row.head.place.word(), row.head.ts);
     words[COUNTS] = counts + 1;
     words[WEIGHT] = weight;
     words[END] = end;

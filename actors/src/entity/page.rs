@@ -130,6 +130,13 @@ pub(super) fn positions_at(shape: &LadderShape, counts: u64) -> usize {
     LEVELS + shape.level_words() + usize::from((counts >> 16) as u16).div_ceil(8)
 }
 
+/// Raises the position of a partition to an event that was applied.
+#[inline]
+pub(super) fn advance_position([_, last_place, newest]: &mut [u64; POSITION_WORDS], place: u64, ts: Timestamp) {
+    *last_place = place.max(*last_place);
+    *newest = ts.0.max(*newest as i64) as u64;
+}
+
 /// Up to eight key bytes as a word, zero padded.
 #[inline]
 fn pack(chunk: &[u8]) -> u64 {
@@ -415,13 +422,12 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
         let len = self.positions_len();
         let list = &mut self.memory.words_mut()[at..at + len * POSITION_WORDS];
         let mut before = 0;
-        for entry in list.chunks_exact_mut(POSITION_WORDS) {
-            if entry[0] == u64::from(partition) {
-                entry[1] = entry[1].max(place);
-                entry[2] = (entry[2] as i64).max(ts.0) as u64;
-                return;
+        for entry in list.as_chunks_mut::<POSITION_WORDS>().0 {
+            let [of, ..] = *entry;
+            if of == u64::from(partition) {
+                return advance_position(entry, place, ts);
             }
-            before += usize::from(entry[0] < u64::from(partition));
+            before += usize::from(of < u64::from(partition));
         }
         self.reserve(POSITION_WORDS);
         let at = at + before * POSITION_WORDS;

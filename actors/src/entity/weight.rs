@@ -4,14 +4,19 @@
 use super::page::{COUNTS, END, END_BITS, EntityPage, PageMemory, WEIGHT, WIDE};
 use crate::aggregate::CellForm;
 
+/// The words [`WEIGHT`] and [`END`] of a page after one more row with numbers up to `magnitude`.
+#[inline]
+pub(super) fn with_row(words: &[u64], magnitude: u64) -> (u64, u64) {
+    (words[WEIGHT] + 1, words[END].max(words[END] & END_BITS | u64::from(bits(magnitude))))
+}
+
 impl<M: PageMemory> EntityPage<'_, M> {
     /// Accounts for one more row with numbers up to `magnitude`. Returns whether narrow cells are still guaranteed to
     /// fit.
     #[inline]
     pub(super) fn add_weight(&mut self, magnitude: u64) -> bool {
         let words = self.memory.words_mut();
-        words[WEIGHT] += 1;
-        words[END] = words[END].max(words[END] & END_BITS | u64::from(bits(magnitude)));
+        (words[WEIGHT], words[END]) = with_row(words, magnitude);
         fits(words[WEIGHT], words[END] as u32)
     }
 
@@ -77,7 +82,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
 }
 
 #[inline]
-pub(super) fn bits(magnitude: u64) -> u32 {
+fn bits(magnitude: u64) -> u32 {
     u64::BITS - magnitude.leading_zeros()
 }
 

@@ -23,7 +23,7 @@ fn wire() -> Result<(), Box<dyn std::error::Error>> {
     ])?;
     let out = std::path::PathBuf::from(std::env::var_os("OUT_DIR").ok_or("OUT_DIR is not set")?);
     std::fs::write(out.join("featuregrid.bin"), compiler.encode_file_descriptor_set())?;
-    let mut builder = tonic_prost_build::configure();
+    let mut builder = tonic_prost_build::configure().codec_path("crate::wire::codec::SliceCodec");
     for name in [
         "Description",
         "SourceDescription",

@@ -7,7 +7,7 @@ use featuregrid_actors::shard::ResultSelection;
 use featuregrid_protocol::plan::{Plan, ServiceResult};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::value::ValueStatus;
+use featuregrid_protocol::value::{EdgePrecision, FeatureReading, ValueStatus};
 use featuregrid_protocol::wire::v1;
 use featuregrid_protocol::wire::v1::feature_column::Values;
 
@@ -30,19 +30,29 @@ pub(super) fn response(
         Some((selection, selections[selection].index_of(*result)?, plan.views[*view].results().nth(*result)?))
     });
     let counters = node.metrics.feature_status(plan);
+    // The answers are scattered in memory, so the pointers to them are followed once and not for every feature.
+    let rows_of = |selection: usize| -> Vec<(&[FeatureReading], EdgePrecision)> {
+        answers.iter().map(|views| &views[selection].0).map(|it| (&it.readings[..], it.edge)).collect()
+    };
+    let rows: Vec<_> = (0..selections.len()).map(rows_of).collect();
     let features = places.map(|(selection, place, feature)| {
         let view = selections[selection].view;
-        let readings: Vec<_> =
-            answers.iter().map(|views| &views[selection].0).map(|it| (&it.readings[place], it.edge)).collect();
         let mut counts = [0; ValueStatus::ALL.len()];
-        readings.iter().for_each(|(reading, _)| counts[reading.status as usize] += 1);
+        let (statuses, flags) = rows[selection]
+            .iter()
+            .map(|(readings, edge)| {
+                let reading = &readings[place];
+                counts[reading.status as usize] += 1;
+                (i32::from(encode::status(reading.status)), encode::flags(reading, *edge))
+            })
+            .unzip();
         feature_status::add(&counters, view, counts);
         v1::FeatureColumn {
             view: plan.views[view].name.clone(),
             feature: feature.to_owned(),
-            values: Values::of(readings.iter().map(|(reading, _)| &reading.value)),
-            statuses: collapse_if_uniform(readings.iter().map(|(it, _)| encode::status(it.status).into()).collect()),
-            flags: collapse_if_uniform(readings.iter().map(|(it, edge)| encode::flags(it, *edge)).collect()),
+            values: Values::of(rows[selection].iter().map(|(readings, _)| &readings[place].value)),
+            statuses: collapse_if_uniform(statuses),
+            flags: collapse_if_uniform(flags),
             r#type: None,
         }
     });

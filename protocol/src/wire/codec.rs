@@ -1,0 +1,57 @@
+//! The codec of all gRPC services: Protobuf, through plain slices.
+//!
+//! A reply of features consists of varints. tonic's own codec passes each of their bytes through its buffer types, which
+//! costs more than one copy of the whole message.
+
+use std::marker::PhantomData;
+
+use prost::Message;
+use prost::bytes::{Buf, BufMut};
+use tonic::Status;
+use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+
+#[derive(Debug)]
+pub(super) struct SliceCodec<Sent, Received>(PhantomData<fn(Sent) -> Received>);
+
+impl<Sent, Received> Default for SliceCodec<Sent, Received> {
+    fn default() -> Self {
+        Self(PhantomData)
+    }
+}
+
+impl<Sent: Message + 'static, Received: Message + Default + 'static> Codec for SliceCodec<Sent, Received> {
+    type Encode = Sent;
+    type Decode = Received;
+    type Encoder = Self;
+    type Decoder = Self;
+
+    fn encoder(&mut self) -> Self {
+        Self::default()
+    }
+
+    fn decoder(&mut self) -> Self {
+        Self::default()
+    }
+}
+
+impl<Sent: Message, Received> Encoder for SliceCodec<Sent, Received> {
+    type Item = Sent;
+    type Error = Status;
+
+    fn encode(&mut self, message: Sent, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        buffer.put_slice(&message.encode_to_vec());
+        Ok(())
+    }
+}
+
+impl<Sent, Received: Message + Default> Decoder for SliceCodec<Sent, Received> {
+    type Item = Received;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Received>, Status> {
+        // Shares the buffer's memory.
+        let bytes = buffer.copy_to_bytes(buffer.remaining());
+        // gRPC prescribes this code for a message that cannot be parsed.
+        Received::decode(&bytes[..]).map(Some).map_err(|error| Status::internal(error.to_string()))
+    }
+}

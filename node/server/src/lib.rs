@@ -33,6 +33,7 @@ pub mod http_client;
 pub mod ingest;
 mod input;
 pub mod listening;
+pub mod machine;
 pub mod node;
 pub mod object_store;
 pub mod routing;

@@ -15,6 +15,7 @@ use featuregrid_protocol::time::Span;
 use featuregrid_server::clock;
 use featuregrid_server::disk::{DataDir, WorkFolder};
 use featuregrid_server::ingest::{EventLog, OpenLog};
+use featuregrid_server::machine::cores;
 use featuregrid_server::node::{Node, NodeSettings};
 use featuregrid_server::serve::GrpcServer;
 use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
@@ -154,10 +155,6 @@ async fn lag(node: &Node) -> anyhow::Result<u64> {
         positions.map(|positions| positions.get(partition).map_or(0, |position| position.next)).min().unwrap_or(0)
     };
     Ok(ends.0.iter().map(|(partition, end)| end.saturating_sub(next(partition))).sum())
-}
-
-fn cores() -> usize {
-    std::thread::available_parallelism().map_or(1, usize::from)
 }
 
 /// The rounds of every case.

@@ -58,7 +58,7 @@ type SpawnFuture = Pin<Box<dyn Future<Output = Result<ActorCell, SpawnErr>> + Se
 
 impl ActorDependencies {
     pub(super) async fn start(self) -> Result<RunningActors, NodeStartError> {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let cores = crate::machine::cores();
         let initial = InitialShards::default();
         let mut children = Vec::new();
         for (at, set) in self.context.assignment.split().into_iter().enumerate() {

@@ -265,7 +265,7 @@ fn ingest_context(
     let metrics = Arc::new(NodeMetrics::new(plan));
     let counted = Arc::new(CountedLetters::new(Arc::clone(dead_letters), Arc::clone(&metrics)));
     let writer = DeadLetterWriter::start(counted).map_err(|error| NodeStartError::System("dead letters", error))?;
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let cores = crate::machine::cores();
     Ok(IngestContext {
         me: started.me,
         log: Arc::clone(&opened.log),

@@ -4,9 +4,7 @@ use std::panic::resume_unwind;
 
 use parking_lot::Mutex;
 
-pub(super) fn cores() -> usize {
-    std::thread::available_parallelism().map_or(1, usize::from)
-}
+use crate::machine::cores;
 
 /// Applies `work` to each item and returns the results in their order. A free thread takes the next item.
 pub(super) fn map<T, R: Send>(items: impl Iterator<Item = T> + Send, work: impl Fn(T) -> R + Sync) -> Vec<R> {

@@ -19,6 +19,7 @@ use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::ColumnPath;
 
 use super::labels;
+use crate::machine::cores;
 use crate::training::results::{TrainingColumn, TrainingValues};
 use crate::training::spine::SpineCells;
 use crate::training::{TrainingSet, parallel};
@@ -64,7 +65,7 @@ pub(super) fn write(set: &TrainingSet, path: &Path) -> anyhow::Result<()> {
         }
         // Encoded columns wait in memory for their turn, so only a few are begun at a time.
         while !jobs.is_empty() {
-            let wave = jobs.drain(..jobs.len().min(2 * parallel::cores()));
+            let wave = jobs.drain(..jobs.len().min(2 * cores()));
             for chunks in parallel::map(wave, |(field, column, own)| encode(set, field, column, from..until, own)) {
                 chunks?.into_iter().try_for_each(|chunk| chunk.append_to_row_group(&mut group))?;
             }

@@ -105,17 +105,31 @@ mod mutations {
         Mutation::TrainingSeesLater,
     ];
 
+    /// Unlike `compare`, this does not go on to collect more differences.
+    fn first_differing_case(values: u64) -> Option<WindowsCase> {
+        let mut case = WindowsCase { seed: 1, number: 0 };
+        let mut compared = 0;
+        while compared < values {
+            let report = run_case(case);
+            if report.differing > 0 {
+                return Some(case);
+            }
+            compared += report.compared;
+            case.number += 1;
+        }
+        None
+    }
+
     #[test]
     fn every_mutation_is_detected_by_a_reproducible_case() {
         let _guard = SERIAL.lock();
         for mutation in CAUGHT {
             choose(Some(*mutation));
-            let missed = compare(1, 300_000);
-            let first = missed.differences.first().map(|first| (first.case, run_case(first.case)));
+            let first = first_differing_case(300_000).map(|case| (case, run_case(case)));
             choose(None);
             let Some((case, alone)) = first else { panic!("{} was not caught", mutation.name()) };
             println!("{} is caught by case {}", mutation.name(), case.number);
-            assert!(alone.differing > 0, "{}: {case:?} alone shows nothing", mutation.name());
+            assert!(alone.differing > 0, "{}: {case:?} does not differ again", mutation.name());
         }
     }
 }

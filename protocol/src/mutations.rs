@@ -195,7 +195,7 @@ mod imp {
         CHOSEN.load(Ordering::Relaxed) == mutation as u32
     }
 
-    /// Enables one mutation for the whole process, or none.
+    /// Enables one mutation for the whole process, or none. No other test may run beside one that calls this.
     pub fn choose(mutation: Option<Mutation>) {
         CHOSEN.store(mutation.map_or(u32::MAX, |mutation| mutation as u32), Ordering::Relaxed);
     }

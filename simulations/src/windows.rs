@@ -52,13 +52,19 @@ pub struct WindowsReport {
     pub differences: Vec<CaseDifference>,
 }
 
-/// Runs the cases of a seed on all cores until `values` values were compared or too many cases differ. Results are
-/// counted in case order, so a run is the same on every machine.
+/// Runs the cases of a seed until `values` values were compared or too many cases differ.
+#[must_use]
+pub fn compare(seed: u64, values: u64) -> WindowsReport {
+    compare_until(seed, values, DIFFERING_CASES_MAX)
+}
+
+/// Like [`compare`], with a limit of `differing_cases_max`. Cases run on all cores and are counted in their order, so a
+/// run is the same on every machine.
 #[must_use]
 #[expect(clippy::disallowed_methods, reason = "a case sees no other, and shares nothing but the count")]
-pub fn compare(seed: u64, values: u64) -> WindowsReport {
+pub fn compare_until(seed: u64, values: u64, differing_cases_max: usize) -> WindowsReport {
     let next = AtomicU64::new(0);
-    let run = Mutex::new(ComparisonRun::new(seed, values));
+    let run = Mutex::new(ComparisonRun { differing_cases_max, ..ComparisonRun::new(seed, values) });
     let work = || {
         loop {
             let number = next.fetch_add(1, Ordering::Relaxed);
@@ -129,6 +135,7 @@ struct ComparisonRun {
     seed: u64,
     /// How many values are to be compared.
     values: u64,
+    differing_cases_max: usize,
     /// Number of the next case to count.
     cases: u64,
     /// Cases that finished out of order.
@@ -143,12 +150,23 @@ struct ComparisonRun {
 
 impl ComparisonRun {
     fn new(seed: u64, values: u64) -> Self {
-        let (early, tally, differences) = Default::default();
-        Self { seed, values, cases: 0, early, differing_cases: 0, compared: 0, absent: 0, tally, hash: 0, differences }
+        Self {
+            seed,
+            values,
+            differing_cases_max: DIFFERING_CASES_MAX,
+            cases: 0,
+            early: BTreeMap::new(),
+            differing_cases: 0,
+            compared: 0,
+            absent: 0,
+            tally: WindowsCoverage::default(),
+            hash: 0,
+            differences: Vec::new(),
+        }
     }
 
     fn is_finished(&self) -> bool {
-        self.compared >= self.values || self.differing_cases >= DIFFERING_CASES_MAX
+        self.compared >= self.values || self.differing_cases >= self.differing_cases_max
     }
 
     fn add_outcome(&mut self, number: u64, outcome: CaseOutcome) {

@@ -3,7 +3,7 @@
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_simulations::random::RandomStream;
 
-use crate::{SERIAL, drawn_logs};
+use crate::drawn_logs;
 
 const DEFINITIONS: &str = "
 project: fleet
@@ -86,7 +86,6 @@ fn check(seed: u64) -> Result<u64, String> {
 
 #[test]
 fn exploded_records_match_reference() {
-    let _guard = SERIAL.lock();
     let compared: u64 = (0..16).map(|seed| check(seed).unwrap()).sum();
     assert!(compared > 2_500, "{compared}");
 }

@@ -3,7 +3,7 @@
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_simulations::random::RandomStream;
 
-use crate::{SERIAL, drawn_logs};
+use crate::drawn_logs;
 
 const DEFINITIONS: &str = "
 project: shop
@@ -69,7 +69,6 @@ fn check(seed: u64) -> Result<u64, String> {
 
 #[test]
 fn field_rules_match_reference() {
-    let _guard = SERIAL.lock();
     let compared: u64 = (0..12).map(|seed| check(seed).unwrap()).sum();
     assert!(compared > 1_000, "{compared}");
 }

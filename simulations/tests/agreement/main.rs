@@ -13,10 +13,6 @@ mod wide_decimals;
 
 use featuregrid_simulations::windows::case::WindowsCase;
 use featuregrid_simulations::windows::{WindowsReport, compare, run_case};
-use parking_lot::Mutex;
-
-/// Serializes the tests, because a mutation is enabled for the whole process.
-static SERIAL: Mutex<()> = Mutex::new(());
 
 fn differences(report: &WindowsReport) -> String {
     let lines = report.differences.iter().take(20).map(|it| format!("case {}: {}", it.case.number, it.line));
@@ -25,7 +21,6 @@ fn differences(report: &WindowsReport) -> String {
 
 #[test]
 fn product_matches_reference() {
-    let _guard = SERIAL.lock();
     let report = compare(3, 1_000_000);
     assert_eq!(report.differing, 0, "{}", differences(&report));
     let drawn = &report.drawn;
@@ -58,14 +53,12 @@ fn product_matches_reference() {
 
 #[test]
 fn calendars_agree_beside_their_boundaries() {
-    let _guard = SERIAL.lock();
     let compared = boundaries::check_all().unwrap_or_else(|difference| panic!("{difference}"));
     assert!(compared > 400_000, "{compared} values beside boundaries of the calendar");
 }
 
 #[test]
 fn seed_determines_the_run() {
-    let _guard = SERIAL.lock();
     let first = compare(5, 20_000);
     let again = compare(5, 20_000);
     let other = compare(6, 20_000);
@@ -74,62 +67,4 @@ fn seed_determines_the_run() {
     // A case behaves the same alone as within a run.
     let alone: Vec<WindowsReport> = (0..first.cases).map(|number| run_case(WindowsCase { seed: 5, number })).collect();
     assert_eq!(alone.iter().map(|case| case.compared).sum::<u64>(), first.compared);
-}
-
-#[cfg(feature = "plants")]
-mod mutations {
-    //! Each mutation of the record path must cause a difference.
-    use featuregrid_protocol::mutations::{Mutation, choose};
-
-    use super::*;
-
-    const CAUGHT: &[Mutation] = &[
-        Mutation::IdKeptTooShort,
-        Mutation::IdKeptByArrival,
-        Mutation::TailOffByOne,
-        Mutation::ExactNotCut,
-        Mutation::TFromWallClock,
-        Mutation::LateMovesPrefix,
-        Mutation::FoldWrongHop,
-        Mutation::HeadInclusive,
-        Mutation::CurrentIncluded,
-        Mutation::RawByArrival,
-        Mutation::RoundHalfUp,
-        Mutation::TornSnapshot,
-        Mutation::NullDecides,
-        Mutation::QuotientTruncated,
-        Mutation::ProductWraps,
-        Mutation::ZoneForgotten,
-        Mutation::ListsByArrival,
-        Mutation::OtherForgotten,
-        Mutation::TrainingSeesLater,
-    ];
-
-    /// Unlike `compare`, this does not go on to collect more differences.
-    fn first_differing_case(values: u64) -> Option<WindowsCase> {
-        let mut case = WindowsCase { seed: 1, number: 0 };
-        let mut compared = 0;
-        while compared < values {
-            let report = run_case(case);
-            if report.differing > 0 {
-                return Some(case);
-            }
-            compared += report.compared;
-            case.number += 1;
-        }
-        None
-    }
-
-    #[test]
-    fn every_mutation_is_detected_by_a_reproducible_case() {
-        let _guard = SERIAL.lock();
-        for mutation in CAUGHT {
-            choose(Some(*mutation));
-            let first = first_differing_case(300_000).map(|case| (case, run_case(case)));
-            choose(None);
-            let Some((case, alone)) = first else { panic!("{} was not caught", mutation.name()) };
-            println!("{} is caught by case {}", mutation.name(), case.number);
-            assert!(alone.differing > 0, "{}: {case:?} does not differ again", mutation.name());
-        }
-    }
 }

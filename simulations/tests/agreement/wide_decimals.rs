@@ -3,7 +3,7 @@
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_simulations::random::RandomStream;
 
-use crate::{SERIAL, drawn_logs};
+use crate::drawn_logs;
 
 const DEFINITIONS: &str = r#"
 project: tokens
@@ -58,7 +58,6 @@ fn payload(random: &mut RandomStream, clock: Timestamp, scale: u64) -> String {
 
 #[test]
 fn wide_decimals_match_reference() {
-    let _guard = SERIAL.lock();
     let mut compared = 0;
     for scale in [0, 1, 2, 6, 9, 10, 17, 18u64] {
         let first = DEFINITIONS.replace("SCALE", &scale.to_string());

@@ -13,8 +13,10 @@ use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::plan::{LadderPlan, Plan, ViewPlan};
 use featuregrid_protocol::position::{OffsetVector, PartitionPositions};
 use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::snapshot::RowCounts;
 
 use super::Shard;
+use super::hot_keys::HotKeyTracker;
 use super::layout::PlanLayout;
 use super::range::{PageEntry, PageTable, RangeState, spread};
 use super::slab::PageSlab;
@@ -99,26 +101,27 @@ impl Shard {
     }
 }
 
+/// Changes the state in place, so that whatever does not depend on the layout stays.
 fn switch_state(state: &mut RangeState, slab: &mut PageSlab, new: Arc<PlanLayout>) {
-    let old = Arc::clone(&state.layout);
-    let mut next = RangeState::new(state.range, Arc::clone(&new), state.frontier, state.marks.clone());
-    (next.generation, next.changed, next.scan) = (state.generation, state.changed, state.scan.take());
-    next.ids = std::mem::take(&mut state.ids);
-    next.duplicates = std::mem::take(&mut state.duplicates);
+    let rows = state.rows_by_view();
+    let old = std::mem::replace(&mut state.layout, Arc::clone(&new));
+    state.rows = vec![RowCounts::default(); new.views.len()];
+    state.set_rows(rows);
+    // They may be keys of a removed view.
+    state.hot_keys = HotKeyTracker::default();
     // If pages change, the caller has reloaded all evicted entities.
-    next.evicted = std::mem::take(&mut state.evicted);
-    next.set_rows(state.rows_by_view());
+    let mut tables: Vec<_> = new.shapes.iter().map(|_| PageTable::new()).collect();
     for (view, layout) in new.plan.views.iter().zip(&new.views) {
         let Some(before) = old.view(layout.id) else { continue };
         for (index, ladder) in layout.ladders.clone().enumerate() {
             let Some((from, map)) = ancestor(&old.plan.views[before], view, index) else { continue };
             let from = old.views[before].ladders.start + from;
             let pages = std::mem::take(&mut state.tables[from]);
-            next.tables[ladder] = move_pages(pages, slab, (&old, from), (&new, ladder), &map);
+            tables[ladder] = move_pages(pages, slab, (&old, from), (&new, ladder), &map);
         }
     }
     state.free_pages(slab);
-    *state = next;
+    state.tables = tables;
 }
 
 /// The ladder of `old` that becomes ladder `index` of `new`, and its column mapping.

@@ -15,7 +15,7 @@ import requests
 
 from endpoints import Endpoints, messages
 from grid import FRAUD, Grid, seconds
-from servers import ROOT, featuregrid, free_address, until
+from servers import ROOT, featuregrid, free_address, json_lines, run, until
 
 TRACE = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 AMOUNTS = [-1.25, 0.5, 300, 1280]
@@ -120,6 +120,18 @@ def check_parquet(node, store):
     assert [(row["user_id"], row["events_1h"], row["of_kind"]) for row in rows] == [("u1", 4, None), ("u1", 4, 4)], rows
 
 
+def check_parquet_readers(grid, folder, definitions):
+    rows = {row["events_1h"]: row for row in pyarrow.parquet.read_table(folder).to_pylist()}
+    events = grid.write("events.jsonl", "".join(message.value().decode() + "\n" for message, _ in grid.read("payments")))
+    output = grid.path("training.jsonl")
+    featuregrid("training-set", definitions, "--known", "as-happened", "--events", events, "--spine", folder, "-o", output)
+    computed = {row["events_1h"]: row["features"]["events_1h"] for row in json_lines(output.read_text())}
+    assert computed == {count: count for count in (1, 2, 3, 4)}, computed
+    times = [rows[count]["event_timestamp"].isoformat() for count in (2, 4)]
+    joined = json_lines(run(ROOT / "tests/peers/run", "feast_files", folder, "u1", *times).stdout)[-1]
+    assert joined == {"events_1h": [2, 4]}, joined
+
+
 def main(registry="real"):
     with Grid(*KAFKA) as grid:
         endpoints = Endpoints(grid)
@@ -137,7 +149,8 @@ def main(registry="real"):
         sinks["served"] = "trigger: read, features: [user_spend, by_kind], parquet: { every: 1s }"
         settings = grid.write("node.yaml", json.dumps({"connections": connections, "schema_registry": {"url": registry}}))
         store = grid.path("store")
-        node = grid.node("--definitions", grid.definitions(sinks, BASE), "--brokers", grid.brokers, "--store", f"file://{store}", "--ranges", 4, "--config", settings)
+        definitions = grid.definitions(sinks, BASE)
+        node = grid.node("--definitions", definitions, "--brokers", grid.brokers, "--store", f"file://{store}", "--ranges", 4, "--config", settings)
         grid.nodes = [node.ready()]
         began = time.time() - 10
         for number, amount in enumerate(AMOUNTS):
@@ -154,6 +167,7 @@ def main(registry="real"):
         check_http(grid, node, endpoints)
         check_redis(node, redis, shards)
         check_parquet(node, store)
+        check_parquet_readers(grid, store / "sinks/files", definitions)
         documented = re.findall(r"featuregrid_(?:sink|model)\w+", (ROOT / "node/METRICS.md").read_text())
         assert documented and all(f"\n{name}" in node.http("/metrics")[1] for name in documented)
         print(node.command("sinks", check=False).stdout)

@@ -121,6 +121,8 @@ impl SinkPlan {
     pub const EVENT_TIMESTAMP: &str = "event_timestamp";
     /// An additional column of Parquet files.
     pub const CREATED_TIMESTAMP: &str = "created_timestamp";
+    /// The evaluation time in Parquet files, under the name that a spine has for it.
+    pub const AS_OF: &str = "as_of";
     pub const PREDICTION: &str = "prediction";
 
     #[must_use]

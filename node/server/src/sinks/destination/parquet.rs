@@ -63,7 +63,10 @@ fn encode(sink: &SinkPlan, records: &[Arc<SinkRecord>], now: Timestamp) -> anyho
     }
     // Feast takes the row that was created last, so a correction must be later than its interval in the same file.
     let created: Vec<_> = (0..records.len() as i128).rev().map(|later| Value::Int(i128::from(now.0) - later)).collect();
-    columns.push((SinkPlan::CREATED_TIMESTAMP, array(ResultType::Scalar(ValueType::Timestamp), created.iter())?, true));
+    let evaluated: Vec<_> = records.iter().map(|record| Value::Int(record.at.0.into())).collect();
+    for (name, times) in [(SinkPlan::CREATED_TIMESTAMP, created), (SinkPlan::AS_OF, evaluated)] {
+        columns.push((name, array(ResultType::Scalar(ValueType::Timestamp), times.iter())?, true));
+    }
     let ids = records.iter().map(|record| format!("{}/{}", sink.name, record.id));
     columns.push(("featuregrid-id", Arc::new(StringArray::from_iter_values(ids)), true));
     let table = RecordBatch::try_from_iter_with_nullable(columns)?;

@@ -114,12 +114,11 @@ impl<'p> SlotResolver<'p> {
     }
 
     fn check_unused(&self, at: TextLocation, name: &str, errors: &mut ErrorCollector) -> Option<()> {
+        let added = [SinkPlan::EVENT_TIMESTAMP, SinkPlan::CREATED_TIMESTAMP, SinkPlan::AS_OF, SinkPlan::PREDICTION];
         let why = match self.find(name).map(|slot| self.stage(slot)) {
             Some(ConditionStage::Event) => "is both a field and a feature",
             Some(_) => "is a feature of two views",
-            None if [SinkPlan::EVENT_TIMESTAMP, SinkPlan::CREATED_TIMESTAMP, SinkPlan::PREDICTION].contains(&name) => {
-                "is also a column that sinks add"
-            }
+            None if added.contains(&name) => "is also a column that sinks add",
             None => return Some(()),
         };
         reject(errors, at, format!("{} {why}, and records are flat; rename it, or do not list it", quoted(name)))

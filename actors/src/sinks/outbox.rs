@@ -5,10 +5,11 @@
 
 mod batch;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use featuregrid_protocol::plan::sink::{ConditionStage, ModelErrorPolicy};
+use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::sinks::{SinkDeadLetter, SinkFailure, SinkRecord};
 use featuregrid_protocol::value::Value;
 
@@ -72,9 +73,19 @@ impl SinkOutbox {
         self.bytes + self.dead_letters.bytes
     }
 
+    fn entries(&self) -> impl Iterator<Item = &Entry> {
+        let in_batch = self.batch.iter().flat_map(|batch| &batch.entries);
+        self.scoring.iter().chain(&self.ready).chain(in_batch).chain(self.delivered.iter().map(|(entry, _)| entry))
+    }
+
     pub(super) fn counts(&self) -> SinkCounts {
-        let entries = self.scoring.iter().chain(&self.ready).chain(self.batch.iter().flat_map(|batch| &batch.entries));
-        SinkCounts { waiting: entries.filter_map(Entry::record).count() as u64, ..self.counts }
+        SinkCounts { waiting: self.entries().filter_map(Entry::record).count() as u64, ..self.counts }
+    }
+
+    /// The ranges with a resend that their delivered position does not show yet.
+    pub(super) fn resending_ranges(&self) -> BTreeSet<RangeId> {
+        let positions = self.entries().filter_map(Entry::checkpoint).flatten();
+        positions.filter(|(_, position)| position.resend.is_some()).map(|(grant, _)| grant.range).collect()
     }
 
     pub(super) fn push(

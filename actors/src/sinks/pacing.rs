@@ -24,7 +24,7 @@ const SAMPLE_AGE_MAX: Span = Span::seconds(2);
 /// With this many, a partition takes no more input.
 const HELD_FRAMES_MAX: usize = 256;
 
-/// What a sink has evaluated in all its ranges on this node.
+/// What a sink has evaluated in all its ranges on this node; with transactions, what it has committed.
 #[derive(Clone, Debug)]
 pub(super) struct EvaluatedUpTo {
     pub(super) source: SourceId,

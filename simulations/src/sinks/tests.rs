@@ -6,7 +6,9 @@ use featuregrid_actors::ports::{MonotonicTime, ObjectKey, StoreRequest};
 use featuregrid_actors::sinks::encode::json;
 use featuregrid_actors::sinks::{DeliveryOutcome, SinkCommand, SinkCounts, SinkError, SinkReply};
 use featuregrid_protocol::ids::{ControlIndex, NodeId};
-use featuregrid_protocol::sinks::{DeadLetterContent, SinkDeadLetter, SinkDeadLetters, SinkFailure, SinkRecord};
+use featuregrid_protocol::sinks::{
+    DeadLetterContent, SinkDeadLetter, SinkDeadLetters, SinkFailure, SinkPositions, SinkRecord,
+};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::{codec, definition};
 use serde_json::{Value as Json, json};
@@ -21,6 +23,8 @@ struct Run {
     store: SimStore,
     millis: i64,
     destination: fn(&SinkRecord) -> DeliveryOutcome,
+    /// How many of the next transactions with several records fail, as when their producer is fenced.
+    fenced: usize,
     /// The size of each request to the model, which refuses offset 2 and otherwise returns the offset.
     questions: Vec<usize>,
     sent: Vec<Json>,
@@ -41,6 +45,7 @@ impl Run {
             store,
             millis: 0,
             destination: |_| Ok(()),
+            fenced: 0,
             questions: Vec::new(),
             sent: Vec::new(),
             dead: Vec::new(),
@@ -78,6 +83,11 @@ impl Run {
                     self.dead.extend(codec::decode::<SinkDeadLetters>(body).unwrap().0);
                 }
                 SinkReply::Store(self.store.perform(0, &request))
+            }
+            SinkCommand::Open { ticket, .. } => SinkReply::Opened(ticket, Ok(SinkPositions::default())),
+            SinkCommand::Send(ticket, batch) if self.fenced > 0 && batch.records.len() > 1 => {
+                self.fenced -= 1;
+                SinkReply::Sent(ticket, Err("fenced".to_owned()))
             }
             SinkCommand::Send(ticket, batch) => {
                 let accepted = batch.records.iter().filter(|record| (self.destination)(record).is_ok());
@@ -170,6 +180,30 @@ fn scans_in_slices_send_each_entity_one_time() {
     let distinct: std::collections::BTreeSet<_> = run.sent.iter().map(Json::to_string).collect();
     assert_eq!((run.sent.len(), run.sent.iter().filter(|record| record["events"] == 1).count()), (4500, 3000));
     assert_eq!(distinct.len(), 3000, "the resend has the time of the closed interval");
+}
+
+#[test]
+fn a_resend_lasts_until_its_records_are_delivered() {
+    let mut run = Run::new("trigger: event, features: [spend]");
+    run.destination = down;
+    run = run.amounts(&[1]);
+    run.rig.engine.resend("out");
+    run.until(15);
+    assert_eq!(run.rig.engine.statuses(&run.rig.feed)[0].resending_ranges, 2);
+    run.destination = |_| Ok(());
+    run.until(30);
+    assert_eq!((run.rig.engine.statuses(&run.rig.feed)[0].resending_ranges, run.sent.len()), (0, 2));
+}
+
+#[test]
+fn a_failed_transaction_in_a_backlog_skips_nothing() {
+    let mut run =
+        Run::of("sinks: { out: { trigger: event, features: [spend], kafka: { topic: out, delivery: exactly_once } } }");
+    run.until(600);
+    run.fenced = 3;
+    (0..60).for_each(|number| run.event(10 * number, "u1", json!({})));
+    run.until(630);
+    assert_eq!((run.fenced, run.sent.len(), run.counts().skipped), (0, 60, 0));
 }
 
 #[test]

@@ -57,9 +57,11 @@ impl SinkRunner {
         paces.then_some(evaluated)
     }
 
+    /// The oldest positions that ranges may continue from. After a failed transaction that is the committed one.
     fn positions(&self, ranges: impl Iterator<Item = RangeId>, store: &mut PositionStore) -> Vec<Arc<SinkPosition>> {
         let table = store.table(self.sink());
-        let evaluated = |range| Some(Arc::clone(&self.cursors.get(&range)?.position));
+        let cursor = |range| self.cursors.get(&range).filter(|_| !self.sink().is_transactional());
+        let evaluated = |range| Some(Arc::clone(&cursor(range)?.position));
         ranges.map(|range| evaluated(range).unwrap_or_else(|| position_of(self.sink(), table, range))).collect()
     }
 
@@ -99,9 +101,10 @@ impl SinkRunner {
     ) -> SinkStatus {
         let table = store.table(self.sink());
         let delivered: Vec<_> = self.cursors.keys().map(|range| position_of(self.sink(), table, *range)).collect();
-        let resending = self.cursors.values().zip(&delivered);
-        let resending =
-            resending.filter(|(it, delivered)| it.wants_resend || it.position.resend.or(delivered.resend).is_some());
+        let waiting = self.outbox.resending_ranges();
+        let resending = self.cursors.iter().zip(&delivered).filter(|((range, cursor), delivered)| {
+            cursor.wants_resend || waiting.contains(range) || delivered.resend.is_some()
+        });
         let retries = [&store.retry, &self.outbox.retry].into_iter().chain(model.map(|model| &model.retry));
         let obstacle = retries.clone().find_map(|retry| retry.error.clone());
         if obstacle.is_some() {

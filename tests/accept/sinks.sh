@@ -50,5 +50,9 @@ if selected 11 "speed"; then
   tests/accept/speed "$fg"
 fi
 if selected 12 "formats, model protocols, HTTP, Parquet and bad settings"; then $run destinations; fi
+if selected 13 "a topic is missing for longer than the slack"; then
+  expect 'missing == differing == 0 and skipped > 0 and listed and seconds_applied_meanwhile == seconds' $run behind skip
+  expect 'missing == differing == skipped == 0 and compared == expected > 0 and seconds_applied_meanwhile < seconds' $run behind pause
+fi
 
 printf '\nsinks: every check held\n'

@@ -4,14 +4,12 @@ from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 
-from servers import ROOT, Servers, free_address, run, until
+from servers import ROOT, Servers, free_address, until
 
 
 def start_with_tls(servers):
     """A collector's endpoint, its certificate file, and the list of the requests that it receives."""
-    key, certificate = servers.path("key.pem"), servers.path("certificate.pem")
-    extensions = ["-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=critical,CA:FALSE"]
-    run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=collector", *extensions, "-keyout", key, "-out", certificate)
+    key, certificate = servers.certificate()
     exports = []
     methods = {"Export": grpc.unary_unary_rpc_method_handler(lambda request, _: exports.append(request) or b"")}
     service = grpc.method_handlers_generic_handler("opentelemetry.proto.collector.trace.v1.TraceService", methods)

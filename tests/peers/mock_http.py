@@ -1,13 +1,14 @@
 """A mock HTTP server."""
 
+import ssl
 import sys
 import threading
 import traceback
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 
-def serve(servers, answer):
-    """An HTTP server whose `answer(request, body)` returns status, headers and body."""
+def serve(servers, answer, tls=None):
+    """An HTTP server whose `answer(request, body)` returns status, headers and body. `tls` is the files of a key and a certificate."""
 
     class Handler(BaseHTTPRequestHandler):
         def respond(self):
@@ -22,8 +23,12 @@ def serve(servers, answer):
 
     ThreadingHTTPServer.request_queue_size = 256
     server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+    if tls:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(keyfile=tls[0], certfile=tls[1])
+        server.socket = context.wrap_socket(server.socket, server_side=True)
     # A client that has timed out closes its connection.
     server.handle_error = lambda *_: isinstance(sys.exc_info()[1], ConnectionError) or traceback.print_exc()
     threading.Thread(target=server.serve_forever, daemon=True).start()
     servers.callback(server.shutdown)
-    return f"http://127.0.0.1:{server.server_port}"
+    return f"{'https' if tls else 'http'}://127.0.0.1:{server.server_port}"

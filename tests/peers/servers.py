@@ -144,6 +144,13 @@ class Servers(contextlib.ExitStack):
         path.write_text(text)
         return path
 
+    def certificate(self):
+        """The files of a key and its self-signed certificate for 127.0.0.1."""
+        key, certificate = self.path("key.pem"), self.path("certificate.pem")
+        extensions = ["-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=critical,CA:FALSE"]
+        run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=test", *extensions, "-keyout", key, "-out", certificate)
+        return key, certificate
+
     def service(self, script, **env):
         service = Service(script, self.path(Path(script).parent.name), env)
         self.callback(service, "stop")

@@ -28,6 +28,7 @@ BASE = FRAUD.replace("entities:", "entities:\n  kind: { join_keys: [type] }") + 
 FEATURES = "features: ['user_spend:events_1h', 'user_spend:spend_mean_1h', recent]"
 EVENT = f"trigger: event, fields: [amount], {FEATURES}"
 MODEL = "timeout: 60s, retry_for: 10m, inputs: [events_1h, amount]"
+GRPC_MODEL = f"protocol: oip_grpc, name: fraud, matrix: x, datatype: FP32, output: scores, index: 1, {MODEL}"
 KAFKA = {
     "json": (EVENT, "delivery: exactly_once"),
     "avro": (EVENT, "format: avro"),
@@ -35,11 +36,12 @@ KAFKA = {
     "joined": ("trigger: event, features: [recent, by_kind]", "connection: other"),
     "instances": (f"{EVENT}, model: {{ connection: web, path: /instances, {MODEL} }}", ""),
     "oip_http": (f"{EVENT}, model: {{ connection: web, protocol: oip_http, path: /infer, {MODEL} }}", ""),
-    "oip_grpc": (f"{EVENT}, model: {{ connection: rpc, protocol: oip_grpc, name: fraud, matrix: x, datatype: FP32, output: scores, index: 1, {MODEL} }}", ""),
+    "oip_grpc": (f"{EVENT}, model: {{ connection: rpc, {GRPC_MODEL} }}", ""),
+    "oip_grpc_tls": (f"{EVENT}, model: {{ connection: rpc_tls, {GRPC_MODEL} }}", ""),
 }
 WORKING = {name: f"{sink}, kafka: {{ topic: {name}, {more} }}" for name, (sink, more) in KAFKA.items()} | {
     "alerts": "from: instances, where: prediction > 100, http: { connection: web, path: /alerts, limit: 10/s }",
-    "batched": EVENT + ", http: { connection: web, path: /batched, batch: 3 }",
+    "batched": EVENT + ", http: { connection: web_tls, path: /batched, batch: 3 }",
     "plain": f"trigger: change, {FEATURES}, redis: {{ connection: cache, layout: plain, ttl: 7d }}",
     "sharded": f"trigger: change, {FEATURES}, redis: {{ connection: shards }}",
     "files": EVENT + ", parquet: { every: 1s }",
@@ -48,6 +50,7 @@ STOPPED = {
     "no_topic": ("kafka: { topic: later }", "topic `later`: it does not exist"),
     "no_connection": ("http: { connection: unset }", "set connections.unset.url"),
     "no_permission": ("http: { connection: anonymous }", "check its credentials"),
+    "unknown_authority": ("http: { connection: untrusted }", "certificate"),
     "moved": ("http: { connection: web, path: /moved }", "redirects are not followed"),
 }
 
@@ -75,7 +78,7 @@ def check_kafka(grid, registry):
         assert json.loads(json.dumps(avro, default=str)) == record, (avro, record)
         assert all(not protobuf.HasField(name) if value is None else getattr(protobuf, name) == value for name, value in record.items()), protobuf
     assert [json.loads(payload)["of_kind"] for payload in distinct(grid, "joined")] == [1, 2, 3, 4]
-    for name in ("instances", "oip_http", "oip_grpc"):
+    for name in ("instances", "oip_http", "oip_grpc", "oip_grpc_tls"):
         assert [json.loads(payload)["prediction"] for payload in distinct(grid, name)] == AMOUNTS, name
     for name in ("json", "avro", "protobuf", "instances"):
         assert (report := grid.verify(name))["expected"] == 4 and report["missing"] == report["differing"] == 0, report
@@ -134,16 +137,19 @@ def check_parquet_readers(grid, folder, definitions):
 
 def main(registry="real"):
     with Grid(*KAFKA) as grid:
-        endpoints = Endpoints(grid)
+        key, certificate = tls = grid.certificate()
+        endpoints = Endpoints(grid, tls)
         registry = endpoints.url if registry == "mock" else grid.service("tests/registry/server").address
-        cache, redis = grid.redis()
+        cache = free_address()
+        _, redis = grid.redis("--tls-port", cache.split(":")[1], "--tls-key-file", key, "--tls-cert-file", certificate, "--tls-auth-clients", "no")
         cluster, shards = grid.redis("--cluster-enabled", "yes", "--cluster-port", free_address().split(":")[1], "--cluster-announce-ip", "127.0.0.1")
         shards("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
         redis("ACL", "SETUSER", "grid", "on", ">hidden-token", "~*", "+@all")
         connections = {
             "web": {"url": endpoints.url, "token": "hidden-token"}, "anonymous": {"url": endpoints.url}, "rpc": {"url": endpoints.grpc_url},
-            "cache": {"url": f"redis://{cache}", "user": "grid", "password": "hidden-token"}, "shards": {"url": f"redis://{cluster}", "cluster": True},
-            "other": {"url": f"kafka://{grid.brokers}"},
+            "cache": {"url": f"rediss://{cache}", "ca": str(certificate), "user": "grid", "password": "hidden-token"}, "shards": {"url": f"redis://{cluster}", "cluster": True},
+            "web_tls": {"url": endpoints.tls_url, "ca": str(certificate), "token": "hidden-token"}, "untrusted": {"url": endpoints.tls_url},
+            "rpc_tls": {"url": endpoints.grpc_tls_url, "ca": str(certificate)}, "other": {"url": f"kafka://{grid.brokers}"},
         }
         sinks = WORKING | {name: f"{EVENT}, {to}" for name, (to, _) in STOPPED.items()}
         sinks["served"] = "trigger: read, features: [user_spend, by_kind], parquet: { every: 1s }"

@@ -27,16 +27,19 @@ def messages(servers, schema):
 
 
 class Endpoints:
-    def __init__(self, servers):
+    def __init__(self, servers, tls):
         self.schemas = []
         self.alerts = {}
         self.batched = {}
         self.pager_status = 400
         self.url = mock_http.serve(servers, self.answer)
+        self.tls_url = mock_http.serve(servers, self.answer, tls)
         self.types = messages(servers, INFERENCE)
         method = grpc.unary_unary_rpc_method_handler(self.infer, self.types["Request"].FromString, self.types["Response"].SerializeToString)
         server = grpc.server(ThreadPoolExecutor(2), [grpc.method_handlers_generic_handler("inference.GRPCInferenceService", {"ModelInfer": method})])
         self.grpc_url = f"http://127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
+        credentials = grpc.ssl_server_credentials([tuple(file.read_bytes() for file in tls)])
+        self.grpc_tls_url = f"https://127.0.0.1:{server.add_secure_port('127.0.0.1:0', credentials)}"
         server.start()
         servers.callback(server.stop, 0)
 

@@ -16,6 +16,8 @@ use crate::ingest::{LogError, RecordRefusal};
 
 /// How long an append waits for delivery reports. By default the client fails a record before that.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(120);
+/// After a fatal error the client sends nothing more, but may keep records until they time out.
+const FATAL_ERROR_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Timeout for refreshing a topic's partition list.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
@@ -139,8 +141,13 @@ pub(super) fn append_while(
             break;
         }
     }
+    let deadline = Instant::now() + APPEND_TIMEOUT;
     let mut state = call.state.lock();
-    call.changed.wait_while_for(&mut state, |state| state.open > 0, APPEND_TIMEOUT);
+    while call.changed.wait_while_for(&mut state, |state| state.open > 0, FATAL_ERROR_CHECK_INTERVAL).timed_out() {
+        if producer.client().fatal_error().is_some() || Instant::now() >= deadline {
+            break;
+        }
+    }
     state.reports.iter().map(|report| outcome(producer, topic, *report)).collect()
 }
 

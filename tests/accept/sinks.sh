@@ -54,5 +54,8 @@ if selected 13 "a topic is missing for longer than the slack"; then
   expect 'missing == differing == 0 and skipped > 0 and listed and seconds_applied_meanwhile == seconds' $run behind skip
   expect 'missing == differing == skipped == 0 and compared == expected > 0 and seconds_applied_meanwhile < seconds' $run behind pause
 fi
+if selected 14 "KServe and MLflow"; then
+  expect 'scored == [payments - 1] * 4 and differing == 0 and dead == {"mlflow": 1, "kserve_grpc": 1}' $run model_servers
+fi
 
 printf '\nsinks: every check held\n'

@@ -1,0 +1,61 @@
+"""KServe and MLflow score payments, over each protocol that they offer. One payment has no amount, for which the model raises an error."""
+
+import subprocess
+import time
+
+import requests
+
+from grid import Grid
+from servers import ROOT, free_address, run, until
+
+PEER = ROOT / "tests/peers/run"
+PAYMENTS = 200
+WITHOUT_AMOUNT = 100
+EVENT = "trigger: event, fields: [amount], features: ['user_spend:events_1h']"
+# Over HTTP, KServe answers the error of a model with 500, which fails the whole batch, so the payment must not reach it.
+COMPLETE = EVENT + ", where: '!is_null(event.amount)'"
+MODELS = {
+    "mlflow": (EVENT, "connection: mlflow, path: /invocations"),
+    "kserve_v1": (COMPLETE, "connection: kserve, path: '/v1/models/fraud:predict', matrix: x"),
+    "kserve_http": (COMPLETE, "connection: kserve, protocol: oip_http, path: /v2/models/fraud/infer, matrix: x"),
+    "kserve_grpc": (EVENT, "connection: kserve_grpc, protocol: oip_grpc, name: fraud, matrix: x"),
+}
+
+
+def answers(url):
+    try:
+        return requests.get(url, timeout=10).ok
+    except requests.ConnectionError:
+        return False
+
+
+def start_server(grid, name, health, *addresses):
+    log = grid.path(f"{name}.log")
+    with log.open("w") as output:
+        server = subprocess.Popen([PEER, "model_server", name, *(address.split(":")[1] for address in addresses)], stdout=output, stderr=output)
+    grid.callback(server.kill)
+    until(f"{name} answers", lambda: server.poll() is not None or answers(f"http://{addresses[0]}{health}"))
+    assert server.poll() is None, log.read_text()
+
+
+def main():
+    run(PEER, "--prepare", "model_server")
+    with Grid(*MODELS) as grid:
+        addresses = {name: free_address() for name in ("mlflow", "kserve", "kserve_grpc")}
+        start_server(grid, "mlflow", "/ping", addresses["mlflow"])
+        start_server(grid, "kserve", "/v1/models/fraud", addresses["kserve"], addresses["kserve_grpc"])
+        sinks = {
+            name: f"{sink}, model: {{ {model}, inputs: [events_1h, amount], timeout: 30s, retry_for: 1m }}, kafka: {{ topic: {name} }}"
+            for name, (sink, model) in MODELS.items()
+        }
+        grid.start(sinks, settings={"connections": {name: {"url": f"http://{address}"} for name, address in addresses.items()}})
+        began = time.time() - 10
+        for number in range(PAYMENTS):
+            grid.pay(f"u{number % 20}", began + number / 100, properties={} if number == WITHOUT_AMOUNT else {"amount": number / 4})
+        grid.delivered(*MODELS)
+        records = {name: {headers["id"]: record for record, headers in grid.records(name)}.values() for name in MODELS}
+        errors = [abs(it["prediction"] - it["events_1h"] - float(it["amount"]) / 100) for scored in records.values() for it in scored]
+        return {
+            "payments": PAYMENTS, "scored": [len(scored) for scored in records.values()], "differing": sum(error > 1e-9 for error in errors),
+            "dead": {name: dead for name in MODELS if (dead := grid.sink(name)["dead"])},
+        }

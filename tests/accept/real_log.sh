@@ -18,8 +18,7 @@ stop() { kill "${pids[-1]}"; wait "${pids[-1]}" || fail "serve did not stop clea
 caught_up() { "$fg" state digest --address "$address" --wait 300s --report json > "$work/digest.json"; }
 status() { "$fg" status --address "$address" -o json > "$work/status.json"; }
 
-cargo build --release --features plants
-fg=$PWD/target/release/featuregrid
+program --features plants
 address=127.0.0.1:7471
 feast=127.0.0.1:6576
 tests/kafka/broker start "$work/kafka" > "$work/broker.txt"

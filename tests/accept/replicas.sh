@@ -90,6 +90,6 @@ if selected 7 "a node of 02b0c23 joins a cluster that 02b0c23 began, owns ranges
   end
 fi
 
-if selected 8 "the acceptance of the cluster"; then tests/accept/grid.sh; fi
+if selected 8 "the acceptance of the cluster"; then STEPS= tests/accept/grid.sh; fi
 
 printf '\nreplicas: every check held\n'

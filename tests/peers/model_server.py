@@ -20,7 +20,7 @@ def serve_kserve(model, http_port, grpc_port):
     from kserve.utils.utils import get_predict_input, get_predict_response
 
     class Fraud(kserve.Model):
-        """Calls the model as KServe's runtime for scikit-learn does, which is not on PyPI."""
+        """Calls the model as KServe's runtime for scikit-learn does."""
 
         def predict(self, payload, headers=None):
             try:

@@ -55,6 +55,18 @@ def until(what, condition, seconds=120):
     return result
 
 
+def http_get(url, headers=None):
+    """Status and body; status 0 if nothing answers."""
+    request = urllib.request.Request(url, headers=headers or {})
+    try:
+        with urllib.request.urlopen(request, timeout=10) as reply:
+            return reply.status, reply.read().decode()
+    except urllib.error.HTTPError as error:
+        return error.code, error.read().decode()
+    except OSError as error:
+        return 0, str(error)
+
+
 class Service:
     """A server that a script such as tests/kafka/broker controls. Call it with a verb of that script: `kafka("kill")`."""
 
@@ -98,15 +110,7 @@ class Node:
         return self
 
     def http(self, path, headers=None, address=None):
-        """Status and body; status 0 if nothing answers."""
-        request = urllib.request.Request(f"http://{address or self.monitoring}{path}", headers=headers or {})
-        try:
-            with urllib.request.urlopen(request, timeout=10) as reply:
-                return reply.status, reply.read().decode()
-        except urllib.error.HTTPError as error:
-            return error.code, error.read().decode()
-        except OSError as error:
-            return 0, str(error)
+        return http_get(f"http://{address or self.monitoring}{path}", headers)
 
     def command(self, *arguments, **options):
         return featuregrid(*arguments, "--address", self.address, **options)

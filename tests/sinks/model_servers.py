@@ -3,10 +3,8 @@
 import subprocess
 import time
 
-import requests
-
 from grid import Grid
-from servers import ROOT, free_address, run, until
+from servers import ROOT, free_address, http_get, run, until
 
 PEER = ROOT / "tests/peers/run"
 PAYMENTS = 200
@@ -22,19 +20,12 @@ MODELS = {
 }
 
 
-def answers(url):
-    try:
-        return requests.get(url, timeout=10).ok
-    except requests.ConnectionError:
-        return False
-
-
 def start_server(grid, name, health, *addresses):
     log = grid.path(f"{name}.log")
     with log.open("w") as output:
         server = subprocess.Popen([PEER, "model_server", name, *(address.split(":")[1] for address in addresses)], stdout=output, stderr=output)
     grid.callback(server.kill)
-    until(f"{name} answers", lambda: server.poll() is not None or answers(f"http://{addresses[0]}{health}"))
+    until(f"{name} answers", lambda: server.poll() is not None or http_get(f"http://{addresses[0]}{health}")[0] == 200)
     assert server.poll() is None, log.read_text()
 
 

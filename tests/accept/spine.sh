@@ -26,15 +26,13 @@ zero() { [ "$(field "$1" "$2")" -eq 0 ] || fail "$1 is not 0 in $2"; }
 if selected 1 "the README's two commands in a fresh clone"; then
   git clone --quiet . "$work/clone"
   grep -qF './.ci/demo' README.md && grep -qF './.ci/test' README.md || fail "the README does not name the two commands"
-  (cd "$work/clone" && timeout -s INT "${DEMO_SECONDS:-1800}" ./.ci/demo --for 20s) | tee "$work/demo.txt"
+  (cd "$work/clone" && timeout -s INT "${DEMO_SECONDS:-900}" ./.ci/demo --for 20s) | tee "$work/demo.txt"
   expect "$work/demo.txt" "spend_1h" "purchases_24h" "freshness"
   (cd "$work/clone" && ./.ci/test) | tee "$work/test.txt"
   grep -E '^[0-9]+ passed, 0 failed' "$work/test.txt" || fail "the test command"
 fi
 
 program --features plants
-tests/kafka/broker start "$work/kafka" > "$work/broker.txt"
-brokers=$(tail -n 1 "$work/broker.txt")
 
 if selected 2 "the simulation, all scenarios, $SEEDS"; then
   "$fg" sim run all --seeds "$SEEDS" --report json | tee "$work/sim.json"
@@ -55,6 +53,9 @@ if selected 2 "the simulation, all scenarios, $SEEDS"; then
     printf '%s median seed %s\n' "$plant" "$(field median_seed "$work/plant.json")"
   done
 fi
+
+tests/kafka/broker start "$work/kafka" > "$work/broker.txt"
+brokers=$(tail -n 1 "$work/broker.txt")
 
 if selected 3 "a real Kafka topic of $EVENTS events"; then
   "$fg" demo fraud --brokers "$brokers" --topic payments --events "$EVENTS" --seed 7 --verify --report json | tee "$work/verify.json"

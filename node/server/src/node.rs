@@ -49,6 +49,9 @@ pub const SNAPSHOT_INTERVAL: Span = Span::seconds(60);
 /// Time limit for a leaving node to transfer its ranges.
 pub const LEAVE_MAX: Duration = Duration::from_secs(30);
 
+/// Time limit for each step of a stop: readers, actors, writers.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+
 pub struct NodeSettings {
     /// `None` for a single node.
     pub cluster_members: Option<Arc<ClusterMembers>>,
@@ -355,29 +358,35 @@ impl Node {
         }
         self.sink_task.flush().await;
         self.stop.store(true, Ordering::Relaxed);
-        let timeout = Some(ractor::concurrency::Duration::from_secs(5));
         // Readers check the flag after each poll. Stopping the supervisor stops its children.
-        let deadline = Instant::now() + Duration::from_secs(5);
-        while self.running_readers.load(Ordering::Relaxed) > 0 && Instant::now() < deadline {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-        if self.supervisor.stop_and_wait(Some("shutdown".to_owned()), timeout).await.is_err() {
+        wait_for_stop(|| self.running_readers.load(Ordering::Relaxed) == 0).await;
+        if self.supervisor.stop_and_wait(Some("shutdown".to_owned()), Some(STOP_TIMEOUT)).await.is_err() {
             tracing::warn!("actors did not stop in time");
         }
         let ownership_task = self.ownership_task.take();
         if tokio::task::spawn_blocking(move || drop(ownership_task)).await.is_err() {
             tracing::warn!("the lease was not released");
         }
-        // A thread or task may still hold the dead-letter file, which the next incarnation must find closed. The
-        // history writer uses the object store, so it must end before the runtime does.
-        let file = Arc::downgrade(&self.dead_letter_file);
+        // The next incarnation must find the dead-letter file closed. A reference count falls to zero before the value
+        // is dropped, so the last reference has to be this one. The history writer uses the object store, so it must
+        // end before the runtime does.
+        let file = Arc::clone(&self.dead_letter_file);
         let history_writer = self.history_writer.as_ref().map(HistoryWriter::thread);
         drop(self);
-        let lasts = || file.strong_count() > 0 || history_writer.as_ref().is_some_and(|it| it.strong_count() > 0);
-        while lasts() && Instant::now() < deadline {
-            tokio::time::sleep(Duration::from_millis(1)).await;
+        let is_writing = || history_writer.as_ref().is_some_and(|thread| thread.strong_count() > 0);
+        if !wait_for_stop(|| Arc::strong_count(&file) == 1 && !is_writing()).await {
+            tracing::warn!("the writers of dead letters and event history did not stop in time");
         }
     }
+}
+
+/// Returns `false` after [`STOP_TIMEOUT`].
+async fn wait_for_stop(has_stopped: impl Fn() -> bool) -> bool {
+    let deadline = Instant::now() + STOP_TIMEOUT;
+    while !has_stopped() && Instant::now() < deadline {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    has_stopped()
 }
 
 /// Earliest and end offsets.

@@ -12,6 +12,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{Value, ValueStatus};
 use featuregrid_server::cluster::ownership::{ApplyError, RequestedChange};
 use featuregrid_server::disk::DataDir;
+use featuregrid_server::ingest::dead_letters::file::DeadLetterFile;
 use featuregrid_server::ingest::embedded::EmbeddedLog;
 use featuregrid_server::ingest::{EventLog, LogError, NewRecord, OpenLog};
 use featuregrid_server::node::digest::{NodeDigest, digest};
@@ -197,6 +198,29 @@ async fn definitions_change_during_ingest() {
     let again = fixture.start(&more).await;
     assert_eq!((again.plans.latest().index, fixture.digest(&again).await), (ControlIndex(5), digest));
     again.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stop_closes_the_dead_letter_file_that_another_thread_held() {
+    let folder = tempfile::tempdir().unwrap();
+    let fixture = Fixture::new(&folder);
+    for _ in 0..20 {
+        let node = fixture.start(DEFINITIONS).await;
+        let file = Arc::clone(&node.dead_letter_file);
+        let data = Arc::clone(&fixture.data);
+        let holders = Arc::strong_count(&data);
+        let writer = tokio::spawn(async move {
+            // The node releases its data folder in the last step of a stop.
+            while Arc::strong_count(&data) == holders {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            drop(file);
+        });
+        node.stop().await;
+        DeadLetterFile::open(&fixture.data.dead_letters()).unwrap();
+        writer.await.unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

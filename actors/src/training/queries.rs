@@ -11,6 +11,7 @@ use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::row::RowBatch;
 use featuregrid_protocol::time::{Span, Timestamp};
 use hashbrown::HashTable;
+use smallvec::SmallVec;
 
 use crate::shard::ViewReading;
 
@@ -54,7 +55,8 @@ pub(super) enum InternedCutoff {
 pub(super) struct QueriedEntity {
     pub(super) view: u16,
     pub(super) hash: KeyHash,
-    pub(super) key: Box<[u8]>,
+    /// Short keys are inline, which saves a cache miss for each event.
+    pub(super) key: SmallVec<[u8; 16]>,
 }
 
 /// An entry of the entity index. It stores the hash, so that only likely matches need a key comparison.

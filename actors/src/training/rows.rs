@@ -9,7 +9,7 @@ use featuregrid_protocol::time::Timestamp;
 /// Small enough that the tails of all buckets stay in the CPU cache while rows are appended.
 const BUCKETS_MAX: usize = 256;
 /// Rows per chunk of a bucket. Chunks keep reallocation and unused capacity small.
-const CHUNK_ROWS: usize = 1 << 10;
+const CHUNK_ROWS: usize = 1 << 7;
 
 /// An accepted row of a queried entity.
 #[derive(Clone, Copy, Debug, Default)]

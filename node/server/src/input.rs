@@ -1,9 +1,10 @@
 //! Reads files of rows, such as events and spines, and detects their format from their content.
 //!
 //! Parts: `folder` lists the files, `stream` decompresses and transcodes one, and `json`, `csv` and `parquet` split it
-//! into rows. `cell` reads the values of a table, and `names` finds its columns.
+//! into rows. `cell` and `column` read the values of a table, and `names` finds its columns.
 
 pub(crate) mod cell;
+pub(crate) mod column;
 mod csv;
 mod folder;
 mod json;

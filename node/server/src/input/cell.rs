@@ -153,6 +153,7 @@ impl<'a> TableCell<'a> {
     }
 
     /// Restores whole numbers, which pandas turns into floats as soon as their column has a null.
+    #[inline]
     pub(crate) fn with_whole_floats(self) -> Self {
         match self {
             Self::Float(float) if float.is_nan() => Self::Null,
@@ -203,9 +204,14 @@ pub(crate) fn without_trailing_zeros(decimal: &str) -> &str {
     if decimal.contains('.') { decimal.trim_end_matches('0').trim_end_matches('.') } else { decimal }
 }
 
-/// Inserts the decimal point. Parquet has no negative scales.
 fn scaled(unscaled: impl ToString, scale: i8) -> String {
     let mut text = unscaled.to_string();
+    insert_point(&mut text, scale);
+    text
+}
+
+/// Turns the digits of an unscaled number into a decimal. Parquet has no negative scales.
+pub(super) fn insert_point(text: &mut String, scale: i8) {
     if let Ok(scale @ 1..) = usize::try_from(scale) {
         let sign = usize::from(text.starts_with('-'));
         while text.len() - sign <= scale {
@@ -213,5 +219,4 @@ fn scaled(unscaled: impl ToString, scale: i8) -> String {
         }
         text.insert(text.len() - scale, '.');
     }
-    text
 }

@@ -27,11 +27,16 @@ impl<R: ChunkReader + 'static> ParquetTable<R> {
         let mut footer =
             ArrowReaderMetadata::load(&content, options).context("the Parquet file is damaged or incomplete")?;
         let noted = Arc::clone(footer.schema());
-        let fields: Vec<FieldRef> = noted.fields().iter().map(readable).collect();
+        let fields: Vec<FieldRef> = noted.fields().iter().map(|field| readable(field, types)).collect();
         let schema = Arc::new(Schema::new_with_metadata(fields, noted.metadata().clone()));
         if schema != noted {
             let options = ArrowReaderOptions::new().with_schema(schema);
-            footer = ArrowReaderMetadata::try_new(Arc::clone(footer.metadata()), options)?;
+            match ArrowReaderMetadata::try_new(Arc::clone(footer.metadata()), options) {
+                Ok(retyped) => footer = retyped,
+                // Views only save time, so a file that cannot have them is read without.
+                Err(_) if types == ParquetTypes::Plain => {}
+                Err(error) => return Err(error.into()),
+            }
         }
         Ok(Self(ParquetRecordBatchReaderBuilder::new_with_metadata(content, footer)))
     }
@@ -45,7 +50,7 @@ impl<R: ChunkReader + 'static> ParquetTable<R> {
         self,
         path: &Path,
         selected: Vec<usize>,
-    ) -> anyhow::Result<impl Iterator<Item = anyhow::Result<TableBatch>>> {
+    ) -> anyhow::Result<impl Iterator<Item = anyhow::Result<TableBatch>> + Send> {
         let name = || path.display().to_string();
         let groups = self.0.metadata().row_groups().iter();
         let row_bytes = groups.map(|group| group.total_byte_size() / group.num_rows().max(1)).fold(1, i64::max);
@@ -60,12 +65,15 @@ impl<R: ChunkReader + 'static> ParquetTable<R> {
     }
 }
 
-/// Restores only categories of texts, as pyarrow does. The Parquet library panics on some others.
-fn readable(field: &FieldRef) -> FieldRef {
-    match field.data_type() {
+fn readable(field: &FieldRef, types: ParquetTypes) -> FieldRef {
+    let data_type = match field.data_type() {
+        // Restores only categories of texts, as pyarrow does. The Parquet library panics on some others.
         DataType::Dictionary(_, values) if !matches!(**values, DataType::Utf8 | DataType::LargeUtf8) => {
-            Arc::new(field.as_ref().clone().with_data_type(values.as_ref().clone()))
+            values.as_ref().clone()
         }
-        _ => Arc::clone(field),
-    }
+        // Views point into the pages, so no text is copied.
+        DataType::Utf8 if types == ParquetTypes::Plain => DataType::Utf8View,
+        _ => return Arc::clone(field),
+    };
+    Arc::new(field.as_ref().clone().with_data_type(data_type))
 }

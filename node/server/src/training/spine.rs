@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use featuregrid_actors::training::VisibilityCutoff;
 use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::plan::sink::SinkPlan;
 use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::{self, TypedRequestColumns};
@@ -23,7 +24,7 @@ use self::load::SpineOrigin;
 use crate::input::names;
 
 /// The column of the evaluation time. Either of the next two columns defines the events that were visible.
-pub const AS_OF: &str = "as_of";
+pub const AS_OF: &str = SinkPlan::AS_OF;
 /// The token of a reply, by source and partition: `{"payments": {"0": 17}}`.
 pub const TOKEN: &str = "token";
 /// A time on the node's clock.

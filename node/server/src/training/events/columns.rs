@@ -9,6 +9,7 @@ use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::{FieldKind, FieldPlan, JoinKey, PathStep, Plan, RecordPart, SourcePlan, TimeUnit};
 
 use crate::input::cell::{TableCell, is_number};
+use crate::input::column::TableColumn;
 use crate::input::names;
 
 /// The slots of a source, with the names that their columns have in the event history.
@@ -129,8 +130,8 @@ impl<'p> FieldColumn<'p> {
     }
 
     /// The cell with the type that a payload would have.
-    pub(super) fn cell<'a>(&self, array: &'a dyn Array, row: usize, is_untyped: bool) -> TableCell<'a> {
-        let cell = TableCell::of(array, row);
+    #[inline(always)]
+    pub(super) fn typed<'a>(&self, cell: TableCell<'a>, is_untyped: bool) -> TableCell<'a> {
         match self.usage {
             _ if is_untyped => self.usage.typed(cell, self.field),
             FieldUse::Key | FieldUse::Time => cell.with_whole_floats(),
@@ -138,7 +139,16 @@ impl<'p> FieldColumn<'p> {
         }
     }
 
-    pub(super) fn read<'a>(&self, mut array: &'a dyn Array, row: usize, is_untyped: bool) -> DecodedField<'a> {
+    #[inline(always)]
+    pub(super) fn read<'a>(&self, column: &'a TableColumn<'_>, row: usize, is_untyped: bool) -> DecodedField<'a> {
+        if self.rest.is_empty() {
+            self.field(self.typed(column.cell(row), is_untyped))
+        } else {
+            self.read_nested(column.array, row, is_untyped)
+        }
+    }
+
+    fn read_nested<'a>(&self, mut array: &'a dyn Array, row: usize, is_untyped: bool) -> DecodedField<'a> {
         let mut rest = self.rest;
         while let [PathStep::Name(name), inner @ ..] = rest
             && let Some(members) = array.as_struct_opt()
@@ -149,12 +159,20 @@ impl<'p> FieldColumn<'p> {
             }
             rest = inner;
         }
-        match self.cell(array, row, is_untyped) {
+        match self.typed(TableCell::of(array, row), is_untyped) {
             // A plain value where the path goes on is the field's own column, if that has the name of the first step.
             TableCell::Nested(json) | TableCell::Text(json) if !rest.is_empty() && json.starts_with(['{', '[']) => {
                 follow_json(&json, rest)
             }
+            cell => self.field(cell),
+        }
+    }
+
+    #[inline(always)]
+    fn field<'a>(&self, cell: TableCell<'a>) -> DecodedField<'a> {
+        match cell {
             TableCell::Null => DecodedField::Null,
+            TableCell::Text(text) => DecodedField::Text(text),
             TableCell::Bool(truth) => DecodedField::Bool(truth),
             TableCell::Int(int) => DecodedField::Int(int),
             TableCell::Float(float) if float.is_finite() => DecodedField::Float(float),

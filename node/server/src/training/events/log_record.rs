@@ -12,6 +12,7 @@ use featuregrid_protocol::time::Timestamp;
 use serde_json::Value as Json;
 
 use crate::input::cell::TableCell;
+use crate::input::column::TableColumn;
 
 pub(super) type HeaderList = Vec<(String, Option<Vec<u8>>)>;
 
@@ -90,22 +91,37 @@ impl<'a> FileRecord<'a> {
         self.parse(column, cell).with_context(|| format!("column `{}`", column.name()))
     }
 
-    /// Like [`Self::set`], and reads lists of headers without the detour through JSON, which cannot hold bytes.
-    pub(super) fn set_from(&mut self, column: LogColumn, array: &'a dyn Array, row: usize) -> anyhow::Result<()> {
-        let lists = if column == LogColumn::Headers { array.as_list_opt::<i32>() } else { None };
+    /// Like [`Self::set`], with short cuts for the types of the event history.
+    #[inline(always)]
+    pub(super) fn set_from(&mut self, column: LogColumn, cells: &'a TableColumn<'_>, row: usize) -> anyhow::Result<()> {
+        if column == LogColumn::Headers && self.set_header_list(cells.array, row) {
+            return Ok(());
+        }
+        match (column, cells.cell(row)) {
+            (LogColumn::Partition, TableCell::Int(number)) if let Ok(number) = number.try_into() => {
+                self.partition = number;
+            }
+            (LogColumn::Offset, TableCell::Int(offset @ 0..)) => self.offset = Some(offset as Offset),
+            (LogColumn::LogTimestamp, TableCell::Time(time)) => self.log_timestamp = Some(time),
+            (LogColumn::AppliedAt, TableCell::Time(time)) => self.applied_at = Some(time),
+            (_, cell) => return self.set(column, cell),
+        }
+        Ok(())
+    }
+
+    /// Reads a list of headers without the detour through JSON, which cannot hold bytes. Returns whether it is one.
+    fn set_header_list(&mut self, array: &dyn Array, row: usize) -> bool {
+        let Some(lists) = array.as_list_opt::<i32>() else { return false };
         // Most records have no headers, and slicing a list allocates.
-        if lists.is_some_and(|lists| lists.value_length(row) == 0) {
-            return Ok(());
+        if lists.value_length(row) == 0 {
+            return true;
         }
-        if let Some(list) = lists.map(|lists| lists.value(row))
-            && let Some([names, values]) = list.as_struct_opt().map(|headers| headers.columns())
-        {
-            let header =
-                |at| (TableCell::of(names, at).into_text().into(), bytes(TableCell::of(values, at)).map(Vec::from));
-            self.headers = (0..list.len()).map(header).collect();
-            return Ok(());
-        }
-        self.set(column, TableCell::of(array, row))
+        let list = lists.value(row);
+        let Some([names, values]) = list.as_struct_opt().map(|headers| headers.columns()) else { return false };
+        let header =
+            |at| (TableCell::of(names, at).into_text().into(), bytes(TableCell::of(values, at)).map(Vec::from));
+        self.headers = (0..list.len()).map(header).collect();
+        true
     }
 
     fn parse(&mut self, column: LogColumn, cell: TableCell<'a>) -> anyhow::Result<()> {

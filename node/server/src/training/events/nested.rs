@@ -1,11 +1,11 @@
 //! Turns the rows of a table into JSON payloads if a column holds the list that the source explodes.
 
 use anyhow::bail;
-use arrow_array::ArrayRef;
 use featuregrid_protocol::plan::{PathStep, RecordPart, SourcePlan};
 
 use super::columns::FieldColumn;
 use crate::input::cell::{TableCell, json_object};
+use crate::input::column::TableColumn;
 use crate::input::names;
 
 /// The column of the list and its name in the definitions.
@@ -32,13 +32,19 @@ impl<'p> ListColumn<'p> {
     }
 
     /// The columns from index `typed` on are untyped text.
-    pub(super) fn payload(&self, fields: &[FieldColumn<'_>], arrays: &[ArrayRef], typed: usize, row: usize) -> String {
-        let mut members = vec![(self.name, unquoted(TableCell::of(&arrays[self.column], row)))];
+    pub(super) fn payload(
+        &self,
+        fields: &[FieldColumn<'_>],
+        columns: &[TableColumn<'_>],
+        typed: usize,
+        row: usize,
+    ) -> String {
+        let mut members = vec![(self.name, unquoted(columns[self.column].cell(row)))];
         for place in fields {
             if let Some(PathStep::Name(name)) = place.field.path.first()
                 && members.iter().all(|(own, _)| own != name)
             {
-                let cell = place.cell(&arrays[place.column], row, place.column >= typed);
+                let cell = place.typed(columns[place.column].cell(row), place.column >= typed);
                 members.push((name, if place.rest.is_empty() { cell } else { unquoted(cell) }));
             }
         }

@@ -16,7 +16,9 @@ use super::log_record::{FileRecord, LogColumn};
 use super::nested::ListColumn;
 use super::{EventFile, EventSink};
 use crate::input::cell::TableCell;
+use crate::input::column::TableColumn;
 use crate::input::{CsvTable, ParquetTable, RowLocation, TableBatch, names};
+use crate::training::parallel;
 
 pub(super) fn read_csv(file: &EventFile<'_>, mut table: CsvTable, sink: &mut EventSink<'_>) -> anyhow::Result<()> {
     let reader = TableReader::new(file, table.names.clone(), Vec::new(), sink)?;
@@ -33,8 +35,8 @@ pub(super) fn read_parquet(
     let (names, types) = schema.fields().iter().map(|field| (field.name().clone(), field.data_type().clone())).unzip();
     let reader = TableReader::new(file, names, types, sink)?;
     let selected: Vec<usize> = (0..schema.fields().len()).filter(|column| reader.uses(*column)).collect();
-    let mut batches = table.batches(file.path, selected.clone())?;
-    batches.try_for_each(|batch| reader.read(batch?, &selected, RowLocation::Row, sink))
+    let batches = table.batches(file.path, selected.clone())?;
+    parallel::read_ahead(batches, |batch| reader.read(batch, &selected, RowLocation::Row, sink))
 }
 
 /// The meaning of the columns of one file.
@@ -158,19 +160,20 @@ impl<'a> TableReader<'a> {
         for (column, array) in selected.iter().zip(batch.columns) {
             arrays[*column] = array;
         }
+        let columns: Vec<TableColumn<'_>> = arrays.iter().map(|array| TableColumn::new(array.as_ref())).collect();
         let mut fields = Vec::with_capacity(self.fields.len());
         for (row, number) in batch.numbers.iter().enumerate() {
             let at = location(self.file.path, *number);
             let mut record = FileRecord::default();
             for (column, index) in &self.log {
-                record.set_from(*column, arrays[*index].as_ref(), row).with_context(|| at.to_string())?;
+                record.set_from(*column, &columns[*index], row).with_context(|| at.to_string())?;
             }
-            let is_further_row = |column: usize| matches!(TableCell::of(&arrays[column], row), TableCell::Int(1..));
+            let is_further_row = |column: usize| matches!(columns[column].cell(row), TableCell::Int(1..));
             if record.payload.is_none() && self.row_number.is_some_and(is_further_row) {
                 continue;
             }
             if let Some(list) = &self.list {
-                record.payload = Some(list.payload(&self.fields, &arrays, self.types.len(), row).into_bytes().into());
+                record.payload = Some(list.payload(&self.fields, &columns, self.types.len(), row).into_bytes().into());
                 record.is_json = true;
             }
             if self.fields.is_empty() || self.list.is_some() {
@@ -182,7 +185,7 @@ impl<'a> TableReader<'a> {
             }
             fields.clear();
             for field in &self.fields {
-                fields.push(field.read(arrays[field.column].as_ref(), row, field.column >= self.types.len()));
+                fields.push(field.read(&columns[field.column], row, field.column >= self.types.len()));
             }
             sink.event(self.file, &record, &fields, at).with_context(|| at.to_string())?;
         }

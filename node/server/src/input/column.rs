@@ -1,0 +1,119 @@
+//! Reads the cells of one column of a batch. Common types are resolved once, and not for each cell.
+
+use arrow_array::builder::StringBuilder;
+use arrow_array::cast::AsArray as _;
+use arrow_array::{
+    Array, BinaryArray, Decimal128Array, Float64Array, Int32Array, Int64Array, StringArray, StringViewArray,
+    TimestampMicrosecondArray,
+};
+use arrow_schema::{DataType, TimeUnit};
+use featuregrid_protocol::time::Timestamp;
+
+use super::cell::{TableCell, insert_point};
+
+/// Gives the same cells as [`TableCell::of`].
+pub(crate) struct TableColumn<'a> {
+    pub(crate) array: &'a dyn Array,
+    has_nulls: bool,
+    values: ColumnValues<'a>,
+}
+
+enum ColumnValues<'a> {
+    Int32(&'a Int32Array),
+    Int64(&'a Int64Array),
+    Float(&'a Float64Array),
+    Time(&'a TimestampMicrosecondArray),
+    Text(&'a StringArray),
+    TextView(&'a StringViewArray),
+    Bytes(&'a BinaryArray),
+    /// Decimals with a fraction, printed into one buffer.
+    Digits(Box<StringArray>),
+    Other,
+}
+
+impl<'a> TableColumn<'a> {
+    pub(crate) fn new(array: &'a dyn Array) -> Self {
+        let values = match array.data_type() {
+            DataType::Int32 => ColumnValues::Int32(array.as_primitive()),
+            DataType::Int64 => ColumnValues::Int64(array.as_primitive()),
+            DataType::Float64 => ColumnValues::Float(array.as_primitive()),
+            DataType::Timestamp(TimeUnit::Microsecond, _) => ColumnValues::Time(array.as_primitive()),
+            DataType::Utf8 => ColumnValues::Text(array.as_string()),
+            DataType::Utf8View => ColumnValues::TextView(array.as_string_view()),
+            DataType::Binary => ColumnValues::Bytes(array.as_binary()),
+            DataType::Decimal128(_, 1..) => ColumnValues::Digits(Box::new(digits(array.as_primitive()))),
+            _ => ColumnValues::Other,
+        };
+        Self { array, has_nulls: array.null_count() > 0, values }
+    }
+
+    #[inline(always)]
+    pub(crate) fn cell(&self, row: usize) -> TableCell<'_> {
+        match &self.values {
+            _ if self.has_nulls && self.array.is_null(row) => TableCell::Null,
+            ColumnValues::Int32(ints) => TableCell::Int(ints.values()[row].into()),
+            ColumnValues::Int64(ints) => TableCell::Int(ints.values()[row]),
+            ColumnValues::Float(floats) => TableCell::Float(floats.values()[row]),
+            ColumnValues::Time(times) => TableCell::Time(Timestamp(times.values()[row])),
+            ColumnValues::Text(texts) => TableCell::Text(texts.value(row).into()),
+            ColumnValues::TextView(texts) => TableCell::Text(texts.value(row).into()),
+            ColumnValues::Bytes(bytes) => TableCell::Bytes(bytes.value(row)),
+            ColumnValues::Digits(numbers) => TableCell::Number(numbers.value(row).into()),
+            ColumnValues::Other => TableCell::of(self.array, row),
+        }
+    }
+}
+
+fn digits(decimals: &Decimal128Array) -> StringArray {
+    let mut texts = StringBuilder::with_capacity(decimals.len(), 8 * decimals.len());
+    let mut buffer = itoa::Buffer::new();
+    let mut text = String::new();
+    for unscaled in decimals.values() {
+        text.clear();
+        text.push_str(match i64::try_from(*unscaled) {
+            Ok(narrow) => buffer.format(narrow),
+            Err(_) => buffer.format(*unscaled),
+        });
+        insert_point(&mut text, decimals.scale());
+        texts.append_value(&text);
+    }
+    texts.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use arrow_array::{ArrayRef, NullArray, TimestampMillisecondArray};
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn cells_are_those_of_the_array(values: Vec<Option<(i128, u8)>>, scale in 0..=38_i8, skipped in 0..3_usize) {
+            let wide = || values.iter().map(|value| value.map(|(number, shift)| number >> (shift % 128)));
+            let ints = || wide().map(|number| number.map(|number| number as i64));
+            let texts = || wide().map(|number| number.map(|number| number.to_string()));
+            let arrays: [ArrayRef; 10] = [
+                Arc::new(ints().map(|int| int.map(|int| int as i32)).collect::<Int32Array>()),
+                Arc::new(ints().collect::<Int64Array>()),
+                Arc::new(ints().map(|int| int.map(|int| int as f64 / 8.0)).collect::<Float64Array>()),
+                Arc::new(ints().collect::<TimestampMicrosecondArray>()),
+                Arc::new(ints().collect::<TimestampMillisecondArray>()),
+                Arc::new(texts().collect::<StringArray>()),
+                Arc::new(texts().collect::<StringViewArray>()),
+                Arc::new(texts().collect::<BinaryArray>()),
+                Arc::new(wide().collect::<Decimal128Array>().with_precision_and_scale(38, scale).unwrap()),
+                Arc::new(NullArray::new(values.len())),
+            ];
+            let skipped = skipped.min(values.len());
+            for array in arrays.map(|array| array.slice(skipped, values.len() - skipped)) {
+                let column = TableColumn::new(&array);
+                for row in 0..array.len() {
+                    prop_assert_eq!(column.cell(row), TableCell::of(&array, row));
+                }
+            }
+        }
+    }
+}

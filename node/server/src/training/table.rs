@@ -43,7 +43,11 @@ impl TableFormat {
 
 /// The columns that follow those of the spine in CSV and Parquet.
 fn added_columns(results: impl Iterator<Item = String>) -> impl Iterator<Item = String> {
-    results.flat_map(|name| [name.clone(), format!("{name}__status")]).chain([FLAGS.to_owned()])
+    results.flat_map(|name| [name.clone(), status_column(&name)]).chain([FLAGS.to_owned()])
+}
+
+fn status_column(result: &str) -> String {
+    format!("{result}__status")
 }
 
 /// Fails if the format is unknown, or a spine column has the name of an output column. Called before anything is

@@ -20,7 +20,7 @@ use parquet::schema::types::ColumnPath;
 
 use super::labels;
 use crate::machine::cores;
-use crate::training::results::{TrainingColumn, TrainingValues};
+use crate::training::results::{StatusAndFlags, TrainingColumn, TrainingValues};
 use crate::training::spine::SpineCells;
 use crate::training::{TrainingSet, parallel};
 
@@ -39,13 +39,19 @@ pub(super) fn write(set: &TrainingSet, path: &Path) -> anyhow::Result<()> {
     for (name, column) in names.zip(&columns[fields.len()..]) {
         fields.push(Field::new(name, array(set, *column, &DataType::Null, 0..0)?.data_type().clone(), true));
     }
-    // Values rarely repeat, and a dictionary of them costs more than it saves; names of statuses always do.
+    // Values rarely repeat, and a dictionary of them costs more than it saves; names of statuses always do. Their
+    // alphabetical minimum and maximum would help no reader.
     let properties = set.answers.columns.iter().fold(
         WriterProperties::builder()
             .set_compression(Compression::SNAPPY)
             .set_statistics_enabled(EnabledStatistics::Chunk),
         |properties, column| {
-            properties.set_column_dictionary_enabled(ColumnPath::from(vec![column.name.clone()]), false)
+            properties
+                .set_column_dictionary_enabled(ColumnPath::from(column.name.clone()), false)
+                .set_column_statistics_enabled(
+                    ColumnPath::from(super::status_column(&column.name)),
+                    EnabledStatistics::None,
+                )
         },
     );
     let pandas = set.spine.pandas_metadata().and_then(labels::pandas_metadata);
@@ -114,13 +120,12 @@ fn array(set: &TrainingSet, column: Column<'_>, label_type: &DataType, rows: Ran
         Column::Spine(cells) => labels::array(cells, label_type, rows),
         Column::Values(column) => values(column, rows)?,
         Column::Statuses(column) => statuses(column, rows)?,
-        Column::Flags => Arc::new(rows.map(|row| super::flags(set, row)).collect::<StringArray>()),
+        Column::Flags => flags(set, rows),
     })
 }
 
 fn values(column: &TrainingColumn, rows: Range<usize>) -> anyhow::Result<ArrayRef> {
-    let valid: BooleanArray = column.marks(rows.clone()).iter().map(|mark| mark.is_value()).collect::<Vec<_>>().into();
-    let valid = Some(valid.values().clone().into());
+    let valid = mask(column.marks(rows.clone()), StatusAndFlags::is_value).map(|mask| mask.into_parts().0.into());
     Ok(match &column.values {
         TrainingValues::Int(values) => Arc::new(Int64Array::new(values[rows].to_vec().into(), valid)),
         TrainingValues::Float(values) => Arc::new(Float64Array::new(values[rows].to_vec().into(), valid)),
@@ -142,9 +147,27 @@ fn values(column: &TrainingColumn, rows: Range<usize>) -> anyhow::Result<ArrayRe
 }
 
 fn statuses(column: &TrainingColumn, rows: Range<usize>) -> anyhow::Result<ArrayRef> {
-    let keys = column.marks(rows).iter().map(|mark| mark.status().map(|status| status as i8));
+    let marks = column.marks(rows);
+    let valid = mask(marks, |mark| mark.status().is_some()).map(|mask| mask.into_parts().0.into());
+    let keys = marks.iter().map(|mark| mark.status().map_or(0, |status| status as i8)).collect();
     let names = StringArray::from_iter_values(ValueStatus::ALL.map(ValueStatus::name));
-    let dictionary = DictionaryArray::try_new(keys.collect::<Int8Array>(), Arc::new(names))?;
+    let dictionary = DictionaryArray::try_new(Int8Array::new(keys, valid), Arc::new(names))?;
     debug_assert!(matches!(dictionary.data_type(), DataType::Dictionary(..)), "statuses are dictionary-encoded");
     Ok(Arc::new(dictionary))
+}
+
+/// `None` if `is_set` holds for all rows, which is cheaper to write.
+fn mask(marks: &[StatusAndFlags], is_set: impl Fn(StatusAndFlags) -> bool) -> Option<BooleanArray> {
+    let bits = marks.iter().map(|mark| is_set(*mark));
+    bits.clone().any(|bit| !bit).then(|| bits.collect::<Vec<_>>().into())
+}
+
+fn flags(set: &TrainingSet, rows: Range<usize>) -> ArrayRef {
+    // Few rows have flags, and columns are faster to search than rows.
+    let mut is_flagged = vec![false; rows.len()];
+    for column in &set.answers.columns {
+        is_flagged.iter_mut().zip(column.marks(rows.clone())).for_each(|(any, mark)| *any |= !mark.is_plain());
+    }
+    let flags = rows.zip(is_flagged).map(|(row, is_flagged)| is_flagged.then(|| super::flags(set, row)).flatten());
+    Arc::new(flags.collect::<StringArray>())
 }

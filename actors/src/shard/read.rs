@@ -17,7 +17,7 @@ use smallvec::SmallVec;
 
 use super::frontier::max_event_time;
 use super::layout::{FeatureLayout, PlanLayout, ViewLayout, WindowAccess};
-use super::range::{bucket_hint, find};
+use super::range::{find, spread};
 use super::{ScratchBuffers, Shard};
 use crate::aggregate::{
     CellForm, MeasureAccumulator, ValueCollection, answer, basic_answer, compare_with_baseline, last_n,
@@ -154,17 +154,23 @@ impl Shard {
         })
     }
 
-    /// Prefetches the pages of these keys. The loads are independent, so their cache misses overlap.
+    /// Prefetches the pages of these keys. Each loop resolves one level of indirection, so its loads are independent and
+    /// their cache misses overlap.
     pub fn prefetch_for_read<'k>(&self, keys: impl Iterator<Item = (usize, &'k [u8])>) {
-        let page = |(view, key): (usize, &[u8])| {
+        let table = |(view, key): (usize, &[u8])| {
             let hash = KeyHash::of(key);
             let state = &self.ranges[self.find(hash)?];
             let ladder = state.layout.views.get(view)?.ladders.start;
-            let bucket = bucket_hint(&state.tables[ladder], hash)?;
-            let entry = state.tables[ladder].get_bucket(bucket)?;
-            Some((&state.layout.shapes[ladder], self.slab.words(entry.slot)))
+            Some((&state.layout.shapes[ladder], &state.tables[ladder], hash))
         };
-        let pages: SmallVec<[_; 16]> = keys.filter_map(page).collect();
+        let tables: SmallVec<[_; 16]> = keys.filter_map(table).collect();
+        // The first entry with a matching tag is nearly always right, and a wrong one only wastes a prefetch.
+        let entries: SmallVec<[_; 16]> = tables
+            .iter()
+            .filter_map(|(shape, table, hash)| Some((*shape, table.find(spread(hash.0), |_| true)?)))
+            .collect();
+        let slots: SmallVec<[_; 16]> = entries.iter().map(|(shape, entry)| (*shape, entry.slot)).collect();
+        let pages: SmallVec<[_; 16]> = slots.iter().map(|(shape, slot)| (*shape, self.slab.words(*slot))).collect();
         // A read walks the tiles, which follow the header.
         let lines = pages.iter().flat_map(|(_, words)| words.iter().step_by(8).take(PREFETCH_LINES));
         let starts = lines.fold(0, |sum, word| sum ^ word);

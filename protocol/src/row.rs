@@ -163,6 +163,17 @@ struct SparseData {
 }
 
 impl RowBatch {
+    /// An empty batch with room for as much as this one holds. Consecutive batches are alike, so it rarely grows.
+    #[must_use]
+    pub fn empty_like(&self) -> Self {
+        Self {
+            heads: Vec::with_capacity(self.heads.len()),
+            keys: Vec::with_capacity(self.keys.len().next_multiple_of(64)),
+            numbers: Vec::with_capacity(self.numbers.len().next_multiple_of(32)),
+            sparse: None,
+        }
+    }
+
     /// Appends a row; `key_len` and `number_len` of `head` are set here.
     #[inline]
     pub fn push(&mut self, mut head: RowHead, key: &[u8], numbers: &[i64]) {

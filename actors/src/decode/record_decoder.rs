@@ -470,7 +470,9 @@ impl RecordDecoder {
         if self.open.from == self.position.next {
             return None;
         }
-        let mut open = std::mem::replace(&mut self.open, OpenChunk::at(&self.position, self.projectors.len()));
+        let next =
+            OpenChunk { rows: self.open.rows.empty_like(), ..OpenChunk::at(&self.position, self.projectors.len()) };
+        let mut open = std::mem::replace(&mut self.open, next);
         for (projector, counters) in self.projectors.iter().zip(&open.views) {
             if *counters != ViewCounters::default() {
                 open.deltas.views.insert(projector.view_id(), *counters);

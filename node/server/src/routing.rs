@@ -239,7 +239,12 @@ impl ReadRouter {
         let mut rows = Vec::with_capacity(read.entities.len());
         let mut answers = answers.into_iter();
         for _ in &read.entities {
-            rows.push(answers.by_ref().take(views).collect::<Option<Vec<ViewAnswer>>>().ok_or(ReadError::NoReplica)?);
+            // `collect` would allocate room for at least four views.
+            let mut row = Vec::with_capacity(views);
+            for answer in answers.by_ref().take(views) {
+                row.push(answer.ok_or(ReadError::NoReplica)?);
+            }
+            rows.push(row);
         }
         Ok(rows)
     }

@@ -1,6 +1,7 @@
 //! The one spelling of a numeric join key under `reading: 2`, shared by events, reads and spines.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use super::{FieldPlan, JoinKey, Plan, ReadingVersion, ViewPlan};
 use crate::{key, number};
@@ -38,12 +39,29 @@ impl Plan {
     /// The canonical bytes of a requested key.
     pub fn encode_read_key<'t>(&self, view: &ViewPlan, parts: impl Iterator<Item = &'t str>) -> Vec<u8> {
         let mut bytes = Vec::new();
-        if self.source_of(view).reading == ReadingVersion::One {
-            key::encode(parts, &mut bytes);
-        } else {
-            parts.enumerate().for_each(|(at, part)| key::encode([&*self.read_key(view, at, part)], &mut bytes));
-        }
+        self.write_read_key(view, parts, &mut bytes);
         bytes
+    }
+
+    /// Like [`Self::encode_read_key`], into a buffer whose content it replaces.
+    pub fn write_read_key<'t>(&self, view: &ViewPlan, parts: impl Iterator<Item = &'t str>, bytes: &mut Vec<u8>) {
+        bytes.clear();
+        if self.source_of(view).reading == ReadingVersion::One {
+            key::encode(parts, bytes);
+        } else {
+            parts.enumerate().for_each(|(at, part)| key::encode([&*self.read_key(view, at, part)], bytes));
+        }
+    }
+
+    /// The key of each row, from one column for each of its parts.
+    #[must_use]
+    pub fn encode_read_keys(&self, view: &ViewPlan, columns: &[impl AsRef<[String]>], rows: usize) -> Vec<Arc<[u8]>> {
+        let mut bytes = Vec::new();
+        let encode = |row: usize| {
+            self.write_read_key(view, columns.iter().map(|column| column.as_ref()[row].as_str()), &mut bytes);
+            bytes.as_slice().into()
+        };
+        (0..rows).map(encode).collect()
     }
 
     /// Whether two views with the same join keys are certain to spell each key in the same way.

@@ -131,9 +131,12 @@ impl RemoteReply {
             Self::Facts(_) | Self::Pages(..) | Self::Busy(_) => return Err(ReadError::NoReplica),
         };
         let tokens: Vec<Arc<OffsetVector>> = tokens.into_iter().map(Arc::new).collect();
-        let answer = |(reading, at): &(ViewReading, usize)| Some((reading.clone(), Arc::clone(tokens.get(*at)?)));
-        let row = |row: &[_]| row.iter().map(answer).collect::<Option<Vec<ViewAnswer>>>().ok_or(ReadError::NoReplica);
-        readings.chunks(views.max(1)).map(row).collect()
+        if readings.iter().any(|(_, at)| *at >= tokens.len()) {
+            return Err(ReadError::NoReplica);
+        }
+        let views = views.max(1);
+        let mut answers = readings.into_iter().map(|(reading, at)| (reading, Arc::clone(&tokens[at])));
+        Ok((0..answers.len().div_ceil(views)).map(|_| answers.by_ref().take(views).collect()).collect())
     }
 }
 

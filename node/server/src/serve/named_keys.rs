@@ -100,6 +100,5 @@ fn encode_keys(
         }
         columns.push(&column.values);
     }
-    let encode = |row: usize| plan.encode_read_key(view, columns.iter().map(|column| column[row].as_str())).into();
-    Ok((0..rows).map(encode).collect())
+    Ok(plan.encode_read_keys(view, &columns, rows))
 }

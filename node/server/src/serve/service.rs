@@ -189,6 +189,7 @@ fn keys(plan: &Plan, selections: &[ResultSelection], entities: &[v1::EntityKey])
     }
     let view = selections.first().map(|selection| &plan.views[selection.view]);
     let names: Vec<&str> = view.map_or_else(Vec::new, |view| view.keys.iter().map(|(name, _)| name.as_str()).collect());
+    let mut bytes = Vec::new();
     let encode = |entity: &v1::EntityKey| {
         if entity.parts.len() != names.len() || entity.parts.iter().any(|part| part.len() > KEY_PART_BYTES_MAX) {
             let keys = names.join(", ");
@@ -197,8 +198,9 @@ fn keys(plan: &Plan, selections: &[ResultSelection], entities: &[v1::EntityKey])
             return Err(Status::invalid_argument(message));
         }
         let Some(view) = view else { return Ok(Arc::default()) };
-        let encode_for = |view| plan.encode_read_key(view, entity.parts.iter().map(String::as_str));
-        let bytes = encode_for(view);
+        let parts = || entity.parts.iter().map(String::as_str);
+        let encode_for = |view| plan.encode_read_key(view, parts());
+        plan.write_read_key(view, parts(), &mut bytes);
         let mut others = selections[1..].iter().map(|selection| &plan.views[selection.view]);
         if let Some(other) = others.find(|other| !plan.spell_keys_alike(view, other) && encode_for(*other) != bytes) {
             return Err(Status::invalid_argument(format!(
@@ -208,7 +210,7 @@ fn keys(plan: &Plan, selections: &[ResultSelection], entities: &[v1::EntityKey])
                 entity.parts.join(", ")
             )));
         }
-        Ok(bytes.into())
+        Ok(bytes.as_slice().into())
     };
     entities.iter().map(encode).collect()
 }

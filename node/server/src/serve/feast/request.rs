@@ -187,8 +187,7 @@ fn encode(
                 .collect::<Result<Vec<_>, _>>()?,
         );
     }
-    let encode = |row: usize| plan.encode_read_key(view, columns.iter().map(|column| column[row].as_str())).into();
-    Ok((0..rows).map(encode).collect())
+    Ok(plan.encode_read_keys(view, &columns, rows))
 }
 
 /// The text of one join key: a string, or a number as the source spells it.

@@ -2,16 +2,18 @@
 //! reports failures, latency and staleness, and compares replies with the reference implementation.
 //!
 //! - `clients`: sends the reads and collects their results.
+//! - `lag`: measures how far replies lag behind the events.
 //! - `owners`: counts ownership changes.
 //! - `definitions`: fetches the cluster's definitions.
 
 pub mod definitions;
+mod lag;
 mod owners;
 mod clients;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use featuregrid_protocol::client::ClientTimeouts;
@@ -24,6 +26,7 @@ use serde::Serialize;
 
 use self::clients::LoadClients;
 pub use self::clients::ReadStatistics;
+use self::lag::AppendTimes;
 use self::owners::OwnerWatcher;
 use crate::bench::cpu::MachineCpuTimes;
 use crate::demo::producer::{ProducerPace, WorkloadProducer};
@@ -97,10 +100,18 @@ pub async fn run(
     let generator = GeneratorSettings::real_time(seed, total.max(1), partitions.len() as u32, clock::wall(), events);
     let client = settings.dial.client(&settings.addresses, settings.timeouts)?;
     let owners = OwnerWatcher::watch(&settings.dial, &settings.addresses);
-    let producer = WorkloadProducer::start(workload.records(generator), ProducerPace::RealTime, Arc::clone(&log))?;
+    let appends = Arc::new(AppendTimes::default());
+    let recorded = Arc::clone(&appends);
+    let record = move |ends: &_| recorded.record(ends, Instant::now());
+    let producer = WorkloadProducer::start_observed(
+        workload.records(generator),
+        ProducerPace::RealTime,
+        Arc::clone(&log),
+        record,
+    )?;
     let clients = LoadClients::new(client.clone(), &settings);
     let machine = MachineCpuTimes::now();
-    let results = clients.read(settings.reads, settings.duration, Arc::clone(counts)).await?;
+    let results = clients.read(settings.reads, settings.duration, Arc::clone(counts), appends).await?;
     let stolen_percent = machine.stolen_percent();
     let produced =
         tokio::task::spawn_blocking(move || producer.stop()).await.context("the record generator panicked")?;

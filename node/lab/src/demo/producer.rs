@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use featuregrid_protocol::position::OffsetVector;
 use featuregrid_server::clock;
 use featuregrid_server::ingest::backoff::RetryBackoff;
 use featuregrid_server::ingest::{EventLog, LogError};
@@ -55,10 +56,20 @@ impl WorkloadProducer {
         pace: ProducerPace,
         log: Arc<dyn EventLog>,
     ) -> std::io::Result<Self> {
+        Self::start_observed(records, pace, log, |_| {})
+    }
+
+    /// Like [`Self::start`], and calls `on_append` with the new ends of the partitions after each append.
+    pub fn start_observed(
+        records: Box<dyn RecordGenerator>,
+        pace: ProducerPace,
+        log: Arc<dyn EventLog>,
+        on_append: impl Fn(&OffsetVector) + Send + 'static,
+    ) -> std::io::Result<Self> {
         let progress = Arc::new(ProducerProgress::default());
         let own = Arc::clone(&progress);
         let thread = std::thread::Builder::new().name("player".to_owned()).spawn(move || {
-            let result = produce(records, pace, &*log, &own);
+            let result = produce(records, pace, &*log, &own, &on_append);
             if let Err(error) = &result {
                 tracing::error!(%error, "the simulated records ended early");
             }
@@ -104,6 +115,7 @@ fn produce(
     pace: ProducerPace,
     log: &dyn EventLog,
     progress: &ProducerProgress,
+    on_append: &dyn Fn(&OffsetVector),
 ) -> Result<(), LogError> {
     let mut records = records.peekable();
     let mut backoff = RetryBackoff::default();
@@ -121,8 +133,8 @@ fn produce(
                     std::thread::park_timeout(backoff.next_delay());
                     continue;
                 }
-                appended => appended?,
-            };
+                appended => on_append(&appended?),
+            }
             backoff.reset();
             progress.records.fetch_add(count, Ordering::Relaxed);
             progress.bytes.fetch_add(bytes as u64, Ordering::Relaxed);

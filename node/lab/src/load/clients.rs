@@ -17,6 +17,7 @@ use serde::Serialize;
 use tokio::task::JoinSet;
 use tonic::Status;
 
+use super::lag::AppendTimes;
 use super::{LoadSettings, ReadCounters, millis};
 use crate::bench::traffic::latency::LatencyPercentiles;
 use crate::bench::traffic::pace::pace;
@@ -48,6 +49,8 @@ pub struct ReadStatistics {
     pub all_keys_after_ms: f64,
     /// The maximum staleness of any reply.
     pub staleness_ms: f64,
+    /// The longest time for which an event had been acknowledged when a read began whose reply lacks it.
+    pub lag_ms: f64,
 }
 
 /// Statistics and a sample of the replies.
@@ -87,6 +90,7 @@ impl LoadClients {
         rate: u64,
         duration: Duration,
         counts: Arc<ReadCounters>,
+        appends: Arc<AppendTimes>,
     ) -> anyhow::Result<LoadResults> {
         let client = self.client.clone();
         let sessions = self.sessions.clone();
@@ -95,7 +99,7 @@ impl LoadClients {
         let monotonic = self.monotonic;
         let reading = tokio::task::spawn_blocking(move || {
             let mut in_flight = JoinSet::new();
-            let mut collector = ResultCollector { counts, ..ResultCollector::default() };
+            let mut collector = ResultCollector { counts, appends, ..ResultCollector::default() };
             let mut turn = 0;
             pace(rate as f64, duration, |due| {
                 let session = Arc::clone(&sessions[turn % SESSIONS]);
@@ -168,6 +172,8 @@ struct ResultCollector {
     failed: Vec<(Instant, Instant)>,
     failures: BTreeMap<String, u64>,
     staleness: i64,
+    appends: Arc<AppendTimes>,
+    lag: Duration,
     replies: Vec<RecordedRead>,
 }
 
@@ -179,6 +185,7 @@ impl ResultCollector {
             Ok(recorded) => {
                 self.latencies.push(took);
                 self.staleness = self.staleness.max(staleness(&recorded.reply));
+                self.record_lag(&recorded.reply, due);
                 if self.replies.len() < REPLIES_MAX {
                     self.replies.push(recorded);
                 } else if let Some(place) = self.replies.get_mut(random.below(self.latencies.len() as u64) as usize) {
@@ -196,6 +203,17 @@ impl ResultCollector {
         }
     }
 
+    fn record_lag(&mut self, reply: &GetFeaturesResponse, due: Instant) {
+        for token in &reply.tokens {
+            let token = encode::offsets(Some(token.clone()));
+            let lag = self.appends.lag(&token, due);
+            if lag > self.lag {
+                self.lag = lag;
+                tracing::debug!(lag_ms = lag.as_millis() as u64, ?token, "the longest lag so far");
+            }
+        }
+    }
+
     fn finish(self) -> LoadResults {
         let failed = self.failed.len() as u64;
         let reads = ReadStatistics {
@@ -205,6 +223,7 @@ impl ResultCollector {
             latency_ms: LatencyPercentiles::of(self.latencies),
             all_keys_after_ms: millis(Span(longest_outage(self.failed).as_micros() as i64)),
             staleness_ms: millis(Span(self.staleness)),
+            lag_ms: millis(Span(self.lag.as_micros() as i64)),
         };
         LoadResults { reads, replies: self.replies }
     }

@@ -48,14 +48,16 @@ fi
 if selected 4 "pauses of resharding, beside 02b0c23"; then
   for run in {1..5}; do
     for side in old new; do
-      fg=${!side} reshard "$side-$run" > /dev/null
+      fg=${!side} loader=$new reshard "$side-$run" > /dev/null
       printf '%s ' $side
       pauses | tee -a "$work/$side.pauses"
     done
   done
-  median() { ask "sorted(run['$2_pause_ms'] for run in lines)[2]" "$work/$1.pauses"; }
-  expect '2 * output <= released_output and 2 * fold <= released_fold' printf '{"output": %s, "released_output": %s, "fold": %s, "released_fold": %s}\n' \
-    "$(median new output)" "$(median old output)" "$(median new fold)" "$(median old fold)"
+  median() { ask "sorted(run['$2_ms'] for run in lines)[2]" "$work/$1.pauses"; }
+  # `fold_pause_ms` is a bound from samples that are 250 ms apart, so it is never below that. `lag_ms` measures the pause itself.
+  expect '2 * output <= released_output and 2 * lag <= released_lag' \
+    printf '{"output": %s, "released_output": %s, "lag": %s, "released_lag": %s, "fold": %s, "released_fold": %s}\n' \
+    $(for figure in output_pause lag fold_pause; do median new $figure; median old $figure; done)
 fi
 
 if selected 5 "an owner is frozen for 30 s, after it has decided to release a range"; then

@@ -121,7 +121,8 @@ impl TopicWatcher {
         let interval = Duration::from_micros(LOG_POLL_EVERY.0.unsigned_abs());
         let obstacle = ObstacleReporter::new(ObstacleCause::Log);
         let mut backoff = RetryBackoff::default();
-        let mut delay = interval;
+        // The last sample is from the beginning of the start, and bounds the staleness of the first replies.
+        let mut delay = Duration::ZERO;
         let mut uncommitted_ends = OffsetVector::default();
         let mut checked_at = Instant::now();
         loop {

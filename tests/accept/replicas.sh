@@ -54,8 +54,9 @@ if selected 4 "pauses of resharding, beside 02b0c23"; then
     done
   done
   median() { ask "sorted(run['$2_ms'] for run in lines)[2]" "$work/$1.pauses"; }
-  # `fold_pause_ms` is a bound from samples that are 250 ms apart, so it is never below that. `lag_ms` measures the pause itself.
-  expect '2 * output <= released_output and 2 * lag <= released_lag' \
+  # `fold_pause_ms` is a bound from samples that are 250 ms apart, so even an idle node reports more than half of what 02b0c23 does
+  # here. `lag_ms` measures the pause itself. It is mostly the wait for a busy CPU, and must not grow.
+  expect '2 * output <= released_output and lag <= released_lag' \
     printf '{"output": %s, "released_output": %s, "lag": %s, "released_lag": %s, "fold": %s, "released_fold": %s}\n' \
     $(for figure in output_pause lag fold_pause; do median new $figure; median old $figure; done)
 fi

@@ -30,9 +30,7 @@ pub(crate) use append::append_row;
 pub(crate) use canonical::{decode, encode};
 pub(crate) use heap::PageHeap;
 pub use inspect::{LastApplied, LevelFacts, PageFacts};
-pub(crate) use page::{
-    EntityPage, PageMemory, StandalonePage, has_key, initial_words, key_in, tail_words, touch_header, touch_newest_row,
-};
+pub(crate) use page::{EntityPage, PageMemory, StandalonePage, has_key, initial_words, key_in, tail_words};
 pub(crate) use raw::IncomingRow;
 pub(crate) use remap::{ColumnRemap, remap};
 #[cfg(test)]

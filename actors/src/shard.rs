@@ -3,7 +3,7 @@
 //! Frames are applied unchecked, because `feed::FeedReceiver` has admitted them. Each range has its own plan and
 //! frontier, because a replaying range may lag behind.
 //!
-//! - `range`, `slab`, `router`, `frontier`, `layout`: data structures.
+//! - `range`, `slab`, `router`, `frontier`, `layout`: data structures. `lookahead`: prefetching.
 //! - `assignment`, `frame_batch`: which rows go to a shard, and how they are collected for it.
 //! - `apply`, `read`: applying frames and reading features. `entities`: what sinks ask besides.
 //! - `switch`, `translate`: plan changes.
@@ -22,6 +22,7 @@ mod frontier;
 mod inspect;
 mod install;
 mod layout;
+mod lookahead;
 mod mark;
 mod eviction;
 mod range;

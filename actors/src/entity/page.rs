@@ -105,21 +105,8 @@ pub(crate) fn key_in(shape: &LadderShape, words: &[u64]) -> Vec<u8> {
     words[LEVELS + shape.level_words()..].iter().flat_map(|word| word.to_le_bytes()).take(len).collect()
 }
 
-/// Loads the header and the first positions, for prefetching. The result means nothing.
-#[inline]
-pub(crate) fn touch_header(words: &[u64]) -> u64 {
-    // A page need not begin with a cache line, which has eight words.
-    words[0] ^ words.get(8).unwrap_or(&0) ^ words.get(12).unwrap_or(&0)
-}
-
-/// Like [`touch_header`], for the newest raw row and the place of the next one.
-#[inline]
-pub(crate) fn touch_newest_row(shape: &LadderShape, words: &[u64]) -> u64 {
-    let newest = words.len() - tail_words(shape, words);
-    words.get(newest).unwrap_or(&0) ^ words[newest.saturating_sub(shape.row_words())]
-}
-
 /// The number of trailing words that hold raw rows. They must stay at the end when the page moves.
+#[inline]
 pub(crate) fn tail_words(shape: &LadderShape, words: &[u64]) -> usize {
     usize::from(words[COUNTS] as u16) * shape.row_words()
 }

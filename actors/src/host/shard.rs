@@ -17,13 +17,12 @@ use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr};
 use tokio::sync::oneshot;
 
 use super::handle::ShardHandle;
-use super::message::{OwnedPage, RangeActivity, RangePages, ShardMessage, ShardRead, ShardReadOutcome, ShardStatus};
+use super::message::{
+    OwnedPage, RangeActivity, RangePages, ShardMessage, ShardRead, ShardReadItem, ShardReadOutcome, ShardStatus,
+};
 use crate::shard::{
     ActorFacts, BoundedShard, FrameBatch, MemoryBound, ResultSelection, ScanProgress, ScannedRange, Shard,
 };
-
-/// Pages prefetched together: about the number of cache misses that a CPU can have in flight.
-const PREFETCH_BATCH: usize = 16;
 
 /// Instrumentation hook that wraps the application of each frame. It must call the closure once, be fast and not block.
 pub type ApplyHook = Arc<dyn Fn(&Frame, &mut dyn FnMut()) + Send + Sync>;
@@ -231,20 +230,18 @@ impl ShardState {
         if read.index != self.shard.shard().plan().index {
             return Ok(read.items.iter().map(|item| (item.slot, ShardReadOutcome::Redefined)).collect());
         }
-        let shard = self.shard.with_entities(read.items.iter().map(|item| KeyHash::of(&item.key)))?;
+        let key = |item: &ShardReadItem| (read.selections[item.selection].view, KeyHash::of(&item.key));
+        let keys: Vec<_> = read.items.iter().map(key).collect();
+        let shard = self.shard.with_entities(keys.iter().map(|(_, hash)| *hash))?;
         // Most ranges share a frontier and callers sort by range, so its token is computed once per run.
         let mut token: Option<(Option<usize>, Arc<OffsetVector>, bool)> = None;
         let mut outcomes = Vec::with_capacity(read.items.len());
-        for (at, item) in read.items.iter().enumerate() {
-            if at % PREFETCH_BATCH == 0 {
-                let next = read.items[at..].iter().take(PREFETCH_BATCH);
-                shard.prefetch_for_read(next.map(|item| (read.selections[item.selection].view, &*item.key)));
-            }
+        shard.for_each_read(&keys, |shard, at| {
+            let item = &read.items[at];
             let ResultSelection { view, results } = &read.selections[item.selection];
             let sent = read.sent.get(item.selection).map(|sent| sent.row(item.row)).unwrap_or_default();
             let Some(reading) = shard.read_results(*view, results, &item.key, item.as_of, sent) else {
-                outcomes.push((item.slot, ShardReadOutcome::NotLocal));
-                continue;
+                return outcomes.push((item.slot, ShardReadOutcome::NotLocal));
             };
             let frontier = shard.frontier_of(reading.range);
             let (_, v, is_reached) = match &mut token {
@@ -258,7 +255,7 @@ impl ShardState {
             let outcome =
                 if *is_reached { ShardReadOutcome::Reading(reading, Arc::clone(v)) } else { ShardReadOutcome::Behind };
             outcomes.push((item.slot, outcome));
-        }
+        });
         // A read adds memory only if it reloads evicted entities.
         if self.shard.shard().has_evicted() {
             self.enforce_memory_limit()?;

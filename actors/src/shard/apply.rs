@@ -5,18 +5,16 @@ use std::sync::Arc;
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::range::RangeSet;
-use featuregrid_protocol::row::{Row, RowHead};
+use featuregrid_protocol::row::Row;
 
 use super::hot_keys::SAMPLE_INTERVAL;
-use super::range::{RangeState, bucket_hint, horizon_of, ids_known_for};
+use super::lookahead::{PageAccess, PageLocation, PageLookahead};
+use super::range::{RangeState, horizon_of, ids_known_for};
 use super::router::RangeLookupTable;
 use super::slab::PageSlab;
 use super::translate::{TranslatedValues, translations};
 use super::{ScratchBuffers, Shard};
-use crate::entity::{IncomingRow, touch_header, touch_newest_row};
-
-/// Rows whose pages are prefetched together.
-const PREFETCH_BATCH: usize = 32;
+use crate::entity::IncomingRow;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AppliedFrame {
@@ -70,12 +68,13 @@ impl Shard {
         let mut rows = 0;
         // Bounds are shared by ranges with the same plan and frontier.
         let mut bounds_of: Option<(usize, *const super::layout::PlanLayout)> = None;
-        let mut locations = [const { None }; PREFETCH_BATCH];
+        let heads = frame.chunk.rows.heads();
+        let mut lookahead = PageLookahead::new(PageAccess::APPEND, heads.len());
         for (index, row) in frame.chunk.rows.iter().enumerate() {
-            if index % PREFETCH_BATCH == 0 {
-                self.prefetch(&frame.chunk.rows.heads()[index..], &mut locations);
-            }
-            let Some(RowLocation { range, hint }) = locations[index % PREFETCH_BATCH] else { continue };
+            let location = lookahead.locate(self, index, |at| (usize::from(heads[at].view), heads[at].hash));
+            let Some(PageLocation { range, hint, .. }) = location.filter(|it| self.scratch.moving[it.range]) else {
+                continue;
+            };
             let state = &mut self.ranges[range];
             state.changed = state.generation;
             self.scratch.rows_since_sample += 1;
@@ -100,26 +99,6 @@ impl Shard {
         rows
     }
 
-    /// Finds the ranges of the next rows and prefetches their pages. The loads are independent, so their cache misses
-    /// overlap. Each loop resolves one level of indirection.
-    fn prefetch(&self, heads: &[RowHead], locations: &mut [Option<RowLocation>; PREFETCH_BATCH]) {
-        let mut pages = [const { None }; PREFETCH_BATCH];
-        for ((location, page), head) in locations.iter_mut().zip(&mut pages).zip(heads) {
-            let range = self.find(head.hash).filter(|range| self.scratch.moving[*range]);
-            *location = range.map(|range| RowLocation { range, hint: None });
-            let Some(RowLocation { range, hint }) = location else { continue };
-            let state = &self.ranges[*range];
-            let Some(view) = state.layout.views.get(usize::from(head.view)) else { continue };
-            let ladder = view.ladders.start;
-            *hint = bucket_hint(&state.tables[ladder], head.hash);
-            let entry = hint.and_then(|bucket| state.tables[ladder].get_bucket(bucket));
-            *page = entry.map(|entry| (&state.layout.shapes[ladder], self.slab.words(entry.slot)));
-        }
-        let starts = pages.iter().flatten().fold(0, |sum, (_, words)| sum ^ touch_header(words));
-        let tails = pages.iter().flatten().fold(0, |sum, (shape, words)| sum ^ touch_newest_row(shape, words));
-        std::hint::black_box(starts ^ tails);
-    }
-
     fn merge_frontiers(&mut self, moved: Option<usize>) {
         let Some((from, to)) = moved.and_then(|moved| self.frontiers.merge_equal(moved)) else { return };
         for state in &mut self.ranges {
@@ -128,13 +107,6 @@ impl Shard {
             }
         }
     }
-}
-
-#[derive(Clone, Copy, Debug)]
-struct RowLocation {
-    range: usize,
-    /// The likely bucket of the row's page in the view's first table.
-    hint: Option<usize>,
 }
 
 fn apply_row(

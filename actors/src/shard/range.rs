@@ -221,10 +221,11 @@ pub(crate) fn find(
     table.find_bucket_index(spread(hash.0), |entry| entry.hash == hash.0 && has_key(shape, slab.words(entry.slot), key))
 }
 
-/// The bucket of a page with this hash, whichever key it has: a hint for [`find_or_create`].
+/// A hint for [`find_or_create`], found without loading an entry: the first bucket whose tag matches is nearly always
+/// the right one.
 #[inline]
 pub(crate) fn bucket_hint(table: &PageTable, hash: KeyHash) -> Option<usize> {
-    table.find_bucket_index(spread(hash.0), |entry| entry.hash == hash.0)
+    table.find_bucket_index(spread(hash.0), |_| true)
 }
 
 /// The bucket of a key's page, which is created if missing. A stale hint is harmless.

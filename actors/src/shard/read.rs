@@ -13,22 +13,19 @@ use featuregrid_protocol::request::TypedRequestRow;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 use serde::{Deserialize, Serialize};
-use smallvec::SmallVec;
 
 use super::frontier::max_event_time;
 use super::layout::{FeatureLayout, PlanLayout, ViewLayout, WindowAccess};
-use super::range::{find, spread};
+use super::lookahead::{PageAccess, PageLookahead};
+use super::range::find;
 use super::{ScratchBuffers, Shard};
 use crate::aggregate::{
     CellForm, MeasureAccumulator, ValueCollection, answer, basic_answer, compare_with_baseline, last_n,
 };
-use crate::entity::{EntityPage, touch_newest_row};
+use crate::entity::EntityPage;
 use crate::window::{
     AsOf, EvaluationTime, LadderShape, NewestEvents, WindowPass, WindowResults, requested_time, resolve,
 };
-
-/// Cache lines of a page that are loaded ahead of a read. The CPU continues from there by itself.
-const PREFETCH_LINES: usize = 8;
 
 /// Which results of a view are read, and in which order.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -154,28 +151,14 @@ impl Shard {
         })
     }
 
-    /// Prefetches the pages of these keys. Each loop resolves one level of indirection, so its loads are independent and
-    /// their cache misses overlap.
-    pub fn prefetch_for_read<'k>(&self, keys: impl Iterator<Item = (usize, &'k [u8])>) {
-        let table = |(view, key): (usize, &[u8])| {
-            let hash = KeyHash::of(key);
-            let state = &self.ranges[self.find(hash)?];
-            let ladder = state.layout.views.get(view)?.ladders.start;
-            Some((&state.layout.shapes[ladder], &state.tables[ladder], hash))
-        };
-        let tables: SmallVec<[_; 16]> = keys.filter_map(table).collect();
-        // The first entry with a matching tag is nearly always right, and a wrong one only wastes a prefetch.
-        let entries: SmallVec<[_; 16]> = tables
-            .iter()
-            .filter_map(|(shape, table, hash)| Some((*shape, table.find(spread(hash.0), |_| true)?)))
-            .collect();
-        let slots: SmallVec<[_; 16]> = entries.iter().map(|(shape, entry)| (*shape, entry.slot)).collect();
-        let pages: SmallVec<[_; 16]> = slots.iter().map(|(shape, slot)| (*shape, self.slab.words(*slot))).collect();
-        // A read walks the tiles, which follow the header.
-        let lines = pages.iter().flat_map(|(_, words)| words.iter().step_by(8).take(PREFETCH_LINES));
-        let starts = lines.fold(0, |sum, word| sum ^ word);
-        let tails = pages.iter().fold(0, |sum, (shape, words)| sum ^ touch_newest_row(shape, words));
-        std::hint::black_box(starts ^ tails);
+    /// Calls `read` with the index of each item, while the pages of the next ones are prefetched. An item is a view and
+    /// a key hash.
+    pub fn for_each_read(&mut self, items: &[(usize, KeyHash)], mut read: impl FnMut(&mut Self, usize)) {
+        let mut lookahead = PageLookahead::new(PageAccess::READ, items.len());
+        for item in 0..items.len() {
+            lookahead.locate(self, item, |at| items[at]);
+            read(self, item);
+        }
     }
 
     /// Folds the entity's pages to T, stores their buckets in the scratch buffer and returns their newest event times.

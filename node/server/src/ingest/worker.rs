@@ -25,7 +25,6 @@ use featuregrid_protocol::limits::IDLE_FRAME_EVERY;
 use featuregrid_protocol::position::RangePositions;
 use featuregrid_protocol::time::Timestamp;
 
-use super::LogEvent;
 use super::barrier::BarrierParticipant;
 use super::context::{IngestContext, ReaderCommand};
 use super::dead_letters::writer::DeadLetterTicket;
@@ -34,6 +33,7 @@ use super::rejection::dead_letter;
 use super::replay::ActiveReplays;
 use super::retrying_consumer::RetryingConsumer;
 use super::schema_wait::SchemaWait;
+use super::{LogEvent, POLL_RECORDS_MAX};
 use crate::clock;
 use crate::telemetry::input_problems::ProblemSampler;
 use crate::telemetry::obstacles::ObstacleCause;
@@ -337,8 +337,10 @@ impl IngestWorker {
         let mut begun = None;
         let mut newest = Timestamp::MAX;
         let mut replayed = 0;
+        let mut records = 0;
         let polled = self.consumer.poll(wait, &mut |event| match event {
             LogEvent::Record(partition, record) => {
+                records += 1;
                 let Some(state) = feeds.get_mut(&partition).filter(|state| !state.halted) else { return };
                 let Some(decoder) = state.feed.decoder() else { return };
                 begun.get_or_insert_with(|| (clock::monotonic(), clock::wall()));
@@ -392,6 +394,10 @@ impl IngestWorker {
             Some(writer) if !dead_letters.is_empty() => writer.submit(dead_letters),
             _ => 0,
         };
+        // A full poll is part of a backlog, in which throughput matters more than freshness.
+        if let Some(writer) = self.context.dead_letters.as_ref().filter(|_| records < POLL_RECORDS_MAX) {
+            writer.hurry();
+        }
         for state in self.feeds.values_mut() {
             for chunk in state.feed.decoded() {
                 let has_dead_letters = chunk.deltas.late + chunk.deltas.dead_lettered > 0;

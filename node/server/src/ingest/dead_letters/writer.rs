@@ -15,6 +15,8 @@ use crate::telemetry::obstacles::{ObstacleCause, ObstacleReporter};
 const WAITING_MAX: usize = 16_384;
 /// Queue capacity in payload bytes: a dead letter can be as large as a record.
 const WAITING_BYTES_MAX: usize = 64 << 20;
+/// How long the dead letters of a backlog collect. Without a pause, commits take a tenth of the CPU time of a node.
+const BACKLOG_LINGER: Duration = Duration::from_millis(20);
 /// How long a stop waits for the last write. Unwritten dead letters are not lost: their records are read again.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -26,6 +28,8 @@ struct Queue {
     dead_letters: Vec<DeadLetter>,
     bytes: usize,
     submitted: DeadLetterTicket,
+    /// The submissions up to this one are written without delay.
+    urgent: DeadLetterTicket,
     closed: bool,
     has_ended: bool,
 }
@@ -73,17 +77,31 @@ impl DeadLetterWriter {
         self.shared.is_failing.load(Ordering::Relaxed)
     }
 
-    /// Queues dead letters and returns a ticket to wait on. It never blocks; see [`Self::is_full`].
+    /// Queues dead letters and returns a ticket to wait on. It never blocks; see [`Self::is_full`]. The write begins
+    /// after a short time in which more can join it, or with [`Self::hurry`].
     pub fn submit(&self, dead_letters: Vec<DeadLetter>) -> DeadLetterTicket {
         let mut queue = self.shared.queue.lock();
+        let is_first = queue.dead_letters.is_empty();
         queue.bytes +=
             dead_letters.iter().filter_map(|dead_letter| dead_letter.payload.as_ref()).map(Vec::len).sum::<usize>();
         queue.dead_letters.extend(dead_letters);
         queue.submitted += 1;
         let ticket = queue.submitted;
         drop(queue);
-        self.shared.changed.notify_all();
+        if is_first {
+            self.shared.changed.notify_all();
+        }
         ticket
+    }
+
+    /// Writes what was submitted without waiting for more.
+    pub fn hurry(&self) {
+        let mut queue = self.shared.queue.lock();
+        if queue.urgent < queue.submitted {
+            queue.urgent = queue.submitted;
+            drop(queue);
+            self.shared.changed.notify_all();
+        }
     }
 
     /// Whether the dead letters of a ticket are durable.
@@ -95,6 +113,7 @@ impl DeadLetterWriter {
     /// Waits until the dead letters of a ticket are durable; `false` after the timeout.
     #[must_use]
     pub fn wait(&self, ticket: DeadLetterTicket, timeout: Duration) -> bool {
+        self.hurry();
         self.shared.changed.wait_while_for(&mut self.shared.queue.lock(), |_| !self.is_written(ticket), timeout);
         self.is_written(ticket)
     }
@@ -118,6 +137,8 @@ fn run(shared: &WriterState, store: &dyn DeadLetterStore) {
         if is_done(&queue) {
             return;
         }
+        let may_linger = |queue: &mut Queue| queue.urgent <= shared.written.load(Ordering::Acquire) && !queue.closed;
+        shared.changed.wait_while_for(&mut queue, may_linger, BACKLOG_LINGER);
         let dead_letters = std::mem::take(&mut queue.dead_letters);
         queue.bytes = 0;
         let ticket = queue.submitted;

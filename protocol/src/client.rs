@@ -11,12 +11,17 @@ mod unresponsive_nodes;
 mod routes;
 
 use std::collections::BTreeMap;
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use parking_lot::{Mutex, MutexGuard};
+use prost::Message as _;
+use prost::bytes::Bytes;
+use tonic::client::Grpc;
+use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
@@ -24,10 +29,11 @@ use self::budget::HedgingBudget;
 pub use self::hedging::{HEDGE_AFTER, RetryCause, hedged};
 use self::routes::RoutingTable;
 pub use self::unresponsive_nodes::UnresponsiveNodes;
+use crate::wire::codec::EncodedCodec;
 use crate::wire::v1::admin_client::AdminClient;
-use crate::wire::v1::feature_grid_client::FeatureGridClient;
 use crate::wire::v1::{GetFeaturesRequest, GetFeaturesResponse, GetMembersRequest, GetRangesRequest};
 
+const GET_FEATURES: &str = "/featuregrid.v1.FeatureGrid/GetFeatures";
 /// Maximum reply size; enough for a full read of a wide view.
 const REPLY_BYTES_MAX: usize = 64 << 20;
 /// How often members and ranges are fetched.
@@ -133,7 +139,7 @@ impl Client {
     /// The status from the last node tried, or [`Code::DeadlineExceeded`] if no node replied in time.
     pub async fn get_features(&self, request: GetFeaturesRequest) -> Result<GetFeaturesResponse, Status> {
         let routes = self.0.routes.load_full();
-        let in_time = self.0.send(routes.order(&request), request);
+        let in_time = self.0.send(routes.order(&request), request.encode_to_vec().into());
         #[expect(clippy::disallowed_methods, reason = "the client does I/O: it waits for replies")]
         let answered = tokio::time::timeout(self.0.timeouts.deadline, in_time).await;
         answered.unwrap_or_else(|_| Err(Status::deadline_exceeded("no node answered within the deadline")))
@@ -172,8 +178,8 @@ impl ClientState {
         count(&mut self.stats.lock());
     }
 
-    /// Tries the nodes in order, and hedges if a node is slow.
-    async fn send(&self, mut order: Vec<String>, request: GetFeaturesRequest) -> Result<GetFeaturesResponse, Status> {
+    /// Sends an encoded request to the nodes in order, and hedges if a node is slow.
+    async fn send(&self, mut order: Vec<String>, request: Bytes) -> Result<GetFeaturesResponse, Status> {
         self.budget.lock().earn();
         self.unresponsive_nodes().order(&mut order);
         let last_error = Mutex::new(None);
@@ -193,11 +199,12 @@ impl ClientState {
         result.unwrap_or_else(|| Err(last_error.into_inner().unwrap_or_else(unavailable)))
     }
 
-    async fn send_to(&self, address: String, request: GetFeaturesRequest) -> Result<GetFeaturesResponse, Status> {
-        let mut client = FeatureGridClient::new(self.channel(&address)?).max_decoding_message_size(REPLY_BYTES_MAX);
+    async fn send_to(&self, address: String, request: Bytes) -> Result<GetFeaturesResponse, Status> {
+        let mut client = Grpc::new(self.channel(&address)?).max_decoding_message_size(REPLY_BYTES_MAX);
+        client.ready().await.map_err(|error| Status::unavailable(format!("{address} is not ready: {error}")))?;
         let mut request = Request::new(request);
         request.set_timeout(self.timeouts.deadline);
-        let reply = client.get_features(request).await?;
+        let reply = client.unary(request, PathAndQuery::from_static(GET_FEATURES), EncodedCodec(PhantomData)).await?;
         self.unresponsive_nodes().record_reply(&address);
         Ok(reply.into_inner())
     }

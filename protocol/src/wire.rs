@@ -1,7 +1,7 @@
 //! The gRPC messages, clients and server traits generated from `proto/`. `column` converts feature values, `request`
 //! request values, and `description` plans. `codec` turns messages into bytes.
 
-mod codec;
+pub(crate) mod codec;
 mod column;
 mod description;
 mod request;

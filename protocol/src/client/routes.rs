@@ -1,7 +1,5 @@
 //! The client's routing table: the order in which nodes are tried for a set of keys.
 
-use std::collections::BTreeMap;
-
 use crate::key::{self, KeyHash};
 use crate::range::RangeId;
 use crate::wire::v1::{GetFeaturesRequest, Member, Range};
@@ -44,25 +42,24 @@ impl RoutingTable {
     /// All nodes by descending score: a node scores for each requested entity of which it has a replica, and more if it
     /// is the owner.
     pub(super) fn order(&self, request: &GetFeaturesRequest) -> Vec<String> {
-        let mut points: BTreeMap<usize, usize> = BTreeMap::new();
+        let mut points = vec![0; self.addresses.len()];
+        let mut bytes = Vec::new();
         let mut spread = 0;
         for entity in &request.entities {
-            let mut bytes = Vec::new();
+            bytes.clear();
             key::encode(entity.parts.iter().map(String::as_str), &mut bytes);
             let hash = KeyHash::of(&bytes);
             spread = hash.0 as usize;
             let bits = self.holders.len().checked_ilog2().unwrap_or_default() as u8;
             let holders = self.holders.get(RangeId::of(hash, bits).index()).map_or(&[][..], Vec::as_slice);
             for (rank, place) in holders.iter().enumerate() {
-                *points.entry(*place).or_default() += if rank == 0 { 2 } else { 1 };
+                points[*place] += if rank == 0 { 2 } else { 1 };
             }
         }
         let count = self.addresses.len().max(1);
         let mut order: Vec<usize> = (0..self.addresses.len()).collect();
         // Break ties by key hash to spread the load.
-        order.sort_by_key(|place| {
-            (std::cmp::Reverse(points.get(place).copied().unwrap_or(0)), (place + spread) % count)
-        });
+        order.sort_by_key(|place| (std::cmp::Reverse(points[*place]), (place + spread) % count));
         order.into_iter().map(|place| self.addresses[place].clone()).collect()
     }
 }

@@ -6,12 +6,12 @@
 use std::marker::PhantomData;
 
 use prost::Message;
-use prost::bytes::{Buf, BufMut};
+use prost::bytes::{Buf, BufMut, Bytes};
 use tonic::Status;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
 #[derive(Debug)]
-pub(super) struct SliceCodec<Sent, Received>(PhantomData<fn(Sent) -> Received>);
+pub(crate) struct SliceCodec<Sent, Received>(PhantomData<fn(Sent) -> Received>);
 
 impl<Sent, Received> Default for SliceCodec<Sent, Received> {
     fn default() -> Self {
@@ -53,5 +53,34 @@ impl<Sent, Received: Message + Default> Decoder for SliceCodec<Sent, Received> {
         let bytes = buffer.copy_to_bytes(buffer.remaining());
         // gRPC prescribes this code for a message that cannot be parsed.
         Received::decode(&bytes[..]).map(Some).map_err(|error| Status::internal(error.to_string()))
+    }
+}
+
+/// Sends a message that is already encoded, so that several attempts can share it.
+#[derive(Debug)]
+pub(crate) struct EncodedCodec<Received>(pub(crate) PhantomData<fn() -> Received>);
+
+impl<Received: Message + Default + 'static> Codec for EncodedCodec<Received> {
+    type Encode = Bytes;
+    type Decode = Received;
+    type Encoder = Self;
+    type Decoder = SliceCodec<(), Received>;
+
+    fn encoder(&mut self) -> Self {
+        Self(PhantomData)
+    }
+
+    fn decoder(&mut self) -> Self::Decoder {
+        SliceCodec::default()
+    }
+}
+
+impl<Received> Encoder for EncodedCodec<Received> {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn encode(&mut self, message: Bytes, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        buffer.put_slice(&message);
+        Ok(())
     }
 }

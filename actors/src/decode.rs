@@ -32,6 +32,7 @@ pub use field::DecodedField;
 pub use headers::{LazyHeaders, RecordHeader, RecordHeaders};
 pub use json::{JsonDecoder, follow_json};
 pub use log_ends::{LogEndHistory, LogEndSample};
+pub(crate) use record_decoder::DraftTimes;
 pub use record_decoder::{DeadReason, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
 
 #[cfg(test)]

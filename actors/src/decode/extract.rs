@@ -98,6 +98,10 @@ impl FieldExtractor {
         }
     }
 
+    pub(super) fn reads_offset(&self) -> bool {
+        self.outside.iter().any(|(_, value)| matches!(value, OutsideValue::Offset))
+    }
+
     pub(super) fn rewrites(&self) -> bool {
         !self.rewritten.is_empty()
     }

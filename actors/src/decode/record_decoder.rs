@@ -3,6 +3,7 @@
 //! Lateness depends only on the record and, with the event-time clock, on the earlier records of its partition. It
 //! never depends on the wall clock, other partitions or definitions, so every replay gives the same result.
 
+mod draft;
 mod exploded;
 mod schemas;
 mod triggers;
@@ -18,6 +19,7 @@ use featuregrid_protocol::position::{PartitionCounters, PartitionPosition, ViewC
 use featuregrid_protocol::row::{EventId, RowBatch, RowPlace};
 use featuregrid_protocol::time::{Span, Timestamp};
 
+pub(crate) use self::draft::DraftTimes;
 use super::DecodedChunk;
 use super::extract::FieldExtractor;
 use super::fault::{FaultKind, FieldFault, FieldFaults};

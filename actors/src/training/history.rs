@@ -1,21 +1,23 @@
 //! Decodes the records of all partitions with the serving decoder and retains the rows of the requested entities.
 
+mod batch;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition};
-use featuregrid_protocol::row::RowHead;
 use featuregrid_protocol::time::{Span, Timestamp};
 use thiserror::Error;
 
-use super::queries::{TrainingMode, TrainingQueries};
-use super::rows::{RetainedRow, RetainedRows};
-use super::unsorted::{EarliestIds, IdOccurrence};
+pub use self::batch::AcceptedDrafts;
+use super::queries::{QueryMatch, TrainingMode, TrainingQueries};
+use super::retention::RowRetention;
+use super::rows::RetainedRows;
 use super::visibility::{VisibilityCheckpoints, VisiblePosition};
 use crate::decode::{ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
-use crate::dedup::{DedupHorizon, KnownIds};
+use crate::dedup::DedupHorizon;
 
 /// An error in reading the history or evaluating its queries.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -83,57 +85,61 @@ struct HistoryPartition {
     repeated: Vec<Offset>,
 }
 
+impl HistoryPartition {
+    /// Checks the offset and the visibility time of the next record, and notes the position before it. Idempotent.
+    #[inline]
+    fn observe(&mut self, offset: Offset, applied_at: Option<Timestamp>) -> Result<(), TrainingHistoryError> {
+        let partition = self.interpreter.partition();
+        let PartitionPosition { next, max, .. } = *self.interpreter.position();
+        if offset < next {
+            return Err(TrainingHistoryError::OutOfOrder { partition, offset, next });
+        }
+        if applied_at.is_none() && self.checkpoints.needs_applied_at() {
+            return Err(TrainingHistoryError::NoAppliedAt { partition, offset });
+        }
+        let applied_at = applied_at.unwrap_or(Timestamp::MIN);
+        self.checkpoints.observe(VisiblePosition { next, max }, offset, applied_at).map_err(|unordered| {
+            TrainingHistoryError::AppliedOutOfOrder { partition, offset, applied_at, before: unordered.before }
+        })?;
+        self.first_offset.get_or_insert(offset);
+        Ok(())
+    }
+}
+
 /// The queries of a training set and the rows needed to evaluate them.
 #[derive(Debug)]
 pub struct TrainingHistory {
-    pub(super) queries: TrainingQueries,
+    pub(super) queries: Arc<TrainingQueries>,
     pub(super) visibility_times: Arc<[Timestamp]>,
     partitions: BTreeMap<PartitionId, HistoryPartition>,
-    order: EventOrder,
-    known: KnownIds,
-    earliest: EarliestIds,
-    /// Remainder and divisor of the key hashes whose duplicates are counted even if they are not queried.
-    counted_keys: Option<(u64, u64)>,
-    /// For each view, the key of one row.
-    sample_keys: BTreeMap<u16, Vec<u8>>,
-    /// For each view, whether a queried key had a row.
-    matched_views: Vec<bool>,
-    rows: RetainedRows,
+    retention: RowRetention,
     /// Reused buffer: the entity of each row of the current chunk.
-    found: Vec<Option<u32>>,
-    duplicates: u64,
+    found: Vec<Option<QueryMatch>>,
     budget: usize,
 }
 
 impl TrainingHistory {
-    /// An empty history that retains only the queried entities. Queries and rows may use about `budget` bytes.
+    /// An empty history that retains only what the queries need. Queries and rows may use about `budget` bytes.
     #[must_use]
     pub fn new(queries: TrainingQueries, budget: usize) -> Self {
         Self {
             visibility_times: queries.visibility_times().into(),
-            rows: RetainedRows::new(queries.entities.len()),
+            retention: RowRetention::new(&queries),
             found: Vec::new(),
-            matched_views: vec![false; queries.plan.views.len()],
-            queries,
+            queries: Arc::new(queries),
             partitions: BTreeMap::new(),
-            order: EventOrder::Arrival,
-            known: KnownIds::default(),
-            earliest: EarliestIds::default(),
-            counted_keys: None,
-            sample_keys: BTreeMap::new(),
-            duplicates: 0,
             budget,
         }
     }
 
     #[must_use]
-    pub fn queries(&self) -> &TrainingQueries {
+    pub fn queries(&self) -> &Arc<TrainingQueries> {
         &self.queries
     }
 
     /// Also counts the duplicates of keys that are not queried, if their hash modulo `parts` is `part`.
     pub fn count_all_duplicates(&mut self, part: u64, parts: u64) {
-        self.counted_keys = Some((part, parts));
+        self.retention.counted_keys = Some((part, parts));
     }
 
     /// Sets the order of the records that follow. The default is [`EventOrder::Arrival`].
@@ -144,9 +150,9 @@ impl TrainingHistory {
         if order == EventOrder::Time && self.queries.known == TrainingMode::AsKnown {
             return Err(TrainingHistoryError::ArrivalUnknown);
         }
-        if order != self.order {
+        if order != self.retention.order {
             self.flush_all()?;
-            self.order = order;
+            self.retention.order = order;
         }
         Ok(())
     }
@@ -186,7 +192,7 @@ impl TrainingHistory {
         {
             state.repeated.push(record.offset);
         }
-        let record = RawRecord { admit: record.admit || self.order == EventOrder::Time, ..*record };
+        let record = RawRecord { admit: record.admit || self.retention.order == EventOrder::Time, ..*record };
         self.read(partition, record.offset, applied_at, |interpreter| interpreter.record(&record))
     }
 
@@ -200,7 +206,7 @@ impl TrainingHistory {
         event: &ParsedRecord<'_>,
         applied_at: Option<Timestamp>,
     ) -> Result<RecordOutcome, TrainingHistoryError> {
-        let event = ParsedRecord { admit: event.admit || self.order == EventOrder::Time, ..*event };
+        let event = ParsedRecord { admit: event.admit || self.retention.order == EventOrder::Time, ..*event };
         self.read(partition, event.offset, applied_at, |interpreter| interpreter.event(&event))
     }
 
@@ -219,29 +225,14 @@ impl TrainingHistory {
     ) -> Result<RecordOutcome, TrainingHistoryError> {
         self.register_partition(id)?;
         let Some(partition) = self.partitions.get_mut(&id) else { return Err(TrainingHistoryError::UnknownSource(id)) };
-        let position = partition.interpreter.position();
-        let visible = VisiblePosition { next: position.next, max: position.max };
-        if offset < visible.next {
-            return Err(TrainingHistoryError::OutOfOrder { partition: id, offset, next: visible.next });
-        }
-        if applied_at.is_none() && partition.checkpoints.needs_applied_at() {
-            return Err(TrainingHistoryError::NoAppliedAt { partition: id, offset });
-        }
-        let visible_at = applied_at.unwrap_or(Timestamp::MIN);
-        partition.checkpoints.observe(visible, offset, visible_at).map_err(|unordered| {
-            TrainingHistoryError::AppliedOutOfOrder {
-                partition: id,
-                offset,
-                applied_at: visible_at,
-                before: unordered.before,
-            }
-        })?;
-        partition.first_offset.get_or_insert(offset);
+        let next = partition.interpreter.position().next;
+        partition.observe(offset, applied_at)?;
         let outcome = read(&mut partition.interpreter);
         if partition.interpreter.is_full() {
-            self.flush(id)?;
+            self.flush(id);
+            self.check_budget()?;
         }
-        outcome.ok_or(TrainingHistoryError::OutOfOrder { partition: id, offset, next: visible.next })
+        outcome.ok_or(TrainingHistoryError::OutOfOrder { partition: id, offset, next })
     }
 
     fn open(&mut self, id: PartitionId) -> Result<(), TrainingHistoryError> {
@@ -259,50 +250,29 @@ impl TrainingHistory {
     }
 
     /// Deduplicates and stores the requested rows decoded since the last call.
-    fn flush(&mut self, id: PartitionId) -> Result<(), TrainingHistoryError> {
-        let Some(partition) = self.partitions.get_mut(&id) else { return Ok(()) };
-        let Some(chunk) = partition.interpreter.cut() else { return Ok(()) };
+    fn flush(&mut self, id: PartitionId) {
+        let Some(partition) = self.partitions.get_mut(&id) else { return };
+        let Some(chunk) = partition.interpreter.cut() else { return };
         let repeated = std::mem::take(&mut partition.repeated);
         self.queries.find_all(&chunk.rows, &mut self.found);
-        for row in chunk.rows.iter().take(self.queries.plan.views.len()) {
-            self.sample_keys.entry(row.head.view).or_insert_with(|| row.key.to_vec());
-        }
         for (row, found) in chunk.rows.iter().zip(&self.found) {
-            if found.is_none() && self.counted_keys.is_none_or(|(part, parts)| row.head.hash.0 % parts != part) {
-                continue;
-            }
-            let view = self.queries.plan.views[usize::from(row.head.view)].id;
-            let occurrence = match self.order {
-                _ if repeated.binary_search(&row.head.place.offset()).is_ok() => IdOccurrence::Duplicate,
-                EventOrder::Arrival if self.known.admit(id, view, &row, partition.known_for) => IdOccurrence::First,
-                EventOrder::Arrival => IdOccurrence::Duplicate,
-                EventOrder::Time => {
-                    self.earliest.insert(id, &row, found.map_or(0, |entity| self.rows.next_index(entity)))
-                }
-            };
-            self.duplicates += u64::from(occurrence != IdOccurrence::First);
-            let Some(entity) = *found else { continue };
-            match occurrence {
-                IdOccurrence::First => {}
-                IdOccurrence::Duplicate => continue,
-                IdOccurrence::Replaces(index) => self.rows.discard(entity, index),
-            }
-            self.matched_views[usize::from(row.head.view)] = true;
-            let RowHead { ts, place, present, bad, .. } = *row.head;
-            self.rows.push(RetainedRow::new(id, entity, ts, place, (present, bad)), row.numbers, row.texts);
+            let is_repeated = repeated.binary_search(&row.head.place.offset()).is_ok();
+            self.retention.add((id, partition.known_for), &row, *found, is_repeated);
         }
-        self.known.expire(id, DedupHorizon::of(chunk.max_after, chunk.to, partition.known_for));
-        self.check_budget()
+        self.retention.known.expire(id, DedupHorizon::of(chunk.max_after, chunk.to, partition.known_for));
     }
 
     fn flush_all(&mut self) -> Result<(), TrainingHistoryError> {
         let ids: Vec<PartitionId> = self.partitions.keys().copied().collect();
-        ids.into_iter().try_for_each(|id| self.flush(id))
+        ids.into_iter().for_each(|id| self.flush(id));
+        self.check_budget()
     }
 
-    fn check_budget(&self) -> Result<(), TrainingHistoryError> {
+    /// # Errors
+    /// [`TrainingHistoryError::TooLarge`] if queries and rows need more memory than the budget.
+    pub fn check_budget(&self) -> Result<(), TrainingHistoryError> {
         let checkpoints: usize = self.partitions.values().map(|partition| partition.checkpoints.bytes()).sum();
-        let bytes = self.queries.bytes() + checkpoints + self.rows.bytes() + self.known.bytes() + self.earliest.bytes();
+        let bytes = self.queries.bytes() + checkpoints + self.retention.bytes();
         if bytes > self.budget { Err(TrainingHistoryError::TooLarge { budget: self.budget }) } else { Ok(()) }
     }
 
@@ -325,35 +295,35 @@ impl TrainingHistory {
 
     /// Every row, in order of offset for each partition.
     pub(super) fn retained_rows(&self) -> &RetainedRows {
-        &self.rows
+        &self.retention.rows
     }
 
     pub(super) fn checkpoints(&self) -> impl Iterator<Item = (PartitionId, &VisibilityCheckpoints)> {
         self.partitions.iter().map(|(id, partition)| (*id, &partition.checkpoints))
     }
 
-    /// The number of retained rows. Final after the queries were evaluated.
+    /// The number of rows of queried entities, without duplicates. Final after the queries were evaluated.
     #[must_use]
     pub fn rows(&self) -> usize {
-        self.rows.len()
+        self.retention.matched
     }
 
     /// Whether a queried key has an event of the view. Final after the queries were evaluated.
     #[must_use]
     pub fn has_match(&self, view: usize) -> bool {
-        self.matched_views[view]
+        self.retention.views[view].has_match
     }
 
-    /// The key of some event of the view, if one was sampled.
+    /// The key of some event of the view.
     #[must_use]
     pub fn sample_key(&self, view: usize) -> Option<&[u8]> {
-        self.sample_keys.get(&(view as u16)).map(Vec::as_slice)
+        self.retention.views[view].sample_key.as_deref()
     }
 
     /// The number of duplicate rows of the requested entities.
     #[must_use]
     pub fn duplicates(&self) -> u64 {
-        self.duplicates
+        self.retention.duplicates
     }
 
     /// The record counters, summed over all partitions.

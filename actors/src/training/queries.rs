@@ -1,14 +1,16 @@
 //! The queries of a training set: view, key, evaluation time and visibility cutoff.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use branches::prefetch_read_data;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::TypedRequestColumns;
-use featuregrid_protocol::row::RowBatch;
+use featuregrid_protocol::row::{RowBatch, RowHead};
 use featuregrid_protocol::time::{Span, Timestamp};
 use hashbrown::HashTable;
 use smallvec::SmallVec;
@@ -57,6 +59,16 @@ pub(super) struct QueriedEntity {
     pub(super) hash: KeyHash,
     /// Short keys are inline, which saves a cache miss for each event.
     pub(super) key: SmallVec<[u8; 16]>,
+    /// The event times that can affect one of its queries.
+    needed: RangeInclusive<Timestamp>,
+}
+
+/// The queried entity of a row.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct QueryMatch {
+    pub(super) entity: u32,
+    /// Whether the row can affect one of its queries.
+    pub(super) is_needed: bool,
 }
 
 /// An entry of the entity index. It stores the hash, so that only likely matches need a key comparison.
@@ -90,6 +102,8 @@ pub struct TrainingQueries {
     pub(super) list: Vec<TrainingQuery>,
     pub(super) entities: Vec<QueriedEntity>,
     index: HashTable<EntitySlot>,
+    /// By view, the maximum age of a row that can affect a read; `None` if unbounded.
+    reaches: Vec<Option<Span>>,
     pub(super) tokens: Vec<OffsetVector>,
     /// Bytes of keys and tokens.
     heap_bytes: usize,
@@ -105,7 +119,10 @@ impl TrainingQueries {
         let entities = Vec::new();
         let index = HashTable::new();
         let tokens = Vec::new();
-        Self { plan, known, list, entities, index, tokens, heap_bytes: 0 }
+        let reach =
+            |view: &ViewPlan| view.ladders.iter().try_fold(Span(0), |most, ladder| Some(most.max(ladder.reach()?)));
+        let reaches = plan.views.iter().map(reach).collect();
+        Self { plan, known, list, entities, index, reaches, tokens, heap_bytes: 0 }
     }
 
     /// Adds a query for `view`, an index into the plan, and the canonical `key`. Queries are numbered from 0 in
@@ -116,6 +133,11 @@ impl TrainingQueries {
     pub fn push(&mut self, view: usize, key: &[u8], as_of: Timestamp, cutoff: &VisibilityCutoff) {
         assert!(view < self.plan.views.len(), "a question is about a view of the plan");
         let entity = self.entity(view as u16, key);
+        let from = self.reaches[view].map_or(Timestamp::MIN, |reach| as_of - reach);
+        // As known, later events count too: they decide which earlier ones are tiled.
+        let to = if self.known == TrainingMode::AsHappened { as_of } else { Timestamp::MAX };
+        let needed = &mut self.entities[entity as usize].needed;
+        *needed = from.min(*needed.start())..=to.max(*needed.end());
         let cutoff = match (self.known, cutoff) {
             (TrainingMode::AsHappened, _) => InternedCutoff::Nothing,
             (TrainingMode::AsKnown, VisibilityCutoff::At(time)) => InternedCutoff::At(*time),
@@ -149,17 +171,9 @@ impl TrainingQueries {
     /// The earliest event time of `source` that can affect any query; `None` if unbounded.
     #[must_use]
     pub fn earliest_needed(&self, source: SourceId) -> Option<Timestamp> {
-        let reach =
-            |view: &ViewPlan| view.ladders.iter().try_fold(Span(0), |most, ladder| Some(most.max(ladder.reach()?)));
-        let reaches: Vec<Option<Span>> = self.plan.views.iter().map(reach).collect();
-        let mut from = Timestamp::MAX;
-        for query in &self.list {
-            let view = usize::from(self.entities[query.entity as usize].view);
-            if self.plan.views[view].source == source {
-                from = from.min(query.as_of - reaches[view]?);
-            }
-        }
-        Some(from)
+        let of_source = self.entities.iter().filter(|it| self.plan.views[usize::from(it.view)].source == source);
+        let from = of_source.map(|entity| *entity.needed.start()).fold(Timestamp::MAX, Ord::min);
+        (from > Timestamp::MIN).then_some(from)
     }
 
     /// Approximate memory use.
@@ -185,7 +199,7 @@ impl TrainingQueries {
         let entity = self.entities.len();
         assert!(entity < u32::MAX as usize, "entities are numbered in 32 bits");
         self.heap_bytes += key.len();
-        self.entities.push(QueriedEntity { view, hash, key: key.into() });
+        self.entities.push(QueriedEntity { view, hash, key: key.into(), needed: Timestamp::MAX..=Timestamp::MIN });
         let slot = EntitySlot { index_hash: index_hash(view, hash), entity: entity as u32 };
         self.index.insert_unique(slot.index_hash, slot, |other| other.index_hash);
         slot.entity
@@ -206,18 +220,21 @@ impl TrainingQueries {
 
     /// Finds each row's entity, if it is queried. Looks up all hashes before comparing keys, so that cache misses
     /// overlap.
-    pub(super) fn find_all(&self, rows: &RowBatch, found: &mut Vec<Option<u32>>) {
+    pub(super) fn find_all(&self, rows: &RowBatch, found: &mut Vec<Option<QueryMatch>>) {
         found.clear();
         found.extend(rows.heads().iter().map(|head| {
             let index_hash = index_hash(head.view, head.hash);
-            self.index.find(index_hash, |slot| slot.index_hash == index_hash).map(|slot| slot.entity)
+            let entity = self.index.find(index_hash, |slot| slot.index_hash == index_hash)?.entity;
+            prefetch_read_data::<_, 0>(&self.entities[entity as usize]);
+            Some(QueryMatch { entity, is_needed: false })
         }));
         for (row, found) in rows.iter().zip(found) {
-            let view = row.head.view;
-            let hash = row.head.hash;
-            if found.is_some_and(|entity| !self.is(entity, view, hash, row.key)) {
-                *found = self.find(view, hash, row.key);
-            }
+            let RowHead { view, hash, ts, .. } = *row.head;
+            let Some(QueryMatch { entity, .. }) = *found else { continue };
+            let entity =
+                if self.is(entity, view, hash, row.key) { Some(entity) } else { self.find(view, hash, row.key) };
+            *found = entity
+                .map(|entity| QueryMatch { entity, is_needed: self.entities[entity as usize].needed.contains(&ts) });
         }
     }
 

@@ -238,7 +238,7 @@ impl ReplayShard {
         partition: PartitionId,
         position: VisiblePosition,
     ) {
-        let QueriedEntity { view, hash, ref key } = *entity;
+        let QueriedEntity { view, hash, ref key, .. } = *entity;
         self.frame.partition = partition;
         self.frame.chunk.to = position.next;
         self.frame.chunk.max_after = position.max;

@@ -57,7 +57,6 @@ pub(super) struct RetainedRows {
     /// Entities of each bucket; the last may have fewer.
     entities_per_bucket: usize,
     len: usize,
-    discarded: usize,
     numbers: usize,
     text_bytes: usize,
 }
@@ -71,7 +70,7 @@ impl RetainedRows {
             len: 0,
         };
         let buckets = (0..entities).step_by(entities_per_bucket).map(bucket).collect();
-        Self { buckets, entities_per_bucket, len: 0, discarded: 0, numbers: 0, text_bytes: 0 }
+        Self { buckets, entities_per_bucket, len: 0, numbers: 0, text_bytes: 0 }
     }
 
     pub(super) fn push(&mut self, held: RetainedRow, numbers: &[i64], texts: PackedTexts<'_>) {
@@ -110,11 +109,6 @@ impl RetainedRows {
     pub(super) fn discard(&mut self, entity: u32, index: usize) {
         let bucket = &mut self.buckets[entity as usize / self.entities_per_bucket];
         bucket.chunks[index / CHUNK_ROWS].held[index % CHUNK_ROWS].ts = Timestamp::MAX;
-        self.discarded += 1;
-    }
-
-    pub(super) fn len(&self) -> usize {
-        self.len - self.discarded
     }
 
     /// Memory use, including the sort indexes.
@@ -178,7 +172,7 @@ mod tests {
                 (0..at % 2).for_each(|_| text.push(&at.to_string()));
                 rows.push(held, &[at as i64, -1][..usize::from(at.is_multiple_of(3)) * 2], text.texts());
             }
-            assert_eq!(rows.len(), count);
+            assert_eq!(rows.len, count);
             assert!(rows.buckets().len() <= BUCKETS_MAX);
             let of_buckets = rows.buckets().iter().flat_map(|bucket| bucket.entities.clone());
             assert!(of_buckets.eq(0..entities), "every entity once");

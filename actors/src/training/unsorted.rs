@@ -14,17 +14,17 @@ type ScopedId = (PartitionId, u16, u64, u128);
 pub(super) enum IdOccurrence {
     First,
     Duplicate,
-    /// The row is earlier than the one with this index, which is therefore the duplicate.
-    Replaces(usize),
+    /// The row is earlier than another, which is therefore the duplicate. It has this index if it is stored.
+    Replaces(Option<usize>),
 }
 
 /// The time and the index of the earliest row of each id. Ids never expire, because any time may still follow.
 #[derive(Debug, Default)]
-pub(super) struct EarliestIds(BTreeMap<ScopedId, (Timestamp, usize)>);
+pub(super) struct EarliestIds(BTreeMap<ScopedId, (Timestamp, Option<usize>)>);
 
 impl EarliestIds {
     /// `index` is where the caller stores the row unless it is a duplicate.
-    pub(super) fn insert(&mut self, partition: PartitionId, row: &Row<'_>, index: usize) -> IdOccurrence {
+    pub(super) fn insert(&mut self, partition: PartitionId, row: &Row<'_>, index: Option<usize>) -> IdOccurrence {
         let Some(id) = row.id else { return IdOccurrence::First };
         match self.0.entry((partition, row.head.view, row.head.hash.0, id.hash)) {
             Entry::Vacant(entry) => {
@@ -38,6 +38,6 @@ impl EarliestIds {
 
     /// An upper estimate: nodes of the tree are at least half full.
     pub(super) fn bytes(&self) -> usize {
-        2 * self.0.len() * size_of::<(ScopedId, Timestamp, usize)>()
+        2 * self.0.len() * size_of::<(ScopedId, Timestamp, Option<usize>)>()
     }
 }

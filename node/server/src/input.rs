@@ -27,9 +27,9 @@ pub(crate) use self::parquet::{ParquetTable, ParquetTypes};
 use self::stream::PeekedStream;
 
 /// Rows per batch, chosen so that a few columns fit in the L2 cache.
-const BATCH_ROWS: usize = 8192;
+pub(crate) const BATCH_ROWS: usize = 8192;
 /// Batches of wide rows end at about this size.
-const BATCH_BYTES: usize = 4 << 20;
+pub(crate) const BATCH_BYTES: usize = 4 << 20;
 
 /// A file and the number of a line (from 1) or of a Parquet row (from 0), for messages.
 #[derive(Clone, Copy, Debug)]

@@ -37,7 +37,7 @@ use self::progress::TrainingProgress;
 use self::results::TrainingResults;
 use self::spine::Spine;
 use self::warnings::KeyMatches;
-use crate::schemas::{OfflineSchemas, RegistryClient};
+use crate::schemas::RegistryClient;
 
 /// A spine with its feature values.
 #[derive(Debug)]
@@ -171,7 +171,7 @@ impl TrainingJob<'_> {
         parts: u64,
         answers: &mut TrainingResults,
     ) -> anyhow::Result<PassTotals> {
-        let Self { plan, progress, options: TrainingOptions { known, order, .. }, .. } = *self;
+        let Self { plan, progress, options: TrainingOptions { known, .. }, .. } = *self;
         let mut totals = PassTotals::default();
         for part in 0..parts {
             let (queries, places) = build_queries(plan, spine, known, |hash| hash % parts == part)?;
@@ -184,11 +184,8 @@ impl TrainingJob<'_> {
             // Every pass decodes all records, so the findings and counters of the last one are complete.
             totals.findings = EventFindings::default();
             let findings = &mut totals.findings;
-            let schemas = OfflineSchemas::new(None, self.options.registry.clone());
-            events::read(
-                self.events,
-                &mut EventSink { plan, history: &mut history, order, progress, findings, schemas },
-            )?;
+            let sink = &mut EventSink { plan, history: &mut history, progress, findings };
+            events::read(self.events, &self.options, sink)?;
             let answers = &Mutex::new(&mut *answers);
             parallel::map(history.parts()?, |part| {
                 let mut queries = SpineQueries { plan, spine, places: &places, answers, progress, pending: Vec::new() };
@@ -243,8 +240,8 @@ impl SpineQueries<'_, '_> {
         for (query, reading) in &self.pending {
             let (row, view) = self.places[*query];
             answers.put(row as usize, view.into(), reading);
-            self.progress.evaluated.increment();
         }
+        self.progress.evaluated.add(self.pending.len() as u64);
         drop(answers);
         self.pending.clear();
     }

@@ -220,6 +220,7 @@ pub(super) async fn run(command: BenchCommand) -> anyhow::Result<ExitCode> {
                     "rows_per_second": (rows as f64 / seconds).round(),
                     "written_s": round(measured.written.as_secs_f64(), 2),
                     "whole_s": round(seconds, 2),
+                    "wall_s": round(measured.wall.as_secs_f64(), 2),
                     "limit": limit.round(),
                     "ratio": round(limit / value, 1),
                 }));

@@ -212,13 +212,14 @@ impl WindowsCoverage {
     }
 
     pub(super) fn count_training(&mut self, training: &training::TrainingCoverage) {
-        let training::TrainingCoverage { known, happened, differ, out_of_range, rounded } = *training;
+        let training::TrainingCoverage { known, happened, differ, out_of_range, rounded, drafted } = *training;
         let counts = [
             ("training rows as known", known),
             ("training rows as happened", happened),
             ("training rows of which both differ", differ),
             ("training rows out of range", out_of_range),
             ("training rows with a rounded instant", rounded),
+            ("training records decoded ahead", drafted),
         ];
         counts.into_iter().for_each(|(name, times)| self.count_event(name, times));
     }

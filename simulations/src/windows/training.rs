@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::decode;
-use featuregrid_actors::training::{TrainingHistory, TrainingMode, TrainingQueries, VisibilityCutoff};
+use featuregrid_actors::training::{
+    RecordDrafter, RecordOrigin, TrainingHistory, TrainingHistoryError, TrainingMode, TrainingQueries, VisibilityCutoff,
+};
 use featuregrid_oracle::{ReferenceAnswer, ReferenceAsOf, ReferenceModel, ReferenceRecord};
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
@@ -39,6 +41,8 @@ pub struct TrainingCoverage {
     pub out_of_range: u64,
     /// Rows with a rounded evaluation time.
     pub rounded: u64,
+    /// Records that were decoded ahead of their turn.
+    pub drafted: u64,
 }
 
 /// The records with the times at which they were applied, and the reads served in between.
@@ -83,32 +87,43 @@ fn run(case: WindowsCase, plan: &Arc<Plan>, partitions: &[PartitionId], steps: V
     TrainingRun { log, served }
 }
 
-fn history(
+fn empty_history(
     plan: &Arc<Plan>,
     run: &TrainingRun,
     known: TrainingMode,
     knows: impl Fn(&RecordedRead) -> VisibilityCutoff,
-) -> Result<TrainingHistory, String> {
+) -> TrainingHistory {
     let mut questions = TrainingQueries::new(plan.clone(), known);
     for served in &run.served {
         questions.push(served.view, &served.key, served.as_of, &knows(served));
     }
-    let mut history = TrainingHistory::new(questions, usize::MAX);
-    let mut sorted: Vec<&(LogStep, Timestamp)> = run.log.iter().collect();
-    // History files are read partition by partition.
-    sorted.sort_by_key(|(step, _)| step.partition);
-    for (LogStep { partition, record, .. }, applied_at) in sorted {
-        let ReferenceRecord { offset, log_timestamp, admit, ref payload } = *record;
-        let record = decode::RawRecord {
-            offset,
-            log_timestamp,
-            admit,
-            payload: payload.as_deref(),
-            ..decode::RawRecord::default()
-        };
-        history.record(*partition, &record, Some(*applied_at)).map_err(|error| error.to_string())?;
+    TrainingHistory::new(questions, usize::MAX)
+}
+
+fn raw(step: &LogStep) -> decode::RawRecord<'_> {
+    let ReferenceRecord { offset, log_timestamp, admit, ref payload } = step.record;
+    decode::RawRecord { offset, log_timestamp, admit, payload: payload.as_deref(), ..decode::RawRecord::default() }
+}
+
+fn add_each(history: &mut TrainingHistory, log: &[(LogStep, Timestamp)]) -> Result<(), TrainingHistoryError> {
+    log.iter()
+        .try_for_each(|(step, applied_at)| history.record(step.partition, &raw(step), Some(*applied_at)).map(drop))
+}
+
+/// Adds the log in batches of random sizes, as the threads of the server do. Returns the number of accepted drafts.
+fn add_batches(history: &mut TrainingHistory, run: &TrainingRun, case: WindowsCase) -> Result<u64, String> {
+    let mut random = case.root().fork("batches");
+    let mut drafter = RecordDrafter::new(Arc::clone(history.queries()));
+    let mut drafted = 0;
+    for batch in run.log.chunk_by(|_, _| !random.chance(100)) {
+        for (item, (step, applied_at)) in batch.iter().enumerate() {
+            let applied_at = Some(*applied_at);
+            drafter.record(RecordOrigin { item, partition: step.partition, has_offset: true, applied_at }, &raw(step));
+        }
+        let accepted = history.add_batch(&drafter.finish(), batch.len(), |history, at| add_each(history, &batch[at]));
+        drafted += accepted.map(|it| it.routed + it.unmatched).map_err(|error| error.to_string())?;
     }
-    Ok(history)
+    Ok(drafted)
 }
 
 fn answers(history: &mut TrainingHistory) -> Result<Vec<ReferenceAnswer>, String> {
@@ -148,11 +163,20 @@ pub(super) fn check_log(
         let RecordedRead { view, key, as_of, token, .. } = served;
         format!("training, {what}: view {view} key {key:?} as of {as_of} at {token:?}")
     };
-    let by_token = answers(&mut history(&plan, &run, TrainingMode::AsKnown, |served| {
-        VisibilityCutoff::Token(served.token.clone())
-    })?)?;
-    let by_clock =
-        answers(&mut history(&plan, &run, TrainingMode::AsKnown, |served| VisibilityCutoff::At(served.at))?)?;
+    let mut singly =
+        empty_history(&plan, &run, TrainingMode::AsKnown, |served| VisibilityCutoff::Token(served.token.clone()));
+    // History files are read partition by partition.
+    for partition in &partitions {
+        for own in run.log.split(|(step, _)| step.partition != *partition) {
+            add_each(&mut singly, own).map_err(|error| error.to_string())?;
+        }
+    }
+    let by_token = answers(&mut singly)?;
+    let mut batched = empty_history(&plan, &run, TrainingMode::AsKnown, |served| VisibilityCutoff::At(served.at));
+    tally.drafted += add_batches(&mut batched, &run, case)?;
+    let by_clock = answers(&mut batched)?;
+    let counts = |history: &TrainingHistory| (history.counters(), history.rows(), history.duplicates());
+    agree(counts(&batched), counts(&singly), || "training: counts of batches".into())?;
     agree((by_token.len(), by_clock.len()), (run.served.len(), run.served.len()), || "training: rows".into())?;
     for (served, (by_token, by_clock)) in run.served.iter().zip(by_token.into_iter().zip(by_clock)) {
         agree(&by_token, &served.answer, || context("by token", served))?;
@@ -168,7 +192,8 @@ pub(super) fn check_log(
     }
     let all = OffsetVector(partitions.iter().map(|partition| (*partition, Offset::MAX)).collect());
     let cut = oracle.state_at(ControlIndex(0), &all).map_err(|error| error.to_string())?;
-    let mut happened = history(&plan, &run, TrainingMode::AsHappened, |served| VisibilityCutoff::At(served.at))?;
+    let mut happened = empty_history(&plan, &run, TrainingMode::AsHappened, |served| VisibilityCutoff::At(served.at));
+    add_batches(&mut happened, &run, case)?;
     for (served, got) in run.served.iter().zip(answers(&mut happened)?) {
         let name = &plan.views[served.view].name;
         let want = cut.read_as_happened(name, &served.key, served.as_of).map_err(|error| error.to_string())?;

@@ -94,6 +94,13 @@ impl InputReport {
         self.record(decoder, &RawRecord { log_timestamp: event.log_timestamp, ..RawRecord::default() }, outcome, place);
     }
 
+    /// Adds records about which there is nothing to report.
+    pub fn add_plain(&mut self, routed: u64, unmatched: u64) {
+        self.records += routed + unmatched;
+        self.routed += routed;
+        self.unmatched += unmatched;
+    }
+
     fn count(&mut self, kind: ProblemKind, place: &dyn Fn() -> String, explain: impl FnOnce() -> Option<String>) {
         match self.problems.iter_mut().find(|problem| problem.kind == kind) {
             Some(problem) => problem.count += 1,

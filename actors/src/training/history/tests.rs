@@ -72,6 +72,21 @@ fn only_requested_rows_are_retained_without_duplicates() {
 }
 
 #[test]
+fn rows_that_no_window_reaches_are_counted_and_need_no_memory() {
+    const HOUR_MS: i64 = 3_600_000;
+    let mut history = history_with_queries(TrainingMode::AsHappened, &[VisibilityCutoff::At(Timestamp(0))]);
+    for (offset, ts) in (0..).zip([-2 * HOUR_MS, 0, HOUR_MS]) {
+        let payload = format!(r#"{{"user_id":"u1","ts":{ts}}}"#);
+        let payload = Some(payload.as_bytes());
+        let record = RawRecord { offset, log_timestamp: Timestamp::MAX, payload, ..RawRecord::default() };
+        history.record(P0, &record, None).unwrap();
+    }
+    history.finish().unwrap();
+    assert_eq!((history.rows(), history.retained_rows().buckets()[0].iter().count()), (3, 1));
+    assert_eq!(counts(history), [Value::Int(1)]);
+}
+
+#[test]
 fn incomparable_tokens_are_evaluated_correctly() {
     let other = PartitionId::of(SourceId(0), 1).unwrap();
     let token =
@@ -104,7 +119,7 @@ fn invalid_input_and_exceeded_budget_are_rejected() {
     let record =
         RawRecord { offset: 0, log_timestamp: Timestamp(0), admit: false, payload: None, ..RawRecord::default() };
     assert_eq!(history.record(foreign, &record, None), Err(TrainingHistoryError::UnknownSource(foreign)));
-    let queries = history_with_queries(TrainingMode::AsHappened, &at).queries;
+    let queries = Arc::into_inner(history_with_queries(TrainingMode::AsHappened, &at).queries).unwrap();
     let budget = queries.bytes() + 100;
     let mut small = TrainingHistory::new(queries, budget);
     for offset in 0..10 {

@@ -1,9 +1,9 @@
-//! Benchmark of building a training set from Parquet to Parquet on one thread, compared with only decoding the events.
+//! Benchmark of building a training set from Parquet to Parquet, compared with only decoding the events.
 
 use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use arrow_array::{ArrayRef, Decimal128Array, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
 use featuregrid_actors::training::TrainingMode;
@@ -33,6 +33,8 @@ const DELAY: Span = Span::millis(50);
 pub struct TrainingBenchReport {
     /// Reading both files, computing all rows and writing the table.
     pub whole: Duration,
+    /// The same by the wall clock.
+    pub wall: Duration,
     /// Writing the table only.
     pub written: Duration,
     /// The baseline: decoding the event columns only.
@@ -52,6 +54,7 @@ pub fn training(plan: &Arc<Plan>, events: u64, rows: u64) -> anyhow::Result<[(&'
     let one = |known| -> anyhow::Result<TrainingBenchReport> {
         let memory = usize::MAX;
         let given = [EventInput::File(path("events.parquet").display().to_string())];
+        let begin = Instant::now();
         let (set, built) = cpu_timed(|| {
             build(
                 plan,
@@ -61,7 +64,7 @@ pub fn training(plan: &Arc<Plan>, events: u64, rows: u64) -> anyhow::Result<[(&'
             )
         })?;
         let written = cpu_timed(|| table::write(&set, &path("table.parquet")))?.1;
-        Ok(TrainingBenchReport { whole: built + written, written, decoded })
+        Ok(TrainingBenchReport { whole: built + written, wall: begin.elapsed(), written, decoded })
     };
     Ok([("as happened", one(TrainingMode::AsHappened)?), ("as known", one(TrainingMode::AsKnown)?)])
 }

@@ -3,7 +3,7 @@
 use arrow_array::builder::StringBuilder;
 use arrow_array::cast::AsArray as _;
 use arrow_array::{
-    Array, BinaryArray, Decimal128Array, Float64Array, Int32Array, Int64Array, StringArray, StringViewArray,
+    Array, ArrayRef, BinaryArray, Decimal128Array, Float64Array, Int32Array, Int64Array, StringArray, StringViewArray,
     TimestampMicrosecondArray,
 };
 use arrow_schema::{DataType, TimeUnit};
@@ -12,39 +12,39 @@ use featuregrid_protocol::time::Timestamp;
 use super::cell::{TableCell, insert_point};
 
 /// Gives the same cells as [`TableCell::of`].
-pub(crate) struct TableColumn<'a> {
-    pub(crate) array: &'a dyn Array,
+pub(crate) struct TableColumn {
+    pub(crate) array: ArrayRef,
     has_nulls: bool,
-    values: ColumnValues<'a>,
+    values: ColumnValues,
 }
 
-enum ColumnValues<'a> {
-    Int32(&'a Int32Array),
-    Int64(&'a Int64Array),
-    Float(&'a Float64Array),
-    Time(&'a TimestampMicrosecondArray),
-    Text(&'a StringArray),
-    TextView(&'a StringViewArray),
-    Bytes(&'a BinaryArray),
+enum ColumnValues {
+    Int32(Int32Array),
+    Int64(Int64Array),
+    Float(Float64Array),
+    Time(TimestampMicrosecondArray),
+    Text(StringArray),
+    TextView(StringViewArray),
+    Bytes(BinaryArray),
     /// Decimals with a fraction, printed into one buffer.
-    Digits(Box<StringArray>),
+    Digits(StringArray),
     Other,
 }
 
-impl<'a> TableColumn<'a> {
-    pub(crate) fn new(array: &'a dyn Array) -> Self {
+impl TableColumn {
+    pub(crate) fn new(array: ArrayRef) -> Self {
         let values = match array.data_type() {
-            DataType::Int32 => ColumnValues::Int32(array.as_primitive()),
-            DataType::Int64 => ColumnValues::Int64(array.as_primitive()),
-            DataType::Float64 => ColumnValues::Float(array.as_primitive()),
-            DataType::Timestamp(TimeUnit::Microsecond, _) => ColumnValues::Time(array.as_primitive()),
-            DataType::Utf8 => ColumnValues::Text(array.as_string()),
-            DataType::Utf8View => ColumnValues::TextView(array.as_string_view()),
-            DataType::Binary => ColumnValues::Bytes(array.as_binary()),
-            DataType::Decimal128(_, 1..) => ColumnValues::Digits(Box::new(digits(array.as_primitive()))),
+            DataType::Int32 => ColumnValues::Int32(array.as_primitive().clone()),
+            DataType::Int64 => ColumnValues::Int64(array.as_primitive().clone()),
+            DataType::Float64 => ColumnValues::Float(array.as_primitive().clone()),
+            DataType::Timestamp(TimeUnit::Microsecond, _) => ColumnValues::Time(array.as_primitive().clone()),
+            DataType::Utf8 => ColumnValues::Text(array.as_string().clone()),
+            DataType::Utf8View => ColumnValues::TextView(array.as_string_view().clone()),
+            DataType::Binary => ColumnValues::Bytes(array.as_binary().clone()),
+            DataType::Decimal128(_, 1..) => ColumnValues::Digits(digits(array.as_primitive())),
             _ => ColumnValues::Other,
         };
-        Self { array, has_nulls: array.null_count() > 0, values }
+        Self { has_nulls: array.null_count() > 0, array, values }
     }
 
     #[inline(always)]
@@ -59,7 +59,7 @@ impl<'a> TableColumn<'a> {
             ColumnValues::TextView(texts) => TableCell::Text(texts.value(row).into()),
             ColumnValues::Bytes(bytes) => TableCell::Bytes(bytes.value(row)),
             ColumnValues::Digits(numbers) => TableCell::Number(numbers.value(row).into()),
-            ColumnValues::Other => TableCell::of(self.array, row),
+            ColumnValues::Other => TableCell::of(&*self.array, row),
         }
     }
 }
@@ -84,7 +84,7 @@ fn digits(decimals: &Decimal128Array) -> StringArray {
 mod tests {
     use std::sync::Arc;
 
-    use arrow_array::{ArrayRef, NullArray, TimestampMillisecondArray};
+    use arrow_array::{NullArray, TimestampMillisecondArray};
     use proptest::prelude::*;
 
     use super::*;
@@ -109,7 +109,7 @@ mod tests {
             ];
             let skipped = skipped.min(values.len());
             for array in arrays.map(|array| array.slice(skipped, values.len() - skipped)) {
-                let column = TableColumn::new(&array);
+                let column = TableColumn::new(Arc::clone(&array));
                 for row in 0..array.len() {
                     prop_assert_eq!(column.cell(row), TableCell::of(&array, row));
                 }

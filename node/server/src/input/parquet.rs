@@ -45,12 +45,13 @@ impl<R: ChunkReader + 'static> ParquetTable<R> {
         self.0.schema().clone()
     }
 
-    /// Batches of the columns with the `selected` indexes, in file order.
+    /// Batches of the columns with the `selected` indexes, in file order. They end with the first error, because the
+    /// Parquet library may panic after one.
     pub(crate) fn batches(
         self,
         path: &Path,
         selected: Vec<usize>,
-    ) -> anyhow::Result<impl Iterator<Item = anyhow::Result<TableBatch>> + Send> {
+    ) -> anyhow::Result<impl Iterator<Item = anyhow::Result<TableBatch>>> {
         let name = || path.display().to_string();
         let groups = self.0.metadata().row_groups().iter();
         let row_bytes = groups.map(|group| group.total_byte_size() / group.num_rows().max(1)).fold(1, i64::max);
@@ -58,9 +59,13 @@ impl<R: ChunkReader + 'static> ParquetTable<R> {
         let mask = ProjectionMask::roots(self.0.parquet_schema(), selected);
         let reader = self.0.with_projection(mask).with_batch_size(rows).build().with_context(name)?;
         let mut numbers = 0..;
-        Ok(reader.map(move |batch| {
-            let (_, columns, rows) = batch.with_context(name)?.into_parts();
-            Ok(TableBatch { columns, numbers: numbers.by_ref().take(rows).collect() })
+        let mut reader = Some(reader);
+        Ok(std::iter::from_fn(move || {
+            let batch = reader.as_mut()?.next()?.inspect_err(|_| reader = None);
+            Some(batch.with_context(name).map(|batch| {
+                let (_, columns, rows) = batch.into_parts();
+                TableBatch { columns, numbers: numbers.by_ref().take(rows).collect() }
+            }))
         }))
     }
 }

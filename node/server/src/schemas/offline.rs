@@ -27,12 +27,6 @@ impl OfflineSchemas {
         Self { store, registry, parsed: BTreeMap::new() }
     }
 
-    /// Switches to the schemas of another cluster.
-    pub fn set_store(&mut self, store: Arc<dyn ObjectStore>) {
-        self.store = Some(store);
-        self.parsed.clear();
-    }
-
     /// Must not be called by a task of a runtime.
     pub fn get(&mut self, id: SchemaId) -> anyhow::Result<Arc<ParsedSchema>> {
         if let Some(schema) = self.parsed.get(&id) {

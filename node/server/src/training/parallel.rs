@@ -1,8 +1,9 @@
 //! Spreads independent parts of a training set over all cores.
 
 use std::panic::resume_unwind;
-use std::sync::mpsc::sync_channel;
+use std::sync::mpsc::{SyncSender, sync_channel};
 
+use anyhow::{Context, ensure};
 use parking_lot::Mutex;
 
 use crate::machine::cores;
@@ -24,50 +25,78 @@ pub(super) fn map<T, R: Send>(items: impl Iterator<Item = T> + Send, work: impl 
     results.into_iter().map(|(_, result)| result).collect()
 }
 
-/// Like `try_for_each`, while another thread produces the next two items. No item is asked for after an error, because
-/// the Parquet library may then panic.
-pub(super) fn read_ahead<T: Send, E: Send>(
-    items: impl Iterator<Item = Result<T, E>> + Send,
-    mut consume: impl FnMut(T) -> Result<(), E>,
-) -> Result<(), E> {
-    let items = &Mutex::new(items);
-    std::thread::scope(|scope| {
-        let (sender, receiver) = sync_channel(1);
-        let produce = move || {
-            for item in &mut *items.lock() {
-                let is_last = item.is_err();
-                if sender.send(item).is_err() || is_last {
-                    break;
-                }
-            }
-        };
-        match std::thread::Builder::new().name("training-input".to_owned()).spawn_scoped(scope, produce) {
-            Ok(thread) => {
-                // An error drops the receiver, which ends the thread.
-                let consumed = receiver.into_iter().try_for_each(|item| consume(item?));
-                thread.join().map_or_else(|panic| resume_unwind(panic), |()| consumed)
-            }
-            Err(_) => items.lock().try_for_each(|item| consume(item?)),
+/// Passes items through three stages that run at the same time: one thread produces them, `workers` threads transform
+/// them, and this thread consumes the results in the order of the items. About two items for each worker are in memory.
+///
+/// # Errors
+/// The first in that order. `produce` must return when its callback fails.
+pub(super) fn pipeline<T: Send, R: Send, W: FnMut(T) -> R>(
+    workers: usize,
+    produce: impl FnOnce(&mut dyn FnMut(T) -> anyhow::Result<()>) -> anyhow::Result<()> + Send,
+    new_worker: impl Fn() -> W + Sync,
+    mut consume: impl FnMut(R) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let (pending, results) = sync_channel(2 * workers);
+    // Never full, because each job is pending or being consumed.
+    let (jobs, queue) = sync_channel::<(T, SyncSender<R>)>(2 * workers + 1);
+    let queue = Mutex::new(queue);
+    let work = || {
+        let mut transform = new_worker();
+        for (item, done) in std::iter::from_fn(|| queue.lock().recv().ok()) {
+            let _ = done.send(transform(item));
         }
+    };
+    let produce = move || {
+        produce(&mut |item| {
+            let (done, result) = sync_channel(1);
+            ensure!(pending.send(result).is_ok() && jobs.send((item, done)).is_ok(), "the consumer has stopped");
+            Ok(())
+        })
+    };
+    std::thread::scope(|scope| {
+        let thread = |name: &str| std::thread::Builder::new().name(name.to_owned());
+        for _ in 0..workers {
+            thread("training").spawn_scoped(scope, work).context("cannot start a thread")?;
+        }
+        let producer = thread("training-input").spawn_scoped(scope, produce).context("cannot start a thread")?;
+        // An error drops the receiver, which ends the producer and with it the workers.
+        let consumed = results.into_iter().try_for_each(|result| consume(result.recv()?));
+        consumed.and(producer.join().unwrap_or_else(|panic| resume_unwind(panic)))
     })
 }
 
 #[cfg(test)]
 mod tests {
-    #[test]
-    fn reading_ahead_keeps_the_order_and_ends_at_the_first_error() {
+    use anyhow::{bail, ensure};
+
+    /// Doubles the numbers from 0, until the producer fails at one number or the consumer at another.
+    fn doubled(producer_fails: u64, consumer_fails: u64) -> (Vec<u64>, String) {
         let mut seen = Vec::new();
-        let ended = super::read_ahead((0..).map(Ok), |item| {
-            seen.push(item);
-            if item < 100 { Ok(()) } else { Err(item) }
-        });
-        assert_eq!((ended, seen), (Err(100), (0..=100).collect()));
+        let ended = super::pipeline(
+            3,
+            |send| (0..producer_fails).try_for_each(send).and_then(|()| bail!("producer")),
+            || |item| item * 2,
+            |result| {
+                ensure!(result / 2 < consumer_fails, "consumer");
+                seen.push(result);
+                Ok(())
+            },
+        );
+        (seen, ended.unwrap_err().to_string())
     }
 
     #[test]
-    fn nothing_is_read_after_a_failed_item() {
-        let items = [Ok(()), Err("damaged")].into_iter().chain(std::iter::repeat_with(|| panic!("read on")));
-        assert_eq!(super::read_ahead(items, Ok), Err("damaged"));
+    fn a_pipeline_keeps_the_order_of_results_and_errors() {
+        let first: Vec<u64> = (0..2000).step_by(2).collect();
+        assert_eq!(doubled(1000, u64::MAX), (first.clone(), "producer".to_owned()));
+        assert_eq!(doubled(1001, 1000), (first.clone(), "consumer".to_owned()));
+        assert_eq!(doubled(u64::MAX, 1000), (first, "consumer".to_owned()));
+    }
+
+    #[test]
+    #[should_panic(expected = "a scoped thread panicked")]
+    fn a_panic_of_the_only_worker_ends_the_pipeline() {
+        let _ = super::pipeline(1, |send| (0..).try_for_each(send), || |item: u64| assert!(item < 10), Ok);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 #[derive(Debug, Default)]
 pub struct TrainingProgress {
-    /// Records that were read, over all passes.
+    /// Rows of the event files that were read, over all passes.
     pub records: ProgressCounter,
     /// Queries of the current pass. A query is one view of one row.
     pub queries: ProgressCounter,
@@ -26,7 +26,7 @@ impl ProgressCounter {
         self.0.store(count, Ordering::Relaxed);
     }
 
-    pub(super) fn increment(&self) {
-        self.set(self.get() + 1);
+    pub(super) fn add(&self, count: u64) {
+        self.set(self.get() + count);
     }
 }

@@ -140,11 +140,11 @@ impl<'p> FieldColumn<'p> {
     }
 
     #[inline(always)]
-    pub(super) fn read<'a>(&self, column: &'a TableColumn<'_>, row: usize, is_untyped: bool) -> DecodedField<'a> {
+    pub(super) fn read<'a>(&self, column: &'a TableColumn, row: usize, is_untyped: bool) -> DecodedField<'a> {
         if self.rest.is_empty() {
             self.field(self.typed(column.cell(row), is_untyped))
         } else {
-            self.read_nested(column.array, row, is_untyped)
+            self.read_nested(&*column.array, row, is_untyped)
         }
     }
 

@@ -1,31 +1,38 @@
 //! Reads events from JSON: payloads, or log records. The first row determines which.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use featuregrid_actors::decode::{DecodedField, follow_json};
 use featuregrid_actors::training::EventOrder;
-use featuregrid_protocol::plan::{PathStep, RecordFormat, RecordPart};
+use featuregrid_protocol::plan::{RecordFormat, RecordPart};
 use serde_json::value::RawValue;
 
-use super::columns::{FieldUse, named_slots};
+use super::EventFile;
+use super::added_members::AddedMembers;
+use super::block::{BlockRows, RecordVisitor, RowOfBlock};
+use super::feed::EventFeed;
 use super::log_record::{FileRecord, LogColumn};
-use super::{EventFile, EventSink};
-use crate::input::cell::{TableCell, json_object};
-use crate::input::{JsonLayout, JsonRows, RowLocation, members, names};
+use crate::input::cell::TableCell;
+use crate::input::{BATCH_BYTES, BATCH_ROWS, JsonLayout, JsonRows, RowLocation, members};
 
-type Members<'a> = BTreeMap<String, &'a RawValue>;
+pub(super) type Members<'a> = BTreeMap<String, &'a RawValue>;
 
 /// The member in which `kcat -J` prints the log timestamp.
 const KCAT_TIMESTAMP: &str = "ts";
 
-pub(super) fn read(file: &EventFile<'_>, mut rows: JsonRows, sink: &mut EventSink<'_>) -> anyhow::Result<()> {
+pub(super) fn read<'p>(file: EventFile<'p>, mut rows: JsonRows, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
     let Some(first) = rows.next().transpose()? else { return Ok(()) };
     let first_members = members(&first.1).unwrap_or_default();
-    let is_log = is_log_record(file, &first.1, &first_members);
+    let is_log = is_log_record(&file, &first.1, &first_members);
     let is_table = rows.layout == JsonLayout::Array && !is_log;
-    let order = sink.begin_file(is_table)?;
-    let added = if is_log { AddedMembers::default() } else { AddedMembers::new(file, &first_members, is_table, sink) };
+    let order = feed.begin_file(is_table)?;
+    let added =
+        if is_log { AddedMembers::default() } else { AddedMembers::new(&file, &first_members, is_table, feed)? };
     let is_json = match file.source.format {
         RecordFormat::Text => false,
         // kcat prints Avro as JSON if it has the registry.
@@ -35,23 +42,78 @@ pub(super) fn read(file: &EventFile<'_>, mut rows: JsonRows, sink: &mut EventSin
     };
     // A producer that sends the file line by line sends the mark too, so `reading` determines its effect, as in a topic.
     let restores_mark = rows.is_marked && rows.layout == JsonLayout::Lines && !is_log;
-    for row in [Ok(first)].into_iter().chain(rows) {
-        let (line, text) = row?;
-        let at = RowLocation::Line(file.path, line);
-        let mut text = added.extend(&text).unwrap_or(text);
-        if restores_mark && line == 1 {
-            text.insert(0, '\u{feff}');
-        }
-        let record = if is_log {
-            log_record(&text, order)
-        } else {
-            Ok(FileRecord { payload: (text != "null").then(|| text.as_bytes().into()), ..FileRecord::default() })
-        };
-        record
-            .and_then(|record| sink.record(file.id, &FileRecord { is_json, ..record }, at))
-            .with_context(|| at.to_string())?;
+    let reader = Arc::new(JsonReader { file, order, is_log, is_json, restores_mark, added });
+    let mut rows = [Ok(first)].into_iter().chain(rows).peekable();
+    while rows.peek().is_some() {
+        let mut block = JsonBlock { reader: Arc::clone(&reader), text: String::new(), rows: Vec::new() };
+        // The rows before an unreadable one are sent, because one of them may have the first error.
+        let filled = block.fill(&mut rows);
+        feed.records(BlockRows::Json(block), order)?;
+        filled?;
     }
     Ok(())
+}
+
+/// What the blocks of one file share.
+struct JsonReader<'p> {
+    file: EventFile<'p>,
+    order: EventOrder,
+    is_log: bool,
+    /// The payloads are JSON, whatever the format of their source is.
+    is_json: bool,
+    restores_mark: bool,
+    added: AddedMembers<'p>,
+}
+
+pub(super) struct JsonBlock<'p> {
+    reader: Arc<JsonReader<'p>>,
+    text: String,
+    /// The first line of each row in the file, and its place in `text`.
+    rows: Vec<(usize, Range<usize>)>,
+}
+
+impl JsonBlock<'_> {
+    fn fill(&mut self, rows: impl Iterator<Item = anyhow::Result<(usize, String)>>) -> anyhow::Result<()> {
+        for row in rows.take(BATCH_ROWS) {
+            let (line, text) = row?;
+            self.rows.push((line, self.text.len()..self.text.len() + text.len()));
+            self.text.push_str(&text);
+            if self.text.len() >= BATCH_BYTES {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.rows.len()
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        self.reader.file.path()
+    }
+
+    pub(super) fn read(&self, rows: Range<usize>, visitor: &mut impl RecordVisitor) -> anyhow::Result<()> {
+        let JsonReader { ref file, order, is_log, is_json, restores_mark, ref added } = *self.reader;
+        for index in rows {
+            let (line, place) = self.rows[index].clone();
+            let at = RowLocation::Line(file.path(), line);
+            let text = &self.text[place];
+            let mut text = added.extend(text).map_or(Cow::Borrowed(text), Cow::Owned);
+            if restores_mark && line == 1 {
+                text.to_mut().insert(0, '\u{feff}');
+            }
+            let record = if is_log {
+                log_record(&text, order)
+            } else {
+                Ok(FileRecord { payload: (text != "null").then(|| text.as_bytes().into()), ..FileRecord::default() })
+            };
+            record
+                .and_then(|record| visitor.record(file.id, &FileRecord { is_json, ..record }, RowOfBlock { index, at }))
+                .with_context(|| at.to_string())?;
+        }
+        Ok(())
+    }
 }
 
 fn member<'a>(row: &Members<'a>, name: &str) -> Option<&'a str> {
@@ -86,55 +148,4 @@ fn log_record(text: &str, order: EventOrder) -> anyhow::Result<FileRecord<'_>> {
         record.set(column, value.map_or(TableCell::Null, TableCell::of_json))?;
     }
     Ok(record)
-}
-
-/// Members that the definitions declare, and that the payloads of a file have under another name or in a folder name.
-#[derive(Default)]
-struct AddedMembers<'a> {
-    /// The declared name and that of the file.
-    aliases: Vec<(&'a str, String)>,
-    constants: Vec<(&'a str, TableCell<'a>)>,
-}
-
-impl<'a> AddedMembers<'a> {
-    fn new(file: &EventFile<'a>, first: &Members<'_>, is_table: bool, sink: &mut EventSink<'_>) -> Self {
-        let mut added = Self::default();
-        let is_declared = |name: &str| {
-            file.source.slots().any(|field| matches!(field.path.first(), Some(PathStep::Name(own)) if own == name))
-        };
-        let unused = first.keys().filter(|name| !is_declared(name));
-        let find = |name: &str| unused.clone().nth(names::find(unused.clone(), name)?);
-        for (slot, (name, field)) in named_slots(file.source).enumerate() {
-            let (RecordPart::Payload, [PathStep::Name(step), rest @ ..]) = (field.from, &*field.path) else { continue };
-            if first.contains_key(step) {
-                continue;
-            }
-            if let Some(alias) = find(step).or(find(name).filter(|_| is_table && rest.is_empty())) {
-                if !is_table {
-                    sink.warn(
-                        file.path,
-                        format!("`{alias}` is read as `{step}`; in a topic, names must match exactly"),
-                    );
-                }
-                added.aliases.push((step, alias.clone()));
-            } else if let Some((_, Some(value))) = file.constants.iter().find(|(own, _)| names::are_alike(own, step)) {
-                let usage = FieldUse::of(sink.plan, file.id, file.source, slot);
-                added.constants.push((step, usage.typed(TableCell::Text(value.into()), field)));
-            }
-        }
-        added
-    }
-
-    /// The payload with the members, or `None` if it stays as it is.
-    fn extend(&self, payload: &str) -> Option<String> {
-        if self.aliases.is_empty() && self.constants.is_empty() {
-            return None;
-        }
-        let row = members(payload).ok()?;
-        let own = row.iter().map(|(name, value)| (name.as_str(), *value));
-        let aliases = self.aliases.iter().filter_map(|(name, alias)| Some((*name, *row.get(alias)?)));
-        // Of repeated members, the decoder takes the last.
-        let verbatim = aliases.chain(own).map(|(name, value)| (name, TableCell::Nested(value.get().into())));
-        Some(json_object(self.constants.iter().cloned().chain(verbatim)))
-    }
 }

@@ -6,8 +6,10 @@ use anyhow::{Context, bail};
 use arrow_array::Array;
 use arrow_array::cast::AsArray as _;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use featuregrid_actors::decode::{DecodedField, ParsedRecord, RawRecord, RecordHeaders};
 use featuregrid_actors::training::EventOrder;
-use featuregrid_protocol::ids::Offset;
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
+use featuregrid_protocol::plan::{LatenessClock, Plan};
 use featuregrid_protocol::time::Timestamp;
 use serde_json::Value as Json;
 
@@ -87,14 +89,58 @@ pub(super) struct FileRecord<'a> {
 }
 
 impl<'a> FileRecord<'a> {
+    /// The source that it names, or else `default`.
+    pub(super) fn source(&self, plan: &Plan, default: SourceId) -> anyhow::Result<SourceId> {
+        let Some(name) = &self.source else { return Ok(default) };
+        plan.source_id(name).with_context(|| format!("there is no source `{name}`; available: {}", plan.source_names()))
+    }
+
+    /// Supplies the parts that it lacks. `next` gives the offset if it has none.
+    #[inline]
+    pub(super) fn to_raw(
+        &self,
+        plan: &Plan,
+        source: SourceId,
+        next: impl FnOnce(PartitionId) -> Offset,
+    ) -> anyhow::Result<(PartitionId, RawRecord<'_>)> {
+        let number = self.partition;
+        let partition = PartitionId::of(source, number).with_context(|| format!("there is no partition {number}"))?;
+        let by_append_time = plan.source(source).is_some_and(|it| it.lateness_clock == LatenessClock::AppendTime);
+        let raw = RawRecord {
+            offset: self.offset.unwrap_or_else(|| next(partition)),
+            // Without a log timestamp, a record is neither in the future nor late by append time.
+            log_timestamp: self.log_timestamp.unwrap_or(Timestamp::MAX),
+            admit: self.admit || self.log_timestamp.is_none() && by_append_time,
+            payload: self.payload.as_deref(),
+            key: self.key.as_deref(),
+            headers: RecordHeaders::new(&self.headers),
+        };
+        Ok((partition, raw))
+    }
+
+    /// Like [`Self::to_raw`], with a value for each slot of the source in place of a payload.
+    #[inline]
+    pub(super) fn to_event<'f>(
+        &self,
+        plan: &Plan,
+        source: SourceId,
+        fields: &'f [DecodedField<'f>],
+        next: impl FnOnce(PartitionId) -> Offset,
+    ) -> anyhow::Result<(PartitionId, ParsedRecord<'f>)> {
+        let (partition, RawRecord { offset, log_timestamp, admit, .. }) = self.to_raw(plan, source, next)?;
+        let source = &plan.sources[usize::from(source.0)];
+        let event_time = fields[source.fields.len()].event_time(&source.event_timestamp.rules);
+        Ok((partition, ParsedRecord { offset, log_timestamp, admit, event_time, fields }))
+    }
+
     pub(super) fn set(&mut self, column: LogColumn, cell: TableCell<'a>) -> anyhow::Result<()> {
         self.parse(column, cell).with_context(|| format!("column `{}`", column.name()))
     }
 
     /// Like [`Self::set`], with short cuts for the types of the event history.
     #[inline(always)]
-    pub(super) fn set_from(&mut self, column: LogColumn, cells: &'a TableColumn<'_>, row: usize) -> anyhow::Result<()> {
-        if column == LogColumn::Headers && self.set_header_list(cells.array, row) {
+    pub(super) fn set_from(&mut self, column: LogColumn, cells: &'a TableColumn, row: usize) -> anyhow::Result<()> {
+        if column == LogColumn::Headers && self.set_header_list(&*cells.array, row) {
             return Ok(());
         }
         match (column, cells.cell(row)) {

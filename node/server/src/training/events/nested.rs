@@ -35,7 +35,7 @@ impl<'p> ListColumn<'p> {
     pub(super) fn payload(
         &self,
         fields: &[FieldColumn<'_>],
-        columns: &[TableColumn<'_>],
+        columns: &[TableColumn],
         typed: usize,
         row: usize,
     ) -> String {

@@ -8,13 +8,14 @@ use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::time::Timestamp;
 
-use super::{EventFile, EventSink, table};
+use super::feed::EventFeed;
+use super::{EventFile, table};
 use crate::history::HistoryReader;
-use crate::input::{ParquetTable, ParquetTypes};
+use crate::input::{InputFile, ParquetTable, ParquetTypes};
 
 /// Reads the relevant files of every source that has a view, one at a time.
-pub(super) fn read(reader: &HistoryReader, sink: &mut EventSink<'_>) -> anyhow::Result<()> {
-    let plan = sink.plan;
+pub(super) fn read(reader: &HistoryReader, feed: &mut EventFeed<'_, '_>) -> anyhow::Result<()> {
+    let plan = feed.plan;
     let coverage = reader.coverage()?;
     for (at, source) in plan.sources.iter().enumerate() {
         let id = SourceId(at as u16);
@@ -26,18 +27,18 @@ pub(super) fn read(reader: &HistoryReader, sink: &mut EventSink<'_>) -> anyhow::
         let covered = coverage.sources.get(&source.name);
         for partition in covered.iter().flat_map(|it| it.ends.keys()).filter_map(|number| PartitionId::of(id, *number))
         {
-            sink.history.register_partition(partition)?;
+            feed.register_partition(partition)?;
         }
         if names.is_empty() && covered.is_none() {
             bail!("{} has no event history of `{}`", reader.place(), source.name);
         }
-        let needs_from = sink.history.queries().earliest_needed(id);
+        let needs_from = feed.queries.earliest_needed(id);
         for names in names.chunk_by(|a, b| a.partition == b.partition) {
             let number = names[0].partition;
             let partition = PartitionId::of(id, number).with_context(|| format!("there is no partition {number}"))?;
-            sink.history.register_partition(partition)?;
+            feed.register_partition(partition)?;
             let first = needs_from.map_or(Ok(0), |from| first(reader, source, names, from))?;
-            files(reader, id, &names[first..], sink)?;
+            files(reader, id, &names[first..], feed)?;
         }
     }
     Ok(())
@@ -77,7 +78,7 @@ fn files(
     reader: &HistoryReader,
     source: SourceId,
     names: &[HistoryFileName],
-    sink: &mut EventSink<'_>,
+    feed: &mut EventFeed<'_, '_>,
 ) -> anyhow::Result<()> {
     let mut end = None;
     for name in names {
@@ -103,7 +104,8 @@ fn files(
         }
         if contents.events > 0 {
             let rows = ParquetTable::open(bytes, ParquetTypes::Plain).with_context(|| path.display().to_string())?;
-            table::read_parquet(&EventFile::new(sink.plan, source, &path), rows, sink)?;
+            let input = InputFile { path, constants: Vec::new() };
+            table::read_parquet(EventFile::new(feed.plan, source, input), rows, feed)?;
         }
     }
     Ok(())

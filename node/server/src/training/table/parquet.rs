@@ -10,6 +10,7 @@ use arrow_array::{
     Array as _, ArrayRef, BooleanArray, Decimal128Array, DictionaryArray, Float64Array, Int8Array, Int64Array,
     StringArray, new_empty_array,
 };
+use arrow_buffer::NullBuffer;
 use arrow_schema::{DataType, Field, Schema};
 use featuregrid_protocol::value::{Value, ValueStatus};
 use parquet::arrow::ArrowWriter;
@@ -125,7 +126,7 @@ fn array(set: &TrainingSet, column: Column<'_>, label_type: &DataType, rows: Ran
 }
 
 fn values(column: &TrainingColumn, rows: Range<usize>) -> anyhow::Result<ArrayRef> {
-    let valid = mask(column.marks(rows.clone()), StatusAndFlags::is_value).map(|mask| mask.into_parts().0.into());
+    let valid = mask(column.marks(rows.clone()), StatusAndFlags::is_value);
     Ok(match &column.values {
         TrainingValues::Int(values) => Arc::new(Int64Array::new(values[rows].to_vec().into(), valid)),
         TrainingValues::Float(values) => Arc::new(Float64Array::new(values[rows].to_vec().into(), valid)),
@@ -148,7 +149,7 @@ fn values(column: &TrainingColumn, rows: Range<usize>) -> anyhow::Result<ArrayRe
 
 fn statuses(column: &TrainingColumn, rows: Range<usize>) -> anyhow::Result<ArrayRef> {
     let marks = column.marks(rows);
-    let valid = mask(marks, |mark| mark.status().is_some()).map(|mask| mask.into_parts().0.into());
+    let valid = mask(marks, |mark| mark.status().is_some());
     let keys = marks.iter().map(|mark| mark.status().map_or(0, |status| status as i8)).collect();
     let names = StringArray::from_iter_values(ValueStatus::ALL.map(ValueStatus::name));
     let dictionary = DictionaryArray::try_new(Int8Array::new(keys, valid), Arc::new(names))?;
@@ -157,9 +158,9 @@ fn statuses(column: &TrainingColumn, rows: Range<usize>) -> anyhow::Result<Array
 }
 
 /// `None` if `is_set` holds for all rows, which is cheaper to write.
-fn mask(marks: &[StatusAndFlags], is_set: impl Fn(StatusAndFlags) -> bool) -> Option<BooleanArray> {
+fn mask(marks: &[StatusAndFlags], is_set: impl Fn(StatusAndFlags) -> bool) -> Option<NullBuffer> {
     let bits = marks.iter().map(|mark| is_set(*mark));
-    bits.clone().any(|bit| !bit).then(|| bits.collect::<Vec<_>>().into())
+    bits.clone().any(|bit| !bit).then(|| bits.collect())
 }
 
 fn flags(set: &TrainingSet, rows: Range<usize>) -> ArrayRef {

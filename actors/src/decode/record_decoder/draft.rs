@@ -1,0 +1,71 @@
+//! Splits the decoding of a record in two, so that the costly part can run on any thread.
+//!
+//! Only three things depend on earlier records: lateness, the maximum event time in an [`EventId`], and which paths no
+//! event has had. One decoder drafts a record as if it were the first, and the decoder of its partition accepts the
+//! draft in order.
+//!
+//! [`EventId`]: featuregrid_protocol::row::EventId
+
+use featuregrid_protocol::plan::FieldSlot;
+use featuregrid_protocol::row::{RowBatch, RowHead};
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::time::epoch::PLAUSIBLE_FROM;
+
+use super::{ParsedRecord, RecordDecoder, RecordOutcome};
+
+/// The event times of a record about which there is nothing to report.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DraftTimes {
+    oldest: Timestamp,
+    newest: Timestamp,
+}
+
+impl RecordDecoder {
+    /// Appends the rows that `decode` produces to `rows`, and returns to the start of the partition. `None` if the record
+    /// or one of its values is refused or suspicious; its rows are then meaningless.
+    #[inline]
+    pub(crate) fn draft(
+        &mut self,
+        rows: &mut RowBatch,
+        decode: impl FnOnce(&mut Self) -> Option<RecordOutcome>,
+    ) -> Option<DraftTimes> {
+        std::mem::swap(&mut self.open.rows, rows);
+        let outcome = decode(self);
+        std::mem::swap(&mut self.open.rows, rows);
+        self.position.next = 0;
+        let oldest = std::mem::replace(&mut self.last_event_time, Timestamp::MIN);
+        let newest = std::mem::replace(&mut self.position.max, Timestamp::MIN);
+        let is_used = matches!(outcome, Some(RecordOutcome::Routed(_) | RecordOutcome::Unmatched));
+        (is_used && self.faults.0.is_empty() && oldest >= PLAUSIBLE_FROM).then_some(DraftTimes { oldest, newest })
+    }
+
+    /// Whether a field is the offset of its record, which a draft then needs.
+    pub(crate) fn reads_offset(&self) -> bool {
+        self.extractor.reads_offset()
+    }
+
+    /// Returns [`Self::unseen_slots`], and starts over with all slots.
+    pub(crate) fn take_unseen_slots(&mut self) -> Vec<FieldSlot> {
+        let all = (0..self.source_plan().slots().count()).collect();
+        std::mem::replace(&mut self.unseen, all)
+    }
+
+    /// Counts a drafted record with these rows, which stay with the caller, and returns the maximum event time before it.
+    /// A late record is left unprocessed.
+    #[inline]
+    pub(crate) fn accept_draft(
+        &mut self,
+        record: &ParsedRecord<'_>,
+        DraftTimes { oldest, newest }: DraftTimes,
+        rows: &[RowHead],
+    ) -> Option<Timestamp> {
+        let max_before = self.accept_times(self.source(), record, oldest, newest).ok()?;
+        for row in rows {
+            if let Some(at) = self.projectors.iter().position(|projector| projector.index == row.view) {
+                self.open.views[at].rows += 1;
+            }
+        }
+        let outcome = if rows.is_empty() { RecordOutcome::Unmatched } else { RecordOutcome::Routed(rows.len()) };
+        self.process(record.offset, |_| outcome).map(|_| max_before)
+    }
+}

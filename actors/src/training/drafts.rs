@@ -1,0 +1,124 @@
+//! Decodes batches of records out of order, so that several threads can share the work of one history.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::plan::FieldSlot;
+use featuregrid_protocol::position::PartitionPosition;
+use featuregrid_protocol::row::RowBatch;
+use featuregrid_protocol::time::Timestamp;
+
+use super::history::EventOrder;
+use super::queries::{QueryMatch, TrainingQueries};
+use crate::decode::{DraftTimes, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
+
+/// What the input tells about a record, apart from its content.
+#[derive(Clone, Copy, Debug)]
+pub struct RecordOrigin {
+    /// Its index in the batch; ascending.
+    pub item: usize,
+    pub partition: PartitionId,
+    /// If not, it gets the next offset of its partition.
+    pub has_offset: bool,
+    pub applied_at: Option<Timestamp>,
+}
+
+#[derive(Debug)]
+pub(super) struct DraftRecord {
+    pub(super) origin: RecordOrigin,
+    pub(super) offset: Offset,
+    pub(super) log_timestamp: Timestamp,
+    pub(super) admit: bool,
+    pub(super) times: DraftTimes,
+    /// Its indexes in [`DraftBatch::rows`].
+    pub(super) rows: Range<usize>,
+}
+
+/// The records of a batch about which there is nothing to report, with their rows.
+#[derive(Debug, Default)]
+pub struct DraftBatch {
+    pub(super) records: Vec<DraftRecord>,
+    pub(super) rows: RowBatch,
+    /// The queried entity of each row.
+    pub(super) entities: Vec<Option<QueryMatch>>,
+    /// For each partition, the slots whose path is in none of its records.
+    pub(super) unseen: BTreeMap<PartitionId, Vec<FieldSlot>>,
+}
+
+/// Builds one [`DraftBatch`] after the other, for [`TrainingHistory::add_batch`](super::TrainingHistory::add_batch).
+#[derive(Debug)]
+pub struct RecordDrafter {
+    queries: Arc<TrainingQueries>,
+    decoders: BTreeMap<PartitionId, RecordDecoder>,
+    order: EventOrder,
+    batch: DraftBatch,
+}
+
+impl RecordDrafter {
+    #[must_use]
+    pub fn new(queries: Arc<TrainingQueries>) -> Self {
+        Self { queries, decoders: BTreeMap::new(), order: EventOrder::Arrival, batch: DraftBatch::default() }
+    }
+
+    /// Must be the order that the history has when the batch is added.
+    pub fn set_order(&mut self, order: EventOrder) {
+        self.order = order;
+    }
+
+    /// The decoder, for loading the schemas of the next record. `None` if the plan lacks the partition's source.
+    pub fn decoder_mut(&mut self, partition: PartitionId) -> Option<&mut RecordDecoder> {
+        decoder(&mut self.decoders, &self.queries, partition)
+    }
+
+    pub fn record(&mut self, origin: RecordOrigin, record: &RawRecord<'_>) {
+        // Whether a replayed record counts depends on the records before it.
+        if record.headers.rejected_offset().is_none() {
+            let record = RawRecord { admit: record.admit || self.order == EventOrder::Time, ..*record };
+            self.draft(origin, (record.offset, record.log_timestamp, record.admit), |decoder| decoder.record(&record));
+        }
+    }
+
+    pub fn event(&mut self, origin: RecordOrigin, event: &ParsedRecord<'_>) {
+        let event = ParsedRecord { admit: event.admit || self.order == EventOrder::Time, ..*event };
+        self.draft(origin, (event.offset, event.log_timestamp, event.admit), |decoder| decoder.event(&event));
+    }
+
+    #[inline]
+    fn draft(
+        &mut self,
+        origin: RecordOrigin,
+        (offset, log_timestamp, admit): (Offset, Timestamp, bool),
+        decode: impl FnOnce(&mut RecordDecoder) -> Option<RecordOutcome>,
+    ) {
+        let decoder = decoder(&mut self.decoders, &self.queries, origin.partition);
+        let Some(decoder) = decoder.filter(|decoder| origin.has_offset || !decoder.reads_offset()) else { return };
+        let first = self.batch.rows.len();
+        if let Some(times) = decoder.draft(&mut self.batch.rows, decode) {
+            let rows = first..self.batch.rows.len();
+            self.batch.records.push(DraftRecord { origin, offset, log_timestamp, admit, times, rows });
+        }
+    }
+
+    /// Ends the batch.
+    pub fn finish(&mut self) -> DraftBatch {
+        let records = Vec::with_capacity(self.batch.records.len());
+        let next = DraftBatch { records, rows: self.batch.rows.empty_like(), ..DraftBatch::default() };
+        let mut batch = std::mem::replace(&mut self.batch, next);
+        self.queries.find_all(&batch.rows, &mut batch.entities);
+        batch.unseen = self.decoders.iter_mut().map(|(id, decoder)| (*id, decoder.take_unseen_slots())).collect();
+        batch
+    }
+}
+
+#[inline]
+fn decoder<'d>(
+    decoders: &'d mut BTreeMap<PartitionId, RecordDecoder>,
+    queries: &TrainingQueries,
+    partition: PartitionId,
+) -> Option<&'d mut RecordDecoder> {
+    queries.plan.source(partition.source())?;
+    let new = || RecordDecoder::new(Arc::clone(&queries.plan), partition, PartitionPosition::start(0));
+    Some(decoders.entry(partition).or_insert_with(new))
+}

@@ -1,0 +1,94 @@
+//! Adds a batch of records, most of which another thread has decoded.
+
+use std::ops::Range;
+
+use featuregrid_protocol::ids::Offset;
+use featuregrid_protocol::row::{EventId, Row, RowHead, RowIter, RowPlace};
+
+use super::TrainingHistory;
+use crate::decode::ParsedRecord;
+use crate::training::drafts::{DraftBatch, DraftRecord};
+
+/// The records of a batch that were taken from their drafts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct AcceptedDrafts {
+    pub routed: u64,
+    pub unmatched: u64,
+}
+
+impl TrainingHistory {
+    /// Adds the `items` records of a batch in order, with the same result as adding each of them alone.
+    ///
+    /// `decode` must add the records with the given indexes through [`Self::record`] or [`Self::event`]. These are the
+    /// ones with something to report: those without a draft, late ones, and those that cause an error.
+    ///
+    /// # Errors
+    /// That of `decode`. The caller must call [`Self::check_budget`] afterwards.
+    pub fn add_batch<E>(
+        &mut self,
+        batch: &DraftBatch,
+        items: usize,
+        mut decode: impl FnMut(&mut Self, Range<usize>) -> Result<(), E>,
+    ) -> Result<AcceptedDrafts, E> {
+        let mut accepted = AcceptedDrafts::default();
+        let mut rows = batch.rows.iter();
+        let mut next_row = 0;
+        let mut next_item = 0;
+        for record in &batch.records {
+            if next_item < record.origin.item {
+                decode(self, next_item..record.origin.item)?;
+            }
+            next_item = record.origin.item;
+            rows.by_ref().take(record.rows.start - next_row).for_each(drop);
+            next_row = record.rows.start;
+            if self.accept(batch, record, &mut rows) {
+                next_item += 1;
+                next_row = record.rows.end;
+                *if record.rows.is_empty() { &mut accepted.unmatched } else { &mut accepted.routed } += 1;
+            }
+        }
+        if next_item < items {
+            decode(self, next_item..items)?;
+        }
+        Ok(accepted)
+    }
+
+    /// Returns whether the draft was usable. Only then its rows are taken from `rows`.
+    #[inline]
+    fn accept(&mut self, batch: &DraftBatch, record: &DraftRecord, rows: &mut RowIter<'_>) -> bool {
+        let DraftRecord { origin, log_timestamp, admit, times, .. } = *record;
+        let id = origin.partition;
+        let Some(partition) = self.partitions.get_mut(&id) else { return false };
+        // Rows of the decoder come first, because duplicates are found in order of offset.
+        if partition.interpreter.rows() > 0 || partition.interpreter.is_full() {
+            self.flush(id);
+            return self.accept(batch, record, rows);
+        }
+        let decoder = &partition.interpreter;
+        // A draft does not tell which paths its record has.
+        let stays_unseen = |slot| batch.unseen.get(&id).is_some_and(|unseen| unseen.contains(slot));
+        let offset = if origin.has_offset { record.offset } else { decoder.position().next };
+        if !decoder.unseen_slots().iter().all(stays_unseen) || partition.observe(offset, origin.applied_at).is_err() {
+            return false;
+        }
+        let whole = ParsedRecord { offset, log_timestamp, admit, event_time: None, fields: &[] };
+        let heads = &batch.rows.heads()[record.rows.clone()];
+        let Some(max_before) = partition.interpreter.accept_draft(&whole, times, heads) else { return false };
+        for (entity, row) in batch.entities[record.rows.clone()].iter().zip(rows) {
+            let head = RowHead { place: moved(row.head.place, offset), ..*row.head };
+            let event_id = row.id.map(|event_id| EventId { max_before, ..*event_id });
+            let row = Row { head: &head, id: event_id.as_ref(), ..row };
+            self.retention.add((id, partition.known_for), &row, *entity, false);
+        }
+        true
+    }
+}
+
+/// The same row of a record at another offset.
+#[inline]
+fn moved(place: RowPlace, offset: Offset) -> RowPlace {
+    place.row().map_or(RowPlace::of(offset), |row| RowPlace::of_row(offset, row as usize))
+}
+
+#[cfg(test)]
+mod tests;

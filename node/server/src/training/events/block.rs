@@ -1,0 +1,94 @@
+//! A block of consecutive rows of a file. Any thread can read any of them as records, and more than once.
+
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+
+use featuregrid_actors::decode::{DecodedField, RawRecord, RecordDecoder};
+use featuregrid_actors::training::EventOrder;
+use featuregrid_protocol::ids::SourceId;
+use parking_lot::Mutex;
+
+use super::json::JsonBlock;
+use super::log_record::FileRecord;
+use super::table::TableBlock;
+use crate::input::RowLocation;
+use crate::schemas::OfflineSchemas;
+
+pub(super) struct RecordBlock<'p> {
+    pub(super) rows: BlockRows<'p>,
+    pub(super) order: EventOrder,
+    pub(super) schemas: SharedSchemas,
+}
+
+pub(super) enum BlockRows<'p> {
+    Json(JsonBlock<'p>),
+    Table(TableBlock<'p>),
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct RowOfBlock<'a> {
+    pub(super) index: usize,
+    pub(super) at: RowLocation<'a>,
+}
+
+pub(super) trait RecordVisitor {
+    /// A record with its payload. It is of the `default` source unless it names one.
+    fn record(&mut self, default: SourceId, record: &FileRecord<'_>, row: RowOfBlock<'_>) -> anyhow::Result<()>;
+
+    /// A record with a value for each slot of its source.
+    fn event(
+        &mut self,
+        source: SourceId,
+        record: &FileRecord<'_>,
+        fields: &[DecodedField<'_>],
+        row: RowOfBlock<'_>,
+    ) -> anyhow::Result<()>;
+}
+
+impl RecordBlock<'_> {
+    pub(super) fn len(&self) -> usize {
+        match &self.rows {
+            BlockRows::Json(block) => block.len(),
+            BlockRows::Table(block) => block.len(),
+        }
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        match &self.rows {
+            BlockRows::Json(block) => block.path(),
+            BlockRows::Table(block) => block.path(),
+        }
+    }
+
+    /// Stops at the first error, which names the file and the row.
+    pub(super) fn read(&self, rows: Range<usize>, visitor: &mut impl RecordVisitor) -> anyhow::Result<()> {
+        match &self.rows {
+            BlockRows::Json(block) => block.read(rows, visitor),
+            BlockRows::Table(block) => block.read(rows, visitor),
+        }
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct SharedSchemas(Arc<Mutex<OfflineSchemas>>);
+
+impl SharedSchemas {
+    pub(super) fn new(schemas: OfflineSchemas) -> Self {
+        Self(Arc::new(Mutex::new(schemas)))
+    }
+
+    /// Gives a decoder the format and the schemas of its next record.
+    pub(super) fn prepare(
+        &self,
+        decoder: &mut RecordDecoder,
+        record: &FileRecord<'_>,
+        raw: &RawRecord<'_>,
+    ) -> anyhow::Result<()> {
+        if decoder.source_plan().format.is_json() {
+            return Ok(());
+        }
+        decoder.set_json_payloads(record.is_json);
+        decoder.load_schemas(raw, |needed| self.0.lock().get(needed.id))
+    }
+}

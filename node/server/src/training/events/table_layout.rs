@@ -1,0 +1,130 @@
+//! Finds the meaning of the columns of a table of events.
+
+use anyhow::Context;
+use arrow_schema::DataType;
+use featuregrid_actors::training::EventOrder;
+use featuregrid_protocol::plan::RecordPart;
+
+use super::EventFile;
+use super::columns::FieldColumn;
+use super::feed::EventFeed;
+use super::log_record::LogColumn;
+use super::nested::ListColumn;
+use crate::input::names;
+
+pub(super) struct TableLayout<'p> {
+    pub(super) file: EventFile<'p>,
+    pub(super) order: EventOrder,
+    /// The file's own columns, and then those from folder names.
+    pub(super) names: Vec<String>,
+    /// The types of the Parquet columns. All further columns are untyped text.
+    pub(super) types: Vec<DataType>,
+    pub(super) constants: Vec<Option<String>>,
+    /// By slot; empty if the rows have payloads.
+    pub(super) fields: Vec<FieldColumn<'p>>,
+    pub(super) log: Vec<(LogColumn, usize)>,
+    pub(super) list: Option<ListColumn<'p>>,
+    /// The event history has a line for each row of an exploded record. This column numbers them.
+    pub(super) row_number: Option<usize>,
+}
+
+impl<'p> TableLayout<'p> {
+    pub(super) fn new(
+        file: EventFile<'p>,
+        mut names: Vec<String>,
+        types: Vec<DataType>,
+        feed: &mut EventFeed<'_, 'p>,
+    ) -> anyhow::Result<Self> {
+        let mut constants = Vec::new();
+        for (name, value) in &file.input.constants {
+            if !names.iter().any(|own| names::are_alike(own, name)) {
+                names.push(name.clone());
+                constants.push(value.clone());
+            }
+        }
+        let source = file.source;
+        let mut layout = Self {
+            file,
+            order: EventOrder::Arrival,
+            names,
+            types,
+            constants,
+            fields: Vec::new(),
+            log: Vec::new(),
+            list: None,
+            row_number: None,
+        };
+        let path = layout.file.path();
+        let has_payload = LogColumn::PAYLOADS.iter().any(|column| layout.find(*column).is_some());
+        if !has_payload || layout.find(LogColumn::Offset).is_none() {
+            match FieldColumn::all(feed.plan, layout.file.id, source, &layout.names) {
+                Ok(fields) => layout.fields = fields,
+                Err(_) if has_payload => {}
+                Err(missing) => return Err(missing.context(path.display().to_string())),
+            }
+        }
+        if layout.fields.is_empty() {
+            layout.row_number = layout
+                .names
+                .iter()
+                .zip(&layout.types)
+                .position(|(name, kind)| name == "row" && *kind == DataType::Int32);
+        } else {
+            layout.list =
+                ListColumn::find(source, &layout.names, &layout.fields).with_context(|| path.display().to_string())?;
+        }
+        if let (Some(list), Some(id)) = (&source.explode, &source.event_id)
+            && !id.path.starts_with(list)
+            && !layout.fields.is_empty()
+            && layout.list.is_none()
+        {
+            feed.warn(path, "each row is a record, so rows with the same `event_id` and key are duplicates".into())?;
+        }
+        let has_offset = layout.find(LogColumn::Offset).is_some();
+        let order = feed.begin_file(!has_offset)?;
+        layout.order = order;
+        for column in LogColumn::ALL.into_iter().filter(|column| column.applies_to(order)) {
+            let is_log = layout.fields.is_empty();
+            let is_declared = |part| is_log && source.slots().any(|field| field.from == part);
+            let (is_read, is_needed) = match column {
+                LogColumn::Payload | LogColumn::PayloadBytes | LogColumn::PayloadBase64 => (is_log, false),
+                LogColumn::Key => (is_log, is_declared(RecordPart::Key)),
+                LogColumn::Headers => (is_log, is_declared(RecordPart::Headers)),
+                // In a plain table, names such as `source` and `partition` have other meanings.
+                _ => (is_log || order == EventOrder::Arrival, false),
+            };
+            match layout.find(column) {
+                Some(index) if is_read => layout.log.push((column, index)),
+                None if is_needed => {
+                    feed.warn(path, format!("column `{}` is missing, so fields from it are null", column.name()))?;
+                }
+                _ => {}
+            }
+        }
+        Ok(layout)
+    }
+
+    /// The index of a column of the log. A declared field takes precedence.
+    fn find(&self, column: LogColumn) -> Option<usize> {
+        let has = |name: &str| self.names.iter().any(|own| own == name);
+        // The event history has columns for fields too. If one has the name, the record's column begins with `_`.
+        let is_history = !self.types.is_empty() && ["payload", "applied_at", "event_timestamp"].into_iter().all(has);
+        let is_binary =
+            column == LogColumn::PayloadBytes || is_history && matches!(column, LogColumn::Key | LogColumn::Headers);
+        let index = if is_binary {
+            self.names.iter().zip(&self.types).position(|(name, kind)| {
+                name.trim_start_matches('_') == column.name() && matches!(kind, DataType::Binary | DataType::List(_))
+            })
+        } else {
+            names::find(self.names.iter(), column.name())
+        };
+        index.filter(|index| self.fields.iter().all(|field| field.column != *index))
+    }
+
+    pub(super) fn uses(&self, column: usize) -> bool {
+        self.fields.iter().any(|field| field.column == column)
+            || self.log.iter().any(|(_, own)| *own == column)
+            || self.list.as_ref().is_some_and(|list| list.column == column)
+            || self.row_number == Some(column)
+    }
+}

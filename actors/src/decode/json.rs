@@ -67,7 +67,7 @@ impl JsonDecoder {
         fields.clear();
         fields.resize_with(self.slots, DecodedField::default);
         let payload = if self.mode.is_lenient { lenient::without_prefix(payload) } else { payload };
-        let Ok(text) = std::str::from_utf8(payload) else { return false };
+        let Ok(text) = simdutf8::basic::from_utf8(payload) else { return false };
         let is_record = match payload.trim_ascii_start() {
             [b'{', ..] => true,
             [b'[', ..] | [b'"', b'{' | b'[', ..] => self.mode.is_lenient,

@@ -53,7 +53,7 @@ impl<'n, 'a> PathVisitor<'n, '_, 'a> {
     }
 
     /// Reads a value whose text is known.
-    #[inline]
+    #[inline(always)]
     pub(super) fn take(self, raw: &'a str) -> Result<(), serde_json::Error> {
         for slot in &self.node.leaves {
             self.fields[*slot] = leaf(raw, self.mode)?;
@@ -61,8 +61,19 @@ impl<'n, 'a> PathVisitor<'n, '_, 'a> {
         if self.node.below.is_empty() || !raw.starts_with(['{', '[', '"']) {
             return Ok(());
         }
-        serde_json::Deserializer::from_str(raw).deserialize_any(self)
+        descend(self.node, self.fields, self.mode, raw)
     }
+}
+
+/// Takes the parts of a visitor, so that the caller's fast path need not build one in memory.
+#[inline(never)]
+fn descend<'a>(
+    node: &PathNode,
+    fields: &mut [DecodedField<'a>],
+    mode: ParseMode,
+    raw: &'a str,
+) -> Result<(), serde_json::Error> {
+    serde_json::Deserializer::from_str(raw).deserialize_any(PathVisitor { node, fields, mode })
 }
 
 impl<'a> Visitor<'a> for PathVisitor<'_, '_, 'a> {

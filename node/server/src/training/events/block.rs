@@ -1,12 +1,15 @@
 //! A block of consecutive rows of a file. Any thread can read any of them as records, and more than once.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
+use anyhow::bail;
 use featuregrid_actors::decode::{DecodedField, RawRecord, RecordDecoder};
 use featuregrid_actors::training::EventOrder;
 use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::schema::{ParsedSchema, SchemaId};
 use parking_lot::Mutex;
 
 use super::json::JsonBlock;
@@ -71,11 +74,26 @@ impl RecordBlock<'_> {
 }
 
 #[derive(Clone)]
-pub(super) struct SharedSchemas(Arc<Mutex<OfflineSchemas>>);
+pub(super) struct SharedSchemas(Arc<Mutex<SchemaCache>>);
+
+struct SchemaCache {
+    schemas: OfflineSchemas,
+    /// Without these, each block in flight would wait for the same timeout before the error is reported.
+    failures: BTreeMap<SchemaId, String>,
+}
+
+impl SchemaCache {
+    fn get(&mut self, id: SchemaId) -> anyhow::Result<Arc<ParsedSchema>> {
+        if let Some(failure) = self.failures.get(&id) {
+            bail!("{failure}");
+        }
+        self.schemas.get(id).inspect_err(|error| _ = self.failures.insert(id, format!("{error:#}")))
+    }
+}
 
 impl SharedSchemas {
     pub(super) fn new(schemas: OfflineSchemas) -> Self {
-        Self(Arc::new(Mutex::new(schemas)))
+        Self(Arc::new(Mutex::new(SchemaCache { schemas, failures: BTreeMap::new() })))
     }
 
     /// Gives a decoder the format and the schemas of its next record.

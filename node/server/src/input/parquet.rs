@@ -82,3 +82,27 @@ fn readable(field: &FieldRef, types: ParquetTypes) -> FieldRef {
     };
     Arc::new(field.as_ref().clone().with_data_type(data_type))
 }
+
+#[cfg(test)]
+mod tests {
+    use arrow_array::{ArrayRef, Int64Array, RecordBatch};
+    use bytes::Bytes;
+    use parquet::arrow::ArrowWriter;
+
+    use super::*;
+
+    #[test]
+    fn batches_end_with_a_damaged_page() {
+        let numbers: ArrayRef = Arc::new(Int64Array::from_iter_values(0..3 * BATCH_ROWS as i64));
+        let batch = RecordBatch::try_from_iter([("number", numbers)]).unwrap();
+        let mut writer = ArrowWriter::try_new(Vec::new(), batch.schema(), None).unwrap();
+        writer.write(&batch).unwrap();
+        let mut content = writer.into_inner().unwrap();
+        // The header of the first page follows the magic number.
+        content[4..12].fill(0xff);
+        let table = ParquetTable::open(Bytes::from(content), ParquetTypes::Plain).unwrap();
+        let batches = table.batches(Path::new("damaged.parquet"), vec![0]).unwrap();
+        let errors: Vec<_> = batches.map(|batch| batch.err().map(|error| error.to_string())).collect();
+        assert_eq!(errors, [Some("damaged.parquet".to_owned())]);
+    }
+}

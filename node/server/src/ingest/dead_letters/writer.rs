@@ -201,6 +201,10 @@ mod tests {
             };
             let ticket = writer.submit(vec![dead_letter]);
             if offset % 7 == 0 {
+                // Dead letters are written even if nobody hurries or waits.
+                while offset % 2 == 1 && !writer.is_written(ticket) {
+                    std::thread::park_timeout(BACKLOG_LINGER);
+                }
                 assert!(writer.wait(ticket, Duration::from_secs(600)));
                 assert!(writer.is_written(ticket) && count() > offset);
             }

@@ -17,7 +17,7 @@ const STAGES: usize = 3;
 const RING: usize = (STAGES * STAGE_DISTANCE + 1).next_power_of_two();
 const LINE_WORDS: usize = 8;
 /// The level of `prefetch_read_data` for the innermost cache.
-const L1: i32 = 0;
+pub(crate) const L1: i32 = 0;
 
 /// The cache lines of a page that will be needed.
 #[derive(Clone, Copy, Debug)]
@@ -105,6 +105,7 @@ impl Shard {
         let ladder = view.ladders.start;
         let location = PageLocation { range, ladder, hint: bucket_hint(&state.tables[ladder], hash) };
         if let Some(entry) = self.entry_at(location) {
+            // An entry may span two cache lines.
             prefetch_read_data::<_, L1>(entry);
             prefetch_read_data::<_, L1>(&entry.mark);
         }

@@ -15,7 +15,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use hashbrown::HashTable;
 use smallvec::SmallVec;
 
-use crate::shard::ViewReading;
+use crate::shard::{L1, ViewReading};
 
 /// Which events count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -225,7 +225,7 @@ impl TrainingQueries {
         found.extend(rows.heads().iter().map(|head| {
             let index_hash = index_hash(head.view, head.hash);
             let entity = self.index.find(index_hash, |slot| slot.index_hash == index_hash)?.entity;
-            prefetch_read_data::<_, 0>(&self.entities[entity as usize]);
+            prefetch_read_data::<_, L1>(&self.entities[entity as usize]);
             Some(QueryMatch { entity, is_needed: false })
         }));
         for (row, found) in rows.iter().zip(found) {

@@ -1,7 +1,8 @@
 //! Prefetches the pages of upcoming rows or reads while earlier ones are processed.
 //!
 //! A page is three dependent loads away: the entry of the index, the header, and the raw rows that the header locates.
-//! Each is prefetched [`STAGE_DISTANCE`] items before the next one needs it, so no load waits for memory.
+//! Each is prefetched one block of items before the next is loaded. The small tables on the way cannot be prefetched;
+//! a loop over a whole block lets their cache misses overlap.
 
 use branches::prefetch_read_data;
 use featuregrid_protocol::key::KeyHash;
@@ -11,10 +12,10 @@ use super::range::{PageEntry, bucket_hint};
 use crate::entity::tail_words;
 use crate::window::LadderShape;
 
-/// Enough items to cover one access to main memory.
-const STAGE_DISTANCE: usize = 4;
+/// Items that pass a stage together.
+const BLOCK: usize = 8;
 const STAGES: usize = 3;
-const RING: usize = (STAGES * STAGE_DISTANCE + 1).next_power_of_two();
+const RING: usize = (STAGES + 1) * BLOCK;
 const LINE_WORDS: usize = 8;
 /// The level of `prefetch_read_data` for the innermost cache.
 pub(crate) const L1: i32 = 0;
@@ -49,7 +50,7 @@ pub(super) struct PageLocation {
 pub(super) struct PageLookahead {
     access: PageAccess,
     items: usize,
-    /// The number of steps taken. Step n locates item n.
+    /// The number of steps taken. Step n locates block n.
     steps: usize,
     ring: [Option<PageLocation>; RING],
 }
@@ -68,22 +69,30 @@ impl PageLookahead {
         item: usize,
         key_of: impl Fn(usize) -> (usize, KeyHash),
     ) -> Option<PageLocation> {
-        while self.steps <= item + STAGES * STAGE_DISTANCE {
-            let at_stage = |stage: usize| self.steps.checked_sub(stage * STAGE_DISTANCE).filter(|at| *at < self.items);
-            let page = |stage| shard.page_at(self.ring[at_stage(stage)? % RING]?);
-            if let Some((shape, words)) = page(2) {
-                let next_row = (words.len() - tail_words(shape, words)).saturating_sub(shape.row_words());
-                prefetch(&words[next_row..], self.access.back);
-            }
-            if let Some((_, words)) = page(1) {
-                prefetch(words, self.access.front);
-            }
-            if let Some(at) = at_stage(0) {
-                self.ring[at % RING] = shard.locate(key_of(at));
-            }
-            self.steps += 1;
+        while self.steps <= item / BLOCK + STAGES {
+            self.step(shard, &key_of);
         }
         self.ring[item % RING]
+    }
+
+    #[inline]
+    fn step(&mut self, shard: &Shard, key_of: impl Fn(usize) -> (usize, KeyHash)) {
+        let [new, located, known] = [0, 1, 2].map(|stage| match self.steps.checked_sub(stage) {
+            Some(block) => block * BLOCK..self.items.min((block + 1) * BLOCK),
+            None => 0..0,
+        });
+        for at in new {
+            self.ring[at % RING] = shard.locate(key_of(at));
+        }
+        let page = |at: usize| shard.page_at(self.ring[at % RING]?);
+        for (shape, words) in known.filter_map(page) {
+            let next_row = (words.len() - tail_words(shape, words)).saturating_sub(shape.row_words());
+            prefetch(&words[next_row..], self.access.back);
+        }
+        for (_, words) in located.filter_map(page) {
+            prefetch(words, self.access.front);
+        }
+        self.steps += 1;
     }
 }
 

@@ -59,8 +59,8 @@ pub(super) struct QueriedEntity {
     pub(super) hash: KeyHash,
     /// Short keys are inline, which saves a cache miss for each event.
     pub(super) key: SmallVec<[u8; 16]>,
-    /// The event times that can affect one of its queries.
-    needed: RangeInclusive<Timestamp>,
+    /// The event times that the windows of its queries reach.
+    reached: RangeInclusive<Timestamp>,
 }
 
 /// The queried entity of a row.
@@ -134,10 +134,8 @@ impl TrainingQueries {
         assert!(view < self.plan.views.len(), "a question is about a view of the plan");
         let entity = self.entity(view as u16, key);
         let from = self.reaches[view].map_or(Timestamp::MIN, |reach| as_of - reach);
-        // As known, later events count too: they decide which earlier ones are tiled.
-        let to = if self.known == TrainingMode::AsHappened { as_of } else { Timestamp::MAX };
-        let needed = &mut self.entities[entity as usize].needed;
-        *needed = from.min(*needed.start())..=to.max(*needed.end());
+        let reached = &mut self.entities[entity as usize].reached;
+        *reached = from.min(*reached.start())..=as_of.max(*reached.end());
         let cutoff = match (self.known, cutoff) {
             (TrainingMode::AsHappened, _) => InternedCutoff::Nothing,
             (TrainingMode::AsKnown, VisibilityCutoff::At(time)) => InternedCutoff::At(*time),
@@ -172,7 +170,7 @@ impl TrainingQueries {
     #[must_use]
     pub fn earliest_needed(&self, source: SourceId) -> Option<Timestamp> {
         let of_source = self.entities.iter().filter(|it| self.plan.views[usize::from(it.view)].source == source);
-        let from = of_source.map(|entity| *entity.needed.start()).fold(Timestamp::MAX, Ord::min);
+        let from = of_source.map(|entity| *entity.reached.start()).fold(Timestamp::MAX, Ord::min);
         (from > Timestamp::MIN).then_some(from)
     }
 
@@ -199,7 +197,7 @@ impl TrainingQueries {
         let entity = self.entities.len();
         assert!(entity < u32::MAX as usize, "entities are numbered in 32 bits");
         self.heap_bytes += key.len();
-        self.entities.push(QueriedEntity { view, hash, key: key.into(), needed: Timestamp::MAX..=Timestamp::MIN });
+        self.entities.push(QueriedEntity { view, hash, key: key.into(), reached: Timestamp::MAX..=Timestamp::MIN });
         let slot = EntitySlot { index_hash: index_hash(view, hash), entity: entity as u32 };
         self.index.insert_unique(slot.index_hash, slot, |other| other.index_hash);
         slot.entity
@@ -218,6 +216,12 @@ impl TrainingQueries {
         entity.hash == hash && entity.view == view && *entity.key == *key
     }
 
+    /// As known, every row is needed: later ones decide which are tiled, and an older one may be the newest event.
+    #[inline]
+    fn needs(&self, entity: u32, ts: Timestamp) -> bool {
+        self.known == TrainingMode::AsKnown || self.entities[entity as usize].reached.contains(&ts)
+    }
+
     /// Finds each row's entity, if it is queried. Looks up all hashes before comparing keys, so that cache misses
     /// overlap.
     pub(super) fn find_all(&self, rows: &RowBatch, found: &mut Vec<Option<QueryMatch>>) {
@@ -233,8 +237,7 @@ impl TrainingQueries {
             let Some(QueryMatch { entity, .. }) = *found else { continue };
             let entity =
                 if self.is(entity, view, hash, row.key) { Some(entity) } else { self.find(view, hash, row.key) };
-            *found = entity
-                .map(|entity| QueryMatch { entity, is_needed: self.entities[entity as usize].needed.contains(&ts) });
+            *found = entity.map(|entity| QueryMatch { entity, is_needed: self.needs(entity, ts) });
         }
     }
 

@@ -5,7 +5,7 @@ use featuregrid_protocol::plan::{PathStep, RecordPart};
 use super::EventFile;
 use super::columns::{FieldUse, named_slots};
 use super::feed::EventFeed;
-use super::json::Members;
+use super::json::JsonMembers;
 use crate::input::cell::{TableCell, json_object};
 use crate::input::{members, names};
 
@@ -20,7 +20,7 @@ pub(super) struct AddedMembers<'a> {
 impl<'a> AddedMembers<'a> {
     pub(super) fn new(
         file: &EventFile<'a>,
-        first: &Members<'_>,
+        first: &JsonMembers<'_>,
         is_table: bool,
         feed: &mut EventFeed<'_, '_>,
     ) -> anyhow::Result<Self> {

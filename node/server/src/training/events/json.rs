@@ -20,7 +20,7 @@ use super::log_record::{FileRecord, LogColumn};
 use crate::input::cell::TableCell;
 use crate::input::{BATCH_BYTES, BATCH_ROWS, JsonLayout, JsonRows, RowLocation, members};
 
-pub(super) type Members<'a> = BTreeMap<String, &'a RawValue>;
+pub(super) type JsonMembers<'a> = BTreeMap<String, &'a RawValue>;
 
 /// The member in which `kcat -J` prints the log timestamp.
 const KCAT_TIMESTAMP: &str = "ts";
@@ -116,18 +116,18 @@ impl JsonBlock<'_> {
     }
 }
 
-fn member<'a>(row: &Members<'a>, name: &str) -> Option<&'a str> {
+fn member<'a>(row: &JsonMembers<'a>, name: &str) -> Option<&'a str> {
     let value = row.get(name).or_else(|| Some(row.iter().find(|(own, _)| own.eq_ignore_ascii_case(name))?.1));
     value.map(|value| value.get())
 }
 
-fn has_offset_and_payload(row: &Members<'_>) -> bool {
+fn has_offset_and_payload(row: &JsonMembers<'_>) -> bool {
     let has = |column: LogColumn| member(row, column.name()).is_some();
     has(LogColumn::Offset) && [LogColumn::Payload, LogColumn::PayloadBase64].into_iter().any(has)
 }
 
 /// An event may have members `offset` and `payload` of its own. It is recognized by its time.
-fn is_log_record(file: &EventFile<'_>, text: &str, row: &Members<'_>) -> bool {
+fn is_log_record(file: &EventFile<'_>, text: &str, row: &JsonMembers<'_>) -> bool {
     let time = &file.source.event_timestamp;
     let has_time = time.from == RecordPart::Payload && follow_json(text, &time.path) != DecodedField::Missing;
     let is_of_kcat = ["topic", "partition", KCAT_TIMESTAMP].iter().all(|name| row.contains_key(*name));

@@ -4,8 +4,8 @@
 //! in each record. A row is a log record if it has `payload` and `offset`, and otherwise an event.
 //!
 //! One thread splits the input into blocks (`json`, `table`, `stored`, through `feed`). Several interpret and decode them
-//! (`block`, `log_record`, `table_layout`, `columns`, `nested`, `added_members`, `draft`). `sink` adds the results in order, and collects the reasons for
-//! which some records do not count.
+//! (`block`, `log_record`, `table_layout`, `columns`, `nested`, `added_members`, `draft`). `sink` adds the results in
+//! order, and collects the reasons for which some records do not count.
 
 mod added_members;
 mod block;

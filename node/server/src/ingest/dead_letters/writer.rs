@@ -201,7 +201,7 @@ mod tests {
             };
             let ticket = writer.submit(vec![dead_letter]);
             if offset % 7 == 0 {
-                // Dead letters are written even if nobody hurries or waits.
+                // The writer thread commits after `BACKLOG_LINGER`, even without a call of `hurry` or `wait`.
                 while offset % 2 == 1 && !writer.is_written(ticket) {
                     std::thread::park_timeout(BACKLOG_LINGER);
                 }

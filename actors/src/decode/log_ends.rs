@@ -43,12 +43,18 @@ impl LogEndHistory {
             _ => self.samples.push(sample),
         }
         if self.samples.len() > LOG_END_SAMPLES_MAX {
-            // Drop every second sample of the older half, so that older samples are sparser.
-            let mut place = 0;
-            self.samples.retain(|_| {
-                place += 1;
-                place % 2 == 1 || place > LOG_END_SAMPLES_MAX / 2
-            });
+            self.drop_least_useful();
+        }
+    }
+
+    /// Drops the sample whose neighbours are closest, relative to their age. The ages of the others then form roughly a
+    /// geometric series, so staleness is overestimated by a bounded factor, however large it is.
+    fn drop_least_useful(&mut self) {
+        let Some(newest) = self.samples.last().map(|sample| sample.at) else { return };
+        let age = |at: usize| i128::from((newest - self.samples[at].at).0.max(1));
+        let least_useful = (1..self.samples.len() - 1).min_by_key(|at| (age(at - 1) << 32) / age(at + 1));
+        if let Some(at) = least_useful {
+            self.samples.remove(at);
         }
     }
 
@@ -128,6 +134,21 @@ mod tests {
             {
                 prop_assert_eq!(reported, Some(MonotonicTime(now) - began));
             }
+        }
+    }
+
+    #[test]
+    fn staleness_of_any_size_is_at_most_doubled() {
+        const INTERVAL: i64 = 50_000;
+        const SAMPLES: i64 = 72_000;
+        let mut ends = LogEndHistory::default();
+        for count in 0..=SAMPLES {
+            ends.push(LogEndSample { at: MonotonicTime(count * INTERVAL), ends: at([count as u64; 2]) });
+        }
+        for lacks in 0..SAMPLES {
+            let v = at([(SAMPLES - lacks) as u64; 2]);
+            let reported = ends.staleness(MonotonicTime(SAMPLES * INTERVAL), PARTITIONS.into_iter(), &v).unwrap();
+            assert!((lacks * INTERVAL..=lacks * INTERVAL * 2).contains(&reported.0), "{lacks}: {reported:?}");
         }
     }
 

@@ -75,13 +75,13 @@ impl RecordDrafter {
     pub fn record(&mut self, origin: RecordOrigin, record: &RawRecord<'_>) {
         // Whether a replayed record counts depends on the records before it.
         if record.headers.rejected_offset().is_none() {
-            let record = RawRecord { admit: record.admit || self.order == EventOrder::Time, ..*record };
+            let record = RawRecord { admit: self.order.admits(record.admit), ..*record };
             self.draft(origin, (record.offset, record.log_timestamp, record.admit), |decoder| decoder.record(&record));
         }
     }
 
     pub fn event(&mut self, origin: RecordOrigin, event: &ParsedRecord<'_>) {
-        let event = ParsedRecord { admit: event.admit || self.order == EventOrder::Time, ..*event };
+        let event = ParsedRecord { admit: self.order.admits(event.admit), ..*event };
         self.draft(origin, (event.offset, event.log_timestamp, event.admit), |decoder| decoder.event(&event));
     }
 

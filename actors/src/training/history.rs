@@ -75,6 +75,13 @@ pub enum EventOrder {
     Time,
 }
 
+impl EventOrder {
+    /// Whether a record passes the lateness check, given whether it is marked to do so.
+    pub(super) fn admits(self, is_marked: bool) -> bool {
+        is_marked || self == Self::Time
+    }
+}
+
 #[derive(Debug)]
 struct HistoryPartition {
     interpreter: RecordDecoder,
@@ -192,7 +199,7 @@ impl TrainingHistory {
         {
             state.repeated.push(record.offset);
         }
-        let record = RawRecord { admit: record.admit || self.retention.order == EventOrder::Time, ..*record };
+        let record = RawRecord { admit: self.retention.order.admits(record.admit), ..*record };
         self.read(partition, record.offset, applied_at, |interpreter| interpreter.record(&record))
     }
 
@@ -206,7 +213,7 @@ impl TrainingHistory {
         event: &ParsedRecord<'_>,
         applied_at: Option<Timestamp>,
     ) -> Result<RecordOutcome, TrainingHistoryError> {
-        let event = ParsedRecord { admit: event.admit || self.retention.order == EventOrder::Time, ..*event };
+        let event = ParsedRecord { admit: self.retention.order.admits(event.admit), ..*event };
         self.read(partition, event.offset, applied_at, |interpreter| interpreter.event(&event))
     }
 

@@ -25,7 +25,7 @@ use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::time::Span;
 use futures_util::StreamExt as _;
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::{OptionFuture, join_all, try_join_all};
 use futures_util::stream::FuturesUnordered;
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
@@ -39,10 +39,8 @@ use crate::state::recovery::RecoveryTracker;
 use crate::state::replicas::PublishedReplicas;
 use crate::state::visibility::VisibleState;
 
-/// Retry interval while no node answers for a range, or a shard switches definitions.
+/// Retry interval while a shard switches definitions.
 pub const RETRY_INTERVAL: Duration = Duration::from_millis(10);
-/// How often a waiting read checks its staleness, which also depends on new samples of the log ends.
-const STALENESS_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Why a read failed. All of these can be retried.
 #[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
@@ -216,18 +214,22 @@ impl ReadRouter {
         let mut answers: Vec<Option<ViewAnswer>> = vec![None; read.entities.len() * views];
         let mut waiting = self.items(read);
         loop {
+            // Before the query, so that no change during it is missed.
             let shown = self.visible.changed.notified();
-            tokio::pin!(shown);
-            shown.as_mut().enable();
+            let sampled = self.progress.sampled.notified();
+            let heard = self.remote_reads.as_ref().map(|remote_reads| remote_reads.next_heartbeat());
             let (behind, rebuilding) =
                 self.query_shards(read, accepts, std::mem::take(&mut waiting), &mut answers).await?;
             if behind.is_empty() {
                 break;
             }
             waiting = behind;
-            let again = Instant::now() + STALENESS_CHECK_INTERVAL;
-            let until = again.min(read.deadline);
-            let _ = tokio::time::timeout_at(until.into(), shown).await;
+            tokio::select! {
+                () = shown => {}
+                () = sampled => {}
+                Some(()) = OptionFuture::from(heard) => {}
+                () = tokio::time::sleep_until(read.deadline.into()) => {}
+            }
             if Instant::now() >= read.deadline {
                 return Err(match accepts {
                     ReadConsistency::BoundedStaleness(_) => ReadError::Stale,

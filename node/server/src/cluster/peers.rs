@@ -27,6 +27,7 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use parking_lot::Mutex;
 use thiserror::Error;
+use tokio::sync::futures::Notified;
 use xxhash_rust::xxh3::xxh3_64;
 
 use self::links::PeerLinks;
@@ -238,11 +239,6 @@ impl ClusterMembers {
         self.membership.is_held_elsewhere(ranges)
     }
 
-    /// Waits for the next heartbeat of any node, including this one.
-    pub async fn next_heartbeat(&self) {
-        self.membership.heard.notified().await;
-    }
-
     /// All known members, including this node, sorted by name.
     #[must_use]
     pub fn all(&self) -> Vec<ClusterMember> {
@@ -420,6 +416,10 @@ impl FeedPeers for ClusterMembers {
 impl RemoteReads for ClusterMembers {
     fn holders(&self, range: RangeId) -> Vec<NodeId> {
         self.membership.holders(range)
+    }
+
+    fn next_heartbeat(&self) -> Notified<'_> {
+        self.membership.heard.notified()
     }
 
     fn unresponsive_nodes(&self) -> &Mutex<UnresponsiveNodes<NodeId>> {

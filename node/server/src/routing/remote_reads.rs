@@ -15,12 +15,10 @@ use featuregrid_protocol::range::RangeId;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
+use tokio::sync::futures::Notified;
 
 use super::remote_request::RemoteQuery;
-use super::{
-    EntityLookup, RETRY_INTERVAL, ReadConsistency, ReadError, ReadRouter, RemoteReply, RemoteRequest, RoutedRead,
-    ViewAnswer,
-};
+use super::{EntityLookup, ReadConsistency, ReadError, ReadRouter, RemoteReply, RemoteRequest, RoutedRead, ViewAnswer};
 
 /// Entities per request, so that the reply fits into a message and nodes share the work of a large read.
 const ENTITIES_MAX: usize = 256;
@@ -33,6 +31,9 @@ pub type RemoteFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 pub trait RemoteReads: Send + Sync {
     /// The other nodes that advertise a serving replica of the range, in order of preference.
     fn holders(&self, range: RangeId) -> Vec<NodeId>;
+    /// Resolves at the next heartbeat of any node, including this one. It may change [`Self::holders`], and shows that
+    /// its sender is reachable.
+    fn next_heartbeat(&self) -> Notified<'_>;
     /// Unresponsive nodes, which [`Self::holders`] puts last. [`Self::send_request`] records replies here.
     fn unresponsive_nodes(&self) -> &Mutex<UnresponsiveNodes<NodeId>>;
     /// Sends a request; `None` if there is no reply by the deadline.
@@ -115,8 +116,8 @@ fn holders(view: &ReplicaView, remote_reads: &Arc<dyn RemoteReads>, range: Range
 }
 
 impl ReadRouter {
-    /// Reads local and remote keys concurrently. Ranges may be moving, so a missing replica is retried until the
-    /// deadline.
+    /// Reads local and remote keys concurrently. Ranges may be moving, so a read that finds no replica is repeated
+    /// when a heartbeat arrives or the replica table changes, until the deadline.
     pub(super) async fn read_distributed(
         &self,
         remote_reads: &Arc<dyn RemoteReads>,
@@ -124,11 +125,18 @@ impl ReadRouter {
         accepts: ReadConsistency,
     ) -> Result<Vec<Vec<ViewAnswer>>, ReadError> {
         loop {
-            match self.try_read_distributed(remote_reads, read, accepts).await {
-                Err(ReadError::NoReplica) if Instant::now() + RETRY_INTERVAL < read.deadline => {
-                    tokio::time::sleep(RETRY_INTERVAL).await;
-                }
+            // Before the attempt, so that no change during it is missed.
+            let heard = remote_reads.next_heartbeat();
+            let view = self.replicas.view();
+            match self.try_read_distributed(remote_reads, &view, read, accepts).await {
+                Err(ReadError::NoReplica) => {}
                 answered => return answered,
+            }
+            tokio::select! {
+                biased;
+                () = tokio::time::sleep_until(read.deadline.into()) => return Err(ReadError::NoReplica),
+                () = heard => {}
+                () = self.replicas.replaced(&view) => {}
             }
         }
     }
@@ -136,13 +144,13 @@ impl ReadRouter {
     async fn try_read_distributed(
         &self,
         remote_reads: &Arc<dyn RemoteReads>,
+        view: &ReplicaView,
         read: &RoutedRead,
         accepts: ReadConsistency,
     ) -> Result<Vec<Vec<ViewAnswer>>, ReadError> {
-        let view = self.replicas.view();
         let mut groups: BTreeMap<Vec<NodeId>, Vec<usize>> = BTreeMap::new();
         for (row, EntityLookup { key, .. }) in read.entities.iter().enumerate() {
-            groups.entry(holders(&view, remote_reads, self.range_of(key))).or_default().push(row);
+            groups.entry(holders(view, remote_reads, self.range_of(key))).or_default().push(row);
         }
         let local_rows = groups.remove(&Vec::new()).unwrap_or_default();
         let mut in_flight: FuturesUnordered<_> = batches(groups)

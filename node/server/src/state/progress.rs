@@ -9,6 +9,7 @@ use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::time::Span;
 use parking_lot::{Mutex, RwLock};
+use tokio::sync::Notify;
 
 use super::rebuild::RebuildProgress;
 use crate::clock;
@@ -18,6 +19,8 @@ pub struct IngestProgress {
     known: RwLock<KnownPartitions>,
     /// Samples of the log's end offsets over time.
     ends: RwLock<LogEndHistory>,
+    /// Notified of each sample, which may lower the staleness of a state.
+    pub sampled: Notify,
     /// Progress of the initial replay.
     pub rebuild: RebuildProgress,
     /// Whether any partition has halted.
@@ -122,6 +125,7 @@ impl IngestProgress {
         let halted = self.partitions().into_iter().filter(|partition| self.halted(*partition).is_some());
         sample.ends.0.extend(halted.map(|partition| (partition, Offset::MAX)));
         self.ends.write().push(sample);
+        self.sampled.notify_waiters();
     }
 
     /// The samples of log ends, oldest first.

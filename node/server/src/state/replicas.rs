@@ -35,6 +35,11 @@ impl PublishedReplicas {
         self.0.subscribe().wait_for(|view| condition(view)).await.map(|view| Arc::clone(&view)).unwrap_or_default()
     }
 
+    /// Resolves when `view` is no longer the current one.
+    pub async fn replaced(&self, view: &ReplicaView) {
+        self.wait_until(|current| !std::ptr::eq(current, view)).await;
+    }
+
     pub(crate) fn publish(&self, view: Arc<ReplicaView>) {
         self.0.send_replace(view);
     }

@@ -1,19 +1,37 @@
-//! Tests of hedging, of the ordering of slow nodes, and of request batching.
+//! Tests of hedging, of the ordering of slow nodes, of request batching, and of reads that find no replica.
 
-use parking_lot::Mutex;
+use featuregrid_actors::replicas::ReplicaTable;
+use featuregrid_actors::shard::{ResultSelection, ShardAssignment, ViewReading};
+use featuregrid_actors::window::AsOf;
+use featuregrid_protocol::definition;
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::range::RangeSet;
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::value::EdgePrecision;
+use tokio::sync::Notify;
 
 use super::*;
+use crate::clock;
+use crate::routing::RouterDependencies;
+use crate::state::plans::PlanRegistry;
+use crate::testing::DEFINITIONS;
 
 /// Nodes by number: 0 answers, 1 is gone, 2 never answers, 3 refuses.
 #[derive(Default)]
 struct FakeNodes {
+    holders: Mutex<Vec<NodeId>>,
+    heard: Notify,
     asked: Mutex<Vec<u32>>,
     unresponsive: Mutex<UnresponsiveNodes<NodeId>>,
 }
 
 impl RemoteReads for FakeNodes {
     fn holders(&self, _: RangeId) -> Vec<NodeId> {
-        Vec::new()
+        self.holders.lock().clone()
+    }
+
+    fn next_heartbeat(&self) -> Notified<'_> {
+        self.heard.notified()
     }
 
     fn unresponsive_nodes(&self) -> &Mutex<UnresponsiveNodes<NodeId>> {
@@ -24,13 +42,73 @@ impl RemoteReads for FakeNodes {
         self.asked.lock().push(node.0);
         Box::pin(async move {
             match node.0 {
-                0 => Some(RemoteReply::Readings(Vec::new(), Vec::new())),
+                0 => Some(RemoteReply::Readings(vec![OffsetVector::default()], vec![(reading(), 0)])),
                 1 => None,
                 3 => Some(RemoteReply::Refused(ReadError::Behind)),
                 _ => std::future::pending().await,
             }
         })
     }
+}
+
+fn reading() -> ViewReading {
+    ViewReading {
+        evaluation_time: Timestamp(7),
+        edge: EdgePrecision::Exact,
+        readings: Vec::new(),
+        index: ControlIndex(0),
+        newest_event: None,
+        range: RangeId::WHOLE,
+    }
+}
+
+/// A router without replicas, and a read of one entity.
+fn router(fake: &Arc<FakeNodes>, timeout: Duration) -> (ReadRouter, RoutedRead) {
+    let plan = Arc::new(definition::compile(DEFINITIONS, "definitions", None, ControlIndex(0)).unwrap());
+    let read = RoutedRead {
+        index: plan.index,
+        selections: [ResultSelection::whole(&plan, 0)].into(),
+        sent: Arc::default(),
+        entities: vec![EntityLookup { key: Arc::from(&b"u1"[..]), as_of: AsOf::At(Timestamp(7)) }],
+        at_least: OffsetVector::default(),
+        deadline: Instant::now() + timeout,
+    };
+    let dependencies = RouterDependencies {
+        plans: Arc::new(PlanRegistry::new(plan, DEFINITIONS)),
+        replicas: Default::default(),
+        remote_reads: Some(Arc::clone(fake) as Arc<dyn RemoteReads>),
+        progress: Arc::default(),
+        recovery: Arc::default(),
+        assignment: ShardAssignment::new(1, 1),
+        visible: Arc::default(),
+    };
+    (ReadRouter::new(dependencies, Vec::new()), read)
+}
+
+#[tokio::test]
+async fn read_without_a_replica_is_not_repeated_while_nothing_changes() {
+    let fake = Arc::new(FakeNodes { holders: Mutex::new(vec![NodeId(1)]), ..FakeNodes::default() });
+    let (router, read) = router(&fake, Duration::from_millis(200));
+    assert_eq!(router.read(read).await, Err(ReadError::NoReplica));
+    assert_eq!(*fake.asked.lock(), [1]);
+}
+
+#[tokio::test]
+async fn read_without_a_replica_is_repeated_at_a_new_view_and_at_a_heartbeat() {
+    let fake = Arc::new(FakeNodes { holders: Mutex::new(vec![NodeId(1)]), ..FakeNodes::default() });
+    let (router, read) = router(&fake, Duration::from_secs(60));
+    let mut reading_entity = Box::pin(router.read(read));
+    assert!((&mut reading_entity).now_or_never().is_none());
+
+    let view = ReplicaTable::new(&[], &RangeSet::default()).view(clock::monotonic());
+    router.replicas().publish(Arc::new(view));
+    assert!((&mut reading_entity).now_or_never().is_none());
+    assert_eq!(*fake.asked.lock(), [1, 1]);
+
+    *fake.holders.lock() = vec![NodeId(0)];
+    fake.heard.notify_waiters();
+    assert_eq!(reading_entity.await.unwrap()[0][0].0, reading());
+    assert_eq!(*fake.asked.lock(), [1, 1, 0]);
 }
 
 async fn asked(holders: &[u32]) -> (bool, Option<ReadError>, Vec<u32>) {

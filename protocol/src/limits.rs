@@ -189,9 +189,12 @@ pub const GARBAGE_EVERY: Span = Span::seconds(600);
 pub const VERIFY_BYTES: u64 = 8 << 20;
 /// Ranges verified concurrently, to hide the store's latency.
 pub const VERIFY_RANGES_MAX: usize = 8;
-/// Poll interval for the log's end offsets and identity, and thus the resolution of staleness. A poll is a few small
-/// requests.
-pub const LOG_POLL_EVERY: Span = Span::millis(250);
+/// Shortest poll interval for the log's end offsets and identity, and thus the finest resolution of staleness.
+pub const LOG_POLL_INTERVAL_MIN: Span = Span::millis(50);
+/// The work of a poll grows with the partitions, and so does its interval, by this much for each.
+pub const LOG_POLL_INTERVAL_PER_PARTITION: Span = Span::millis(2);
+/// Longest poll interval while the log answers.
+pub const LOG_POLL_INTERVAL_MAX: Span = Span::millis(250);
 /// Retained samples of end offsets. Older ones are thinned out, so that they cover days.
 pub const LOG_END_SAMPLES_MAX: usize = 64;
 /// Deltas of a range before a new base is written. Each costs one more read on restore.

@@ -91,13 +91,15 @@ impl NewRecord {
     }
 }
 
-/// The name and id of a source's topic.
+/// The name, id and size of a source's topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicIdentity {
     pub source: SourceId,
     pub name: String,
     /// Changes when the topic is re-created.
     pub id: TopicId,
+    /// How many partitions it has.
+    pub partitions: usize,
 }
 
 /// The topics of a project's sources, or an embedded substitute.

@@ -45,6 +45,7 @@ pub use self::cluster::KafkaCluster;
 use self::consumer::KafkaConsumer;
 use self::group::ConsumerGroup;
 pub use self::group::GroupName;
+use self::native::DescribedTopic;
 use self::producer::KafkaProducer;
 pub(crate) use self::settings::HIDDEN;
 pub use self::settings::{KafkaSettings, KafkaSettingsError};
@@ -145,10 +146,13 @@ impl KafkaLog {
                 help: "create it, or correct its name",
             });
         };
-        let partitions: Vec<_> = (0..layout.partitions).filter_map(|number| PartitionId::of(source, number)).collect();
-        let mut known = self.partitions.lock();
-        known.insert(source, (Instant::now(), partitions.clone()));
-        Ok(partitions)
+        Ok(self.cache_partitions(source, layout.partitions))
+    }
+
+    fn cache_partitions(&self, source: SourceId, count: u32) -> Vec<PartitionId> {
+        let partitions: Vec<_> = (0..count).filter_map(|number| PartitionId::of(source, number)).collect();
+        self.partitions.lock().insert(source, (Instant::now(), partitions.clone()));
+        partitions
     }
 
     /// The partitions of a topic, cached: a recent list is good enough to place a record.
@@ -193,16 +197,17 @@ impl EventLog for KafkaLog {
     fn identities(&self) -> Result<Vec<TopicIdentity>, LogError> {
         let names: Vec<&str> = self.topics.0.iter().map(|(_, name)| name.as_str()).collect();
         let what = || format!("the topic ids of {} at {}", self.topics.names(), self.cluster.brokers());
-        let found = native::topic_ids(self.client.client(), &names, REQUEST_TIMEOUT)
+        let found = native::describe_topics(self.client.client(), &names, REQUEST_TIMEOUT)
             .map_err(|error| self.client.unavailable(what(), &error))?;
         let mut known = self.identities.lock();
         let mut identities = Vec::new();
         for (source, name) in self.topics.0.iter() {
             // Consumers detect a deleted topic. Brokers before 2.8 have no topic ids.
-            let reported = found.get(name).copied().flatten().filter(|id| *id != TopicId::default());
-            if let Some(id) = reported {
+            let reported = found.get(name).copied().flatten().filter(|topic| topic.id != TopicId::default());
+            if let Some(DescribedTopic { id, partitions }) = reported {
                 known.entry(*source).or_insert(id);
-                identities.push(TopicIdentity { source: *source, name: name.clone(), id });
+                self.cache_partitions(*source, partitions as u32);
+                identities.push(TopicIdentity { source: *source, name: name.clone(), id, partitions });
             }
         }
         Ok(identities)

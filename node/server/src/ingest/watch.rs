@@ -1,7 +1,7 @@
 //! Polls topic metadata for end offsets, re-created topics and new partitions, and notifies the readers.
 //!
 //! A re-created topic causes no client error if it holds more records than were read; its records would be mistaken for
-//! the old ones. Topic ids are therefore compared at startup and every [`LOG_POLL_EVERY`]. If the brokers fetch by
+//! the old ones. Topic ids are therefore compared at startup and in every poll. If the brokers fetch by
 //! topic id, the Kafka consumer also detects the change before it delivers a new record.
 
 use std::sync::Arc;
@@ -10,7 +10,8 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::LogEndSample;
-use featuregrid_protocol::limits::LOG_POLL_EVERY;
+use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::limits::{LOG_POLL_INTERVAL_MAX, LOG_POLL_INTERVAL_MIN, LOG_POLL_INTERVAL_PER_PARTITION};
 use featuregrid_protocol::position::OffsetVector;
 
 use super::backoff::RetryBackoff;
@@ -45,7 +46,7 @@ pub async fn check_topic_ids(
     progress: &IngestProgress,
 ) -> Result<Vec<HaltedPartition>, WriteOnceError> {
     let mut halted = Vec::new();
-    for TopicIdentity { source, name, id } in found {
+    for TopicIdentity { source, name, id, .. } in found {
         let Some(was) = known.check_id(&name, id).await? else { continue };
         for partition in progress.partitions().into_iter().filter(|partition| partition.source() == source) {
             progress.halt(partition, &LogError::recreated(&name, partition, was, id).to_string());
@@ -55,8 +56,21 @@ pub async fn check_topic_ids(
     Ok(halted)
 }
 
+/// Whether the topics are described, and have exactly the known partitions.
+fn has_all_partitions(known: &[PartitionId], found: &[TopicIdentity]) -> bool {
+    let described =
+        found.iter().flat_map(|topic| (0..topic.partitions as u32).map(|at| PartitionId::of(topic.source, at)));
+    described.eq(known.iter().copied().map(Some))
+}
+
+/// The time from the beginning of one poll to that of the next.
+fn poll_interval(partitions: usize) -> Duration {
+    let micros = LOG_POLL_INTERVAL_PER_PARTITION.0.saturating_mul(partitions as i64);
+    Duration::from_micros(micros.clamp(LOG_POLL_INTERVAL_MIN.0, LOG_POLL_INTERVAL_MAX.0).unsigned_abs())
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct HaltedPartition(featuregrid_protocol::ids::PartitionId);
+pub struct HaltedPartition(PartitionId);
 
 pub struct TopicWatcher {
     pub log: Arc<dyn EventLog>,
@@ -82,9 +96,24 @@ impl TopicWatcher {
         // The topic ids may explain a failure, so the poll continues; without brokers that takes another timeout.
         let ends = self.log.ends(&running.collect::<Vec<_>>()).inspect_err(|error| error.report(obstacle));
         let found = self.log.identities()?;
+        let is_complete = has_all_partitions(&known, &found);
         for HaltedPartition(partition) in check_topic_ids(&mut self.known, found, &self.progress).await? {
             self.reader_channels.broadcast(|| ReaderCommand::Halted(partition));
         }
+        // Listing the partitions also tells the client their leaders, which may be why it got no ends.
+        if !is_complete || ends.is_err() {
+            self.discover_partitions().await?;
+        }
+        let ends = ends?;
+        // The sample is complete only if no partition was added meanwhile.
+        if self.progress.partitions() == known {
+            ends.0.iter().for_each(|(partition, end)| self.progress.set_log_end(*partition, *end));
+            self.progress.record_log_ends(LogEndSample { at, ends });
+        }
+        Ok(())
+    }
+
+    async fn discover_partitions(&mut self) -> Result<(), WatchError> {
         for partition in self.log.partitions()? {
             if self.progress.contains(partition) {
                 continue;
@@ -95,12 +124,6 @@ impl TopicWatcher {
             let topic = self.log.name(partition);
             tracing::info!(%partition, topic, begin, "found a new partition; reading it from its beginning");
             self.reader_channels.send(place % self.readers, ReaderCommand::Discovered(partition));
-        }
-        let ends = ends?;
-        // The sample is complete only if no partition was added meanwhile.
-        if self.progress.partitions() == known {
-            ends.0.iter().for_each(|(partition, end)| self.progress.set_log_end(*partition, *end));
-            self.progress.record_log_ends(LogEndSample { at, ends });
         }
         Ok(())
     }
@@ -118,7 +141,6 @@ impl TopicWatcher {
     }
 
     fn run(mut self, runtime: &tokio::runtime::Handle, stop: &AtomicBool) {
-        let interval = Duration::from_micros(LOG_POLL_EVERY.0.unsigned_abs());
         let obstacle = ObstacleReporter::new(ObstacleCause::Log);
         let mut backoff = RetryBackoff::default();
         // The last sample is from the beginning of the start, and bounds the staleness of the first replies.
@@ -130,7 +152,9 @@ impl TopicWatcher {
             if stop.load(Ordering::Relaxed) {
                 return;
             }
-            match runtime.block_on(self.poll(&obstacle)) {
+            let began = Instant::now();
+            let polled = runtime.block_on(self.poll(&obstacle));
+            match &polled {
                 Err(WatchError::Log(error)) => error.report(&obstacle),
                 Err(WatchError::Store(error)) => {
                     obstacle
@@ -145,8 +169,11 @@ impl TopicWatcher {
                     }
                 }
             }
-            // At most a second, the time within which a re-created topic is noticed.
-            delay = backoff.next_delay().clamp(interval, Duration::from_secs(1));
+            delay = match polled {
+                Ok(()) => poll_interval(self.progress.partitions().len()).saturating_sub(began.elapsed()),
+                // At most a second, the time within which a re-created topic is noticed.
+                Err(_) => backoff.next_delay().min(Duration::from_secs(1)),
+            };
         }
     }
 
@@ -175,7 +202,7 @@ impl Drop for TopicWatcherHandle {
 
 #[cfg(test)]
 mod tests {
-    use featuregrid_protocol::ids::{PartitionId, SourceId, TopicId};
+    use featuregrid_protocol::ids::{SourceId, TopicId};
 
     use super::*;
     use crate::object_store::local::LocalStore;
@@ -191,6 +218,7 @@ mod tests {
                 source: SourceId(source),
                 name: name.to_owned(),
                 id: TopicId([id; 16]),
+                partitions: 2,
             };
             vec![identity(0, "payments", id), identity(1, "clicks", 9)]
         };
@@ -202,6 +230,32 @@ mod tests {
         assert_eq!(halted, [HaltedPartition(PartitionId(0)), HaltedPartition(PartitionId(1))]);
         assert!(progress.halted(PartitionId(1)).unwrap().contains("deleted and created again"));
         assert_eq!(progress.halted(other), None);
+    }
+
+    #[test]
+    fn new_partition_or_undescribed_topic_needs_a_listing() {
+        let known = [PartitionId(0), PartitionId(1), PartitionId::of(SourceId(1), 0).unwrap()];
+        let is_complete = |sizes: &[usize]| {
+            let topic = |(source, partitions): (u16, &usize)| TopicIdentity {
+                source: SourceId(source),
+                name: source.to_string(),
+                id: TopicId([1; 16]),
+                partitions: *partitions,
+            };
+            has_all_partitions(&known, &(0..).zip(sizes).map(topic).collect::<Vec<_>>())
+        };
+        assert!(is_complete(&[2, 1]));
+        for sizes in [&[2, 2][..], &[1, 2], &[2], &[], &[2, 1, 1]] {
+            assert!(!is_complete(sizes), "{sizes:?}");
+        }
+    }
+
+    #[test]
+    fn many_partitions_are_polled_less_often() {
+        assert_eq!(
+            [1, 25, 50, 125, 5000].map(|partitions| poll_interval(partitions).as_millis()),
+            [50, 50, 100, 250, 250]
+        );
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use featuregrid_protocol::ids::TopicId;
 use featuregrid_protocol::row::Position;
+use featuregrid_server::clock;
 use featuregrid_server::ingest::backoff::OutagePolicy;
 use featuregrid_server::ingest::{LogConsumer, PartitionBounds};
 
@@ -12,6 +13,8 @@ struct FailingLog {
     log: EmbeddedLog,
     listings: AtomicU64,
     opens: Arc<AtomicU64>,
+    /// Of the polls of the log's end.
+    polls: AtomicU64,
 }
 
 fn count_down(failures: &AtomicU64) -> Result<(), LogError> {
@@ -35,6 +38,10 @@ impl EventLog for FailingLog {
     fn bounds(&self, partition: PartitionId) -> Result<PartitionBounds, LogError> {
         self.log.bounds(partition)
     }
+    fn ends(&self, _: &[PartitionId]) -> Result<OffsetVector, LogError> {
+        count_down(&self.polls)?;
+        Ok(self.log.ends())
+    }
     fn open(&self, from: &[(PartitionId, u64)]) -> Result<Box<dyn LogConsumer>, LogError> {
         count_down(&self.opens)?;
         self.log.open(from)
@@ -50,11 +57,31 @@ async fn start_and_readers_retry_a_failing_log() {
     let mut fixture = Fixture::new(&folder);
     fixture.append(2000);
     let opens = Arc::new(AtomicU64::new(6));
-    let log = always(FailingLog { log: fixture.log.clone(), listings: AtomicU64::new(2), opens: Arc::clone(&opens) });
+    let log = always(FailingLog {
+        log: fixture.log.clone(),
+        listings: AtomicU64::new(2),
+        opens: Arc::clone(&opens),
+        polls: AtomicU64::new(0),
+    });
     let settings = NodeSettings { log, outage_policy: OutagePolicy::Wait, ..fixture.settings(DEFINITIONS) };
     let node = Node::start(settings).await.unwrap();
     fixture.digest(&node).await;
     assert_eq!(opens.load(Ordering::Relaxed), 0);
     assert_eq!(fixture.differing(&node).await, 0);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn first_replies_have_a_staleness_before_any_poll_of_the_log_succeeds() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut fixture = Fixture::new(&folder);
+    fixture.append(2000);
+    let polls = AtomicU64::new(u64::MAX);
+    let log = FailingLog { log: fixture.log.clone(), listings: AtomicU64::new(0), opens: Arc::default(), polls };
+    let began = clock::monotonic();
+    let node = Node::start(NodeSettings { log: always(log), ..fixture.settings(DEFINITIONS) }).await.unwrap();
+    let staleness = node.progress.staleness(SourceId(0), &fixture.log.ends()).unwrap();
+    assert!(staleness <= clock::monotonic() - began);
+    assert_eq!(node.progress.staleness(SourceId(0), &OffsetVector::default()), None);
     node.stop().await;
 }

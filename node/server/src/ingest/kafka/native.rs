@@ -63,12 +63,19 @@ pub(super) fn may_be_written(message: &BorrowedMessage<'_>) -> bool {
     status != sys::rd_kafka_msg_status_t::RD_KAFKA_MSG_STATUS_NOT_PERSISTED
 }
 
-/// The id of each topic: the default id for brokers before 2.8, which have none; `None` if the topic does not exist.
-pub(super) fn topic_ids<C: ClientContext>(
+#[derive(Clone, Copy, Debug)]
+pub(super) struct DescribedTopic {
+    /// The default id for brokers before 2.8, which have none.
+    pub(super) id: TopicId,
+    pub(super) partitions: usize,
+}
+
+/// Describes each topic; `None` if it does not exist.
+pub(super) fn describe_topics<C: ClientContext>(
     client: &Client<C>,
     topics: &[&str],
     wait: Duration,
-) -> Result<BTreeMap<String, Option<TopicId>>, KafkaError> {
+) -> Result<BTreeMap<String, Option<DescribedTopic>>, KafkaError> {
     let names: Vec<CString> = topics.iter().filter_map(|name| CString::new(*name).ok()).collect();
     let mut pointers: Vec<*const c_char> = names.iter().map(|name| name.as_ptr()).collect();
     let timed_out = || KafkaError::AdminOp(RDKafkaErrorCode::OperationTimedOut);
@@ -124,7 +131,9 @@ pub(super) fn topic_ids<C: ClientContext>(
 
 /// # Safety
 /// `topic` leads to a valid description.
-unsafe fn describe(topic: *const sys::rd_kafka_TopicDescription_t) -> (String, Result<Option<TopicId>, KafkaError>) {
+unsafe fn describe(
+    topic: *const sys::rd_kafka_TopicDescription_t,
+) -> (String, Result<Option<DescribedTopic>, KafkaError>) {
     // SAFETY: as the caller promises; the name lives as long as the description.
     let name = unsafe { CStr::from_ptr(sys::rd_kafka_TopicDescription_name(topic)) }.to_string_lossy().into_owned();
     // SAFETY: as the caller promises.
@@ -138,10 +147,13 @@ unsafe fn describe(topic: *const sys::rd_kafka_TopicDescription_t) -> (String, R
             code => return (name, Err(KafkaError::AdminOp(code))),
         }
     }
+    let mut partitions = 0;
+    // SAFETY: as the caller promises, and the count is ours.
+    unsafe { sys::rd_kafka_TopicDescription_partitions(topic, &raw mut partitions) };
     // SAFETY: as the caller promises; the identity lives as long as the description.
     let uuid = unsafe { sys::rd_kafka_TopicDescription_topic_id(topic) };
     if uuid.is_null() {
-        return (name, Ok(Some(TopicId::default())));
+        return (name, Ok(Some(DescribedTopic { id: TopicId::default(), partitions })));
     }
     // SAFETY: not null, so valid.
     let halves =
@@ -149,5 +161,5 @@ unsafe fn describe(topic: *const sys::rd_kafka_TopicDescription_t) -> (String, R
     let mut id = TopicId::default();
     id.0[..8].copy_from_slice(&halves[0].to_be_bytes());
     id.0[8..].copy_from_slice(&halves[1].to_be_bytes());
-    (name, Ok(Some(id)))
+    (name, Ok(Some(DescribedTopic { id, partitions })))
 }

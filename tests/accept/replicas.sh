@@ -34,7 +34,7 @@ if selected 2 "one node in two worlds"; then
     for world in node/server simulations/src/world; do git grep -qw $machine -- $world || fail "$world does not use $machine"; done
   done
   ! git grep -nE 'fn (hold|release)\(' -- actors/src/feed ':!*tests*' simulations/src || fail "a second activation barrier"
-  ! git grep -nE 'sleep\(|interval\(' -- 'node/server/src/cluster/replicas*' 'node/server/src/state/replica*' || fail "a loop polls for the state of a range"
+  ! git grep -nE 'sleep\(|interval\(|CHECK_INTERVAL' -- 'node/server/src/cluster/replicas*' 'node/server/src/state/replica*' 'node/server/src/routing*' || fail "a loop polls for the state of a range"
   ! git grep -nwE 'DEPARTURE_GRACE|DRAIN_PERIOD|TransferTracker|PendingRanges' -- '*.rs' || fail "a copy of the state of a range, or a delay for it"
 fi
 
@@ -54,9 +54,8 @@ if selected 4 "pauses of resharding, beside 02b0c23"; then
     done
   done
   median() { ask "sorted(run['$2_ms'] for run in lines)[2]" "$work/$1.pauses"; }
-  # `fold_pause_ms` is a bound from samples that are 250 ms apart, so even an idle node reports more than half of what 02b0c23 does
-  # here. `lag_ms` measures the pause itself. It is mostly the wait for a busy CPU, and must not grow.
-  expect '2 * output <= released_output and lag <= released_lag' \
+  # `fold_pause_ms` is the bound that replies state, which includes the interval between samples of the log's end. `lag_ms` is the pause alone.
+  expect '2 * output <= released_output and 2 * fold <= released_fold and lag <= released_lag' \
     printf '{"output": %s, "released_output": %s, "lag": %s, "released_lag": %s, "fold": %s, "released_fold": %s}\n' \
     $(for figure in output_pause lag fold_pause; do median new $figure; median old $figure; done)
 fi

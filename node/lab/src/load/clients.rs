@@ -95,28 +95,33 @@ impl LoadClients {
         let client = self.client.clone();
         let sessions = self.sessions.clone();
         let runtime = tokio::runtime::Handle::current();
-        let mut random = self.random.fork("kept");
+        let collector = Arc::new(Mutex::new(ResultCollector::new(counts, appends, self.random.fork("kept"))));
         let monotonic = self.monotonic;
         let reading = tokio::task::spawn_blocking(move || {
             let mut in_flight = JoinSet::new();
-            let mut collector = ResultCollector { counts, appends, ..ResultCollector::default() };
             let mut turn = 0;
             pace(rate as f64, duration, |due| {
                 let session = Arc::clone(&sessions[turn % SESSIONS]);
                 turn += 1;
-                in_flight.spawn_on(timed_read(client.clone(), session, monotonic, due), &runtime);
-                while let Some(Ok(completed)) = in_flight.try_join_next() {
-                    collector.record(completed, &mut random);
-                }
-                Ok::<(), std::convert::Infallible>(())
+                let read = timed_read(client.clone(), session, monotonic, due);
+                let collector = Arc::clone(&collector);
+                // Within the task, because freeing a reply on another thread costs more than decoding it.
+                in_flight.spawn_on(
+                    async move {
+                        let completed = read.await;
+                        collector.lock().record(&completed);
+                    },
+                    &runtime,
+                );
+                std::iter::from_fn(|| in_flight.try_join_next()).try_for_each(|ended| ended.context("a read panicked"))
             })?;
             runtime.block_on(async {
-                while let Some(completed) = in_flight.join_next().await {
-                    collector.record(completed.context("a read panicked")?, &mut random);
+                while let Some(ended) = in_flight.join_next().await {
+                    ended.context("a read panicked")?;
                 }
                 anyhow::Ok(())
             })?;
-            anyhow::Ok(collector.finish())
+            anyhow::Ok(Arc::into_inner(collector).context("a read has not ended")?.into_inner().finish())
         });
         reading.await.context("the read loop panicked")?
     }
@@ -164,7 +169,6 @@ async fn timed_read(client: Client, session: Arc<Mutex<ReadSession>>, monotonic:
     CompletedRead { due, took, answer }
 }
 
-#[derive(Default)]
 struct ResultCollector {
     counts: Arc<ReadCounters>,
     latencies: Vec<Duration>,
@@ -175,11 +179,27 @@ struct ResultCollector {
     appends: Arc<AppendTimes>,
     lag: Duration,
     replies: Vec<RecordedRead>,
+    /// Samples the replies.
+    random: RandomStream,
 }
 
 impl ResultCollector {
-    fn record(&mut self, completed: CompletedRead, random: &mut RandomStream) {
-        let CompletedRead { due, took, answer } = completed;
+    fn new(counts: Arc<ReadCounters>, appends: Arc<AppendTimes>, random: RandomStream) -> Self {
+        Self {
+            counts,
+            latencies: Vec::new(),
+            failed: Vec::new(),
+            failures: BTreeMap::new(),
+            staleness: 0,
+            appends,
+            lag: Duration::ZERO,
+            replies: Vec::new(),
+            random,
+        }
+    }
+
+    fn record(&mut self, completed: &CompletedRead) {
+        let CompletedRead { due, took, ref answer } = *completed;
         self.counts.reads.fetch_add(1, Ordering::Relaxed);
         match answer {
             Ok(recorded) => {
@@ -187,9 +207,11 @@ impl ResultCollector {
                 self.staleness = self.staleness.max(staleness(&recorded.reply));
                 self.record_lag(&recorded.reply, due);
                 if self.replies.len() < REPLIES_MAX {
-                    self.replies.push(recorded);
-                } else if let Some(place) = self.replies.get_mut(random.below(self.latencies.len() as u64) as usize) {
-                    *place = recorded;
+                    self.replies.push(recorded.clone());
+                } else if let Some(place) =
+                    self.replies.get_mut(self.random.below(self.latencies.len() as u64) as usize)
+                {
+                    *place = recorded.clone();
                 }
             }
             Err(status) => {

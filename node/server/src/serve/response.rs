@@ -35,7 +35,8 @@ pub(super) fn response(
         answers.iter().map(|views| &views[selection].0).map(|it| (&it.readings[..], it.edge)).collect()
     };
     let rows: Vec<_> = (0..selections.len()).map(rows_of).collect();
-    let features = places.map(|(selection, place, feature)| {
+    let mut features = Vec::with_capacity(requested.results.len());
+    features.extend(places.map(|(selection, place, feature)| {
         let view = selections[selection].view;
         let mut counts = [0; ValueStatus::ALL.len()];
         let (statuses, flags) = rows[selection]
@@ -55,8 +56,7 @@ pub(super) fn response(
             flags: collapse_if_uniform(flags),
             r#type: None,
         }
-    });
-    let features = features.collect();
+    }));
     let mut tokens = Tokens::default();
     let mut columns = Vec::new();
     for (column, ResultSelection { view, .. }) in selections.iter().enumerate() {

@@ -110,3 +110,32 @@ impl SharedSchemas {
         decoder.load_schemas(raw, |needed| self.0.lock().get(needed.id))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_actors::ports::ObjectKey;
+    use featuregrid_protocol::schema::{KnownSchema, SchemaDocument, SchemaKind};
+
+    use super::*;
+    use crate::object_store::memory::MemoryStore;
+    use crate::object_store::object::ObjectStore;
+    use crate::object_store::write_once::get_or_create;
+
+    #[test]
+    fn failed_schema_is_not_requested_again() {
+        let store: Arc<dyn ObjectStore> = Arc::new(MemoryStore::default());
+        let open = || SharedSchemas::new(OfflineSchemas::new(Some(Arc::clone(&store)), None));
+        let id = SchemaId::Number(7);
+        let failure = |schemas: &SharedSchemas| schemas.0.lock().get(id).err().map(|error| format!("{error:#}"));
+        let schemas = open();
+        let first = failure(&schemas).unwrap();
+        assert!(first.contains("a record needs schema 7"), "{first}");
+
+        let text = r#"{"type": "record", "name": "Payment", "fields": [{"name": "user", "type": "string"}]}"#;
+        let known = KnownSchema { document: Some(SchemaDocument::new(SchemaKind::Avro, text)) };
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        runtime.block_on(get_or_create(&*store, ObjectKey::Schema(id), &known)).unwrap();
+        assert_eq!(failure(&open()), None);
+        assert_eq!(failure(&schemas), Some(first));
+    }
+}

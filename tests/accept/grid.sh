@@ -17,6 +17,7 @@ program --features plants
 printf '%s cores: %s events and %s reads a second in step 1, then %s and %s\n' "$cores" "$LIVE_RATE" "$LIVE_READS" "$RATE" "$READS"
 
 if selected 1 "a fourth node joins, the first is drained, a range moves, all are restarted in turn"; then
+  warm_up
   measure "$work/live.json" reshard
   expect 'failed == 0 and owner_changes > 0 and differing == 0' pauses
 fi

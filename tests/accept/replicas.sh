@@ -46,6 +46,7 @@ if selected 3 "chaos, with ten seeds"; then
 fi
 
 if selected 4 "pauses of resharding, beside 02b0c23"; then
+  warm_up
   for run in {1..5}; do
     for side in old new; do
       fg=${!side} loader=$new reshard "$side-$run" > /dev/null

@@ -1,9 +1,9 @@
 //! The event log interface, implemented by `kafka` and `embedded`, and the code that consumes it.
 //!
 //! `reader` supervises a `worker` thread, which runs one feed per partition and each `replay` that they request.
-//! `barrier` stops the workers for a definitions change, `watch` monitors topics, and `dead_letters` stores
-//! rejected records. `start_offsets`, `topics` and `log_ends` keep facts about the log in the object store.
-//! Sinks get rows through `sink_gate` and `reread`.
+//! `barrier` stops the workers for a definitions change, `watch` monitors topics and their `transactions`, and
+//! `dead_letters` stores rejected records. `start_offsets`, `topics` and `log_ends` keep facts about the log in the
+//! object store. Sinks get rows through `sink_gate` and `reread`.
 //!
 //! Offsets are sparse (transaction markers, compaction), so the log reports the end of a partition explicitly. Offsets
 //! are never reset: an offset that the log no longer holds is an error and halts the partition. Every other
@@ -27,6 +27,7 @@ mod pause;
 mod schema_wait;
 pub mod context;
 pub mod topics;
+mod transactions;
 pub mod watch;
 pub mod worker;
 

@@ -12,21 +12,17 @@ use std::time::{Duration, Instant};
 use featuregrid_actors::decode::LogEndSample;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::limits::{LOG_POLL_INTERVAL_MAX, LOG_POLL_INTERVAL_MIN, LOG_POLL_INTERVAL_PER_PARTITION};
-use featuregrid_protocol::position::OffsetVector;
 
 use super::backoff::RetryBackoff;
 use super::context::ReaderCommand;
 use super::reader::ReaderChannels;
 use super::start_offsets::StartOffsets;
 use super::topics::KnownTopics;
-use super::{EventLog, LogError, TopicIdentity};
+use super::{EventLog, LogError, TopicIdentity, transactions};
 use crate::clock;
 use crate::object_store::write_once::WriteOnceError;
 use crate::state::progress::IngestProgress;
 use crate::telemetry::obstacles::{ObstacleCause, ObstacleReporter};
-
-/// How often open transactions are looked for. Only `status` shows them.
-const TRANSACTION_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug, thiserror::Error)]
 enum WatchError {
@@ -82,10 +78,10 @@ pub struct TopicWatcher {
     pub readers: usize,
 }
 
-/// Stops the watcher thread on drop.
+/// Stops the watcher's threads on drop.
 pub struct TopicWatcherHandle {
     stop: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
+    threads: Vec<JoinHandle<()>>,
 }
 
 impl TopicWatcher {
@@ -128,25 +124,11 @@ impl TopicWatcher {
         Ok(())
     }
 
-    /// Counts the records that were already written at the previous check and are still unreadable, so that short
-    /// transactions are not reported. Returns the ends for the next check.
-    fn check_transactions(&self, previous: &OffsetVector) -> OffsetVector {
-        let mut running = self.progress.partitions();
-        running.retain(|partition| self.progress.halted(*partition).is_none());
-        for partition in &running {
-            self.progress.set_uncommitted_end(*partition, previous.get(*partition));
-        }
-        // The next poll reports a failure of the brokers.
-        self.log.uncommitted_ends(&running).unwrap_or_default()
-    }
-
     fn run(mut self, runtime: &tokio::runtime::Handle, stop: &AtomicBool) {
         let obstacle = ObstacleReporter::new(ObstacleCause::Log);
         let mut backoff = RetryBackoff::default();
         // The last sample is from the beginning of the start, and bounds the staleness of the first replies.
         let mut delay = Duration::ZERO;
-        let mut uncommitted_ends = OffsetVector::default();
-        let mut checked_at = Instant::now();
         loop {
             std::thread::park_timeout(delay);
             if stop.load(Ordering::Relaxed) {
@@ -163,10 +145,6 @@ impl TopicWatcher {
                 Ok(()) => {
                     obstacle.clear();
                     backoff.reset();
-                    if checked_at.elapsed() >= TRANSACTION_CHECK_INTERVAL {
-                        uncommitted_ends = self.check_transactions(&uncommitted_ends);
-                        checked_at = Instant::now();
-                    }
                 }
             }
             delay = match polled {
@@ -177,26 +155,29 @@ impl TopicWatcher {
         }
     }
 
-    /// Starts polling on a dedicated thread.
+    /// Starts polling, and the search for open transactions, on dedicated threads.
     ///
     /// # Errors
-    /// The thread cannot be spawned.
+    /// A thread cannot be spawned.
     pub fn start(self) -> std::io::Result<TopicWatcherHandle> {
-        let stop = Arc::new(AtomicBool::new(false));
-        let own = Arc::clone(&stop);
+        let mut handle = TopicWatcherHandle { stop: Arc::default(), threads: Vec::new() };
+        let thread = |name: &str| std::thread::Builder::new().name(name.to_owned());
+        let log = Arc::clone(&self.log);
+        let progress = Arc::clone(&self.progress);
+        let stop = Arc::clone(&handle.stop);
+        handle.threads.push(thread("transactions").spawn(move || transactions::watch(&*log, &progress, &stop))?);
         let runtime = tokio::runtime::Handle::current();
-        let thread = std::thread::Builder::new().name("topics".to_owned()).spawn(move || self.run(&runtime, &own))?;
-        Ok(TopicWatcherHandle { stop, thread: Some(thread) })
+        let stop = Arc::clone(&handle.stop);
+        handle.threads.push(thread("topics").spawn(move || self.run(&runtime, &stop))?);
+        Ok(handle)
     }
 }
 
 impl Drop for TopicWatcherHandle {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
-        // Not joined: a request to unreachable brokers can take long, and the thread holds no needed resource.
-        if let Some(thread) = self.thread.take() {
-            thread.thread().unpark();
-        }
+        // Not joined: a request to unreachable brokers can take long, and the threads hold no needed resource.
+        self.threads.iter().for_each(|thread| thread.thread().unpark());
     }
 }
 

@@ -1,0 +1,37 @@
+//! Looks for open transactions that keep records from being read. Only `status` shows them.
+//!
+//! This needs a connection of its own, and so a thread on which the wait for it delays no sample of the log's end.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use featuregrid_protocol::position::OffsetVector;
+
+use super::EventLog;
+use crate::state::progress::IngestProgress;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Runs until `stop` is set and the thread is unparked.
+pub(super) fn watch(log: &dyn EventLog, progress: &IngestProgress, stop: &AtomicBool) {
+    let mut uncommitted_ends = OffsetVector::default();
+    loop {
+        std::thread::park_timeout(CHECK_INTERVAL);
+        if stop.load(Ordering::Relaxed) {
+            return;
+        }
+        uncommitted_ends = check(log, progress, &uncommitted_ends);
+    }
+}
+
+/// Counts the records that were already written at the previous check and are still unreadable, so that short
+/// transactions are not reported. Returns the ends for the next check.
+fn check(log: &dyn EventLog, progress: &IngestProgress, previous: &OffsetVector) -> OffsetVector {
+    let mut running = progress.partitions();
+    running.retain(|partition| progress.halted(*partition).is_none());
+    for partition in &running {
+        progress.set_uncommitted_end(*partition, previous.get(*partition));
+    }
+    // The topic watcher reports a failure of the brokers.
+    log.uncommitted_ends(&running).unwrap_or_default()
+}

@@ -27,8 +27,7 @@ pub(super) fn watch(log: &dyn EventLog, progress: &IngestProgress, stop: &Atomic
 /// Counts the records that were already written at the previous check and are still unreadable, so that short
 /// transactions are not reported. Returns the ends for the next check.
 fn check(log: &dyn EventLog, progress: &IngestProgress, previous: &OffsetVector) -> OffsetVector {
-    let mut running = progress.partitions();
-    running.retain(|partition| progress.halted(*partition).is_none());
+    let running = progress.running_partitions();
     for partition in &running {
         progress.set_uncommitted_end(*partition, previous.get(*partition));
     }

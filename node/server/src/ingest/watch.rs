@@ -32,6 +32,17 @@ enum WatchError {
     Store(#[from] WriteOnceError),
 }
 
+impl WatchError {
+    fn report(&self, obstacle: &ObstacleReporter) {
+        match self {
+            Self::Log(error) => error.report(obstacle),
+            Self::Store(error) => {
+                obstacle.report(format!("the store to record a topic or partition: {error}"), "check the object store");
+            }
+        }
+    }
+}
+
 /// Compares current topic ids with the recorded ones. Records new topics and halts the partitions of re-created ones.
 ///
 /// # Errors
@@ -88,9 +99,8 @@ impl TopicWatcher {
     async fn poll(&mut self, obstacle: &ObstacleReporter) -> Result<(), WatchError> {
         let at = clock::monotonic();
         let known = self.progress.partitions();
-        let running = known.iter().copied().filter(|partition| self.progress.halted(*partition).is_none());
         // The topic ids may explain a failure, so the poll continues; without brokers that takes another timeout.
-        let ends = self.log.ends(&running.collect::<Vec<_>>()).inspect_err(|error| error.report(obstacle));
+        let ends = self.log.ends(&self.progress.running_partitions()).inspect_err(|error| error.report(obstacle));
         let found = self.log.identities()?;
         let is_complete = has_all_partitions(&known, &found);
         for HaltedPartition(partition) in check_topic_ids(&mut self.known, found, &self.progress).await? {
@@ -135,22 +145,17 @@ impl TopicWatcher {
                 return;
             }
             let began = Instant::now();
-            let polled = runtime.block_on(self.poll(&obstacle));
-            match &polled {
-                Err(WatchError::Log(error)) => error.report(&obstacle),
-                Err(WatchError::Store(error)) => {
-                    obstacle
-                        .report(format!("the store to record a topic or partition: {error}"), "check the object store");
-                }
+            delay = match runtime.block_on(self.poll(&obstacle)) {
                 Ok(()) => {
                     obstacle.clear();
                     backoff.reset();
+                    poll_interval(self.progress.partition_count()).saturating_sub(began.elapsed())
                 }
-            }
-            delay = match polled {
-                Ok(()) => poll_interval(self.progress.partitions().len()).saturating_sub(began.elapsed()),
-                // At most a second, the time within which a re-created topic is noticed.
-                Err(_) => backoff.next_delay().min(Duration::from_secs(1)),
+                Err(error) => {
+                    error.report(&obstacle);
+                    // At most a second, the time within which a re-created topic is noticed.
+                    backoff.next_delay().min(Duration::from_secs(1))
+                }
             };
         }
     }
@@ -210,7 +215,7 @@ mod tests {
         let halted = check_topic_ids(&mut known, found(2), &progress).await.unwrap();
         assert_eq!(halted, [HaltedPartition(PartitionId(0)), HaltedPartition(PartitionId(1))]);
         assert!(progress.halted(PartitionId(1)).unwrap().contains("deleted and created again"));
-        assert_eq!(progress.halted(other), None);
+        assert_eq!(progress.running_partitions(), [other]);
     }
 
     #[test]

@@ -85,6 +85,18 @@ impl IngestProgress {
         self.known.read().partitions.keys().copied().collect()
     }
 
+    #[must_use]
+    pub fn partition_count(&self) -> usize {
+        self.known.read().order.len()
+    }
+
+    /// The partitions that have not halted, ascending.
+    #[must_use]
+    pub fn running_partitions(&self) -> Vec<PartitionId> {
+        let known = self.known.read();
+        known.partitions.iter().filter(|(_, it)| it.halted.lock().is_none()).map(|(partition, _)| *partition).collect()
+    }
+
     /// The discovery index of a partition.
     #[must_use]
     pub fn discovery_index(&self, partition: PartitionId) -> Option<usize> {

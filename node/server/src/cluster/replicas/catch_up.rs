@@ -57,8 +57,7 @@ impl ReplicaContext {
     /// Replays the log on a dedicated thread, which delays no other range. Dead letters are not written again, and
     /// records are not counted again. The thread has ended when this returns.
     pub(super) async fn replay(&self, ranges: &RangeSet) -> Result<(), RestoreError> {
-        let mut partitions = self.ingest.progress.partitions();
-        partitions.retain(|partition| self.ingest.progress.halted(*partition).is_none());
+        let partitions = self.ingest.progress.running_partitions();
         let starts = partitions.iter().map(|partition| (*partition, self.ingest.progress.start_offset(*partition)));
         let progress = Arc::new(IngestProgress::new(starts));
         let stop_guard = StopGuard(Arc::default());

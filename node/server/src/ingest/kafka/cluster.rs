@@ -66,7 +66,7 @@ impl KafkaCluster {
             ("group.id", self.group.as_deref().unwrap_or("featuregrid")),
             // A full prefetch queue otherwise puts the fetcher to sleep for a second: a third of the throughput.
             ("fetch.queue.backoff.ms", "5"),
-            // About 20 ms of decoding. The default of 100,000 makes every replay fault in 75 MB of fresh memory.
+            // About 20 ms of decoding. Every replay fills this queue, with memory that the kernel must clear first.
             ("queued.min.messages", "20000"),
             ("check.crcs", "true"),
         ]);

@@ -1,10 +1,18 @@
 //! Definitions and seeded random numbers for the unit tests of this crate.
 
+use featuregrid_protocol::definition;
+use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::plan::Plan;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt as _, SeedableRng as _};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub(crate) const DEFINITIONS: &str = include_str!("../../../tests/accept/fraud.yaml");
+
+/// [`DEFINITIONS`], compiled.
+pub(crate) fn plan() -> Plan {
+    definition::compile(DEFINITIONS, "definitions", None, ControlIndex(0)).unwrap()
+}
 
 #[derive(Debug)]
 pub(crate) struct TestRng {

@@ -81,14 +81,12 @@ fn advice(source: &SourcePlan, longest: Span, settings: &TopicConfig) -> Vec<(&'
 
 #[cfg(test)]
 mod tests {
-    use featuregrid_protocol::definition;
-    use featuregrid_protocol::ids::ControlIndex;
 
     use super::*;
-    use crate::testing::DEFINITIONS;
+    use crate::testing;
 
     fn settings_named(pairs: &[(&str, &str)]) -> Vec<&'static str> {
-        let plan = definition::compile(DEFINITIONS, "w1", None, ControlIndex(0)).unwrap();
+        let plan = testing::plan();
         let source = &plan.sources[0];
         assert_eq!(longest_window(&plan, source), Span::seconds(86_400));
         let settings = pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
@@ -115,7 +113,7 @@ mod tests {
 
     #[test]
     fn short_retention_is_reported_for_restarts_and_new_clusters() {
-        let plan = definition::compile(DEFINITIONS, "w1", None, ControlIndex(0)).unwrap();
+        let plan = testing::plan();
         let advice_for = |retention: i64, longest: Span| {
             let settings = [("message.timestamp.type", "LogAppendTime"), ("retention.ms", &retention.to_string())];
             let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into();

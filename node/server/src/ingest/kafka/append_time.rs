@@ -63,16 +63,14 @@ fn unknown(source: &SourcePlan, why: String) -> AppendTimeError {
 
 #[cfg(test)]
 mod tests {
-    use featuregrid_protocol::definition;
-    use featuregrid_protocol::ids::ControlIndex;
 
     use super::*;
     use crate::ingest::kafka::topic_config::TopicConfig;
-    use crate::testing::DEFINITIONS;
+    use crate::testing;
 
     #[test]
     fn append_time_requires_log_append_time() {
-        let plan = definition::compile(DEFINITIONS, "w1", None, ControlIndex(0)).unwrap();
+        let plan = testing::plan();
         let source = &plan.sources[0];
         let dated = |by: &str| Ok([(TIMESTAMP_TYPE.to_owned(), by.to_owned())].into());
         assert_eq!(check_source(source, &dated("LogAppendTime")), Ok(()));
@@ -87,7 +85,7 @@ mod tests {
 
     #[test]
     fn unreadable_settings_are_accepted_for_event_time() {
-        let mut plan = definition::compile(DEFINITIONS, "w1", None, ControlIndex(0)).unwrap();
+        let mut plan = testing::plan();
         let silent = [Err("no right to".to_owned())];
         assert_eq!(check_append_time(&plan, &silent), Ok(()));
         plan.sources[0].lateness_clock = LatenessClock::AppendTime;

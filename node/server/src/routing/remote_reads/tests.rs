@@ -3,7 +3,6 @@
 use featuregrid_actors::replicas::ReplicaTable;
 use featuregrid_actors::shard::{ResultSelection, ShardAssignment, ViewReading};
 use featuregrid_actors::window::AsOf;
-use featuregrid_protocol::definition;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::time::Timestamp;
@@ -14,7 +13,7 @@ use super::*;
 use crate::clock;
 use crate::routing::RouterDependencies;
 use crate::state::plans::PlanRegistry;
-use crate::testing::DEFINITIONS;
+use crate::testing;
 
 /// Nodes by number: 0 answers, 1 is gone, 2 never answers, 3 refuses.
 #[derive(Default)]
@@ -64,7 +63,7 @@ fn reading() -> ViewReading {
 
 /// A router without replicas, and a read of one entity.
 fn router(fake: &Arc<FakeNodes>, timeout: Duration) -> (ReadRouter, RoutedRead) {
-    let plan = Arc::new(definition::compile(DEFINITIONS, "definitions", None, ControlIndex(0)).unwrap());
+    let plan = Arc::new(testing::plan());
     let read = RoutedRead {
         index: plan.index,
         selections: [ResultSelection::whole(&plan, 0)].into(),
@@ -74,7 +73,7 @@ fn router(fake: &Arc<FakeNodes>, timeout: Duration) -> (ReadRouter, RoutedRead) 
         deadline: Instant::now() + timeout,
     };
     let dependencies = RouterDependencies {
-        plans: Arc::new(PlanRegistry::new(plan, DEFINITIONS)),
+        plans: Arc::new(PlanRegistry::new(plan, testing::DEFINITIONS)),
         replicas: Default::default(),
         remote_reads: Some(Arc::clone(fake) as Arc<dyn RemoteReads>),
         progress: Arc::default(),

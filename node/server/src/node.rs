@@ -34,7 +34,7 @@ use crate::ingest::{EventLog, LogError, OpenLog, log_ends};
 use crate::object_store::object::ObjectStore;
 use crate::object_store::read::StoreTimeoutError;
 use crate::object_store::write_once::WriteOnceError;
-use crate::routing::{ReadRouter, RemoteReads as _};
+use crate::routing::ReadRouter;
 use crate::schemas::{RegistryClient, SchemaAudit, SchemaCatalog};
 use crate::sinks::{NodeSinks, SinkSettings, SinkTask};
 use crate::state::plans::PlanRegistry;

@@ -216,7 +216,7 @@ impl ReadRouter {
         loop {
             // Before the query, so that no change during it is missed.
             let shown = self.visible.changed.notified();
-            let sampled = self.progress.sampled.notified();
+            let sampled = accepts.max_staleness().map(|_| self.progress.sampled.notified());
             let heard = self.remote_reads.as_ref().map(|remote_reads| remote_reads.next_heartbeat());
             let (behind, rebuilding) =
                 self.query_shards(read, accepts, std::mem::take(&mut waiting), &mut answers).await?;
@@ -226,7 +226,7 @@ impl ReadRouter {
             waiting = behind;
             tokio::select! {
                 () = shown => {}
-                () = sampled => {}
+                Some(()) = OptionFuture::from(sampled) => {}
                 Some(()) = OptionFuture::from(heard) => {}
                 () = tokio::time::sleep_until(read.deadline.into()) => {}
             }

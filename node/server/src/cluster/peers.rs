@@ -239,6 +239,11 @@ impl ClusterMembers {
         self.membership.is_held_elsewhere(ranges)
     }
 
+    /// Resolves at the next heartbeat of any node, including this one.
+    pub fn next_heartbeat(&self) -> Notified<'_> {
+        self.membership.heard.notified()
+    }
+
     /// All known members, including this node, sorted by name.
     #[must_use]
     pub fn all(&self) -> Vec<ClusterMember> {
@@ -419,7 +424,7 @@ impl RemoteReads for ClusterMembers {
     }
 
     fn next_heartbeat(&self) -> Notified<'_> {
-        self.membership.heard.notified()
+        Self::next_heartbeat(self)
     }
 
     fn unresponsive_nodes(&self) -> &Mutex<UnresponsiveNodes<NodeId>> {

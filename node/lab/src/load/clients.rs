@@ -204,7 +204,7 @@ impl ResultCollector {
         match answer {
             Ok(recorded) => {
                 self.latencies.push(took);
-                self.staleness = self.staleness.max(staleness(&recorded.reply));
+                self.record_staleness(&recorded.reply);
                 self.record_lag(&recorded.reply, due);
                 if self.replies.len() < REPLIES_MAX {
                     self.replies.push(recorded.clone());
@@ -222,6 +222,14 @@ impl ResultCollector {
                 let message = format!("{:?}: {}", status.code(), status.message());
                 *self.failures.entry(message).or_default() += 1;
             }
+        }
+    }
+
+    fn record_staleness(&mut self, reply: &GetFeaturesResponse) {
+        let staleness = reply.views.iter().flat_map(|view| &view.staleness_micros).copied().max().unwrap_or(0);
+        if staleness > self.staleness {
+            self.staleness = staleness;
+            tracing::debug!(staleness_ms = staleness / 1000, "the highest staleness so far");
         }
     }
 
@@ -249,11 +257,6 @@ impl ResultCollector {
         };
         LoadResults { reads, replies: self.replies }
     }
-}
-
-/// The maximum staleness in a reply, in microseconds.
-fn staleness(reply: &GetFeaturesResponse) -> i64 {
-    reply.views.iter().flat_map(|view| &view.staleness_micros).copied().max().unwrap_or(0)
 }
 
 /// The longest run of failures, from the scheduled time of the first to the completion of the last.

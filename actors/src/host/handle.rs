@@ -45,6 +45,13 @@ impl ShardHandle {
         }
     }
 
+    /// A handle with a buffer and permits for frames of its own, so that other handles never wait for its thread. Their
+    /// requests do not see what is still in that buffer: use it only for ranges that serve no reads.
+    #[must_use]
+    pub fn with_own_buffer(&self) -> Self {
+        Self { reads: Arc::clone(&self.reads), ..Self::new(self.actor().clone(), Arc::clone(&self.bytes)) }
+    }
+
     /// Enqueues the share of a frame, after waiting for a permit if it needs one. It is applied before any later
     /// request, and otherwise when its batch is full or at [`Self::flush`].
     ///
@@ -163,7 +170,7 @@ impl ShardHandle {
     /// Whether both handles refer to the same actor instance.
     #[must_use]
     pub fn is_same_instance(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.mailbox, &other.mailbox)
+        self.actor().get_id() == other.actor().get_id()
     }
 
     /// Bytes of pages and index after the last frame.

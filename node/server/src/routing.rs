@@ -209,6 +209,18 @@ impl ReadRouter {
         self.remote_reads.as_ref().is_some_and(|remote_reads| !remote_reads.holders(range).is_empty())
     }
 
+    /// Resolves when one of the ranges is served by no other node.
+    pub async fn unserved_elsewhere(&self, ranges: &RangeSet) {
+        let Some(remote_reads) = &self.remote_reads else { return };
+        loop {
+            let heard = remote_reads.next_heartbeat();
+            if !ranges.iter().all(|range| self.is_served_elsewhere(range)) {
+                return;
+            }
+            heard.await;
+        }
+    }
+
     async fn read_local(&self, read: &RoutedRead, accepts: ReadConsistency) -> Result<Vec<Vec<ViewAnswer>>, ReadError> {
         let views = read.selections.len();
         let mut answers: Vec<Option<ViewAnswer>> = vec![None; read.entities.len() * views];

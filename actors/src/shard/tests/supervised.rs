@@ -221,6 +221,15 @@ async fn frames_wait_in_one_batch_until_they_are_needed() {
         yield_now().await;
     }
     assert_eq!(*applied.lock(), [(0, 10), (10, 12), (12, 13)]);
+
+    let separate = handle.with_own_buffer();
+    let frame = log.frame(&plan, 0, 13, 14);
+    assert_eq!(separate.try_apply(FrameShare { frame: &frame, ranges: &ranges, rows: &[] }), Ok(true));
+    handle.status().await.unwrap();
+    assert!(applied.lock().len() == 3 && handle.is_idle() && handle.is_same_instance(&separate));
+    separate.flush().unwrap();
+    handle.status().await.unwrap();
+    assert_eq!(applied.lock()[3..], [(13, 14)]);
     supervisor.stop(None);
 }
 

@@ -4,9 +4,10 @@
 //! add:  restore (object store) -> replay (dedicated thread) -> attach to the node's readers -> catch up -> serve
 //! drop: stop advertising -> detach from the readers -> remove from the shard
 //! ```
-//! `restore` loads snapshots, and `catch_up` replays the log and waits for offsets.
+//! `restore` loads snapshots, `replay` reads the log from their offsets, and `catch_up` waits for the rest.
 
 mod catch_up;
+mod replay;
 mod restore;
 
 use std::panic::AssertUnwindSafe;

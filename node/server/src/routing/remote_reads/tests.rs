@@ -161,3 +161,16 @@ fn rows_with_the_same_replicas_share_a_request() {
     let many = ENTITIES_MAX + 1;
     assert_eq!(asked([1, many, 0]), [(nodes(&[2, 1]), ENTITIES_MAX), (nodes(&[2, 1]), 1), (nodes(&[1, 2]), 1)]);
 }
+
+#[tokio::test]
+async fn loss_of_the_last_holder_is_noticed_at_a_heartbeat() {
+    let fake = Arc::new(FakeNodes { holders: Mutex::new(vec![NodeId(0)]), ..FakeNodes::default() });
+    let (router, _) = router(&fake, Duration::ZERO);
+    let ranges = RangeSet::from_iter([RangeId::WHOLE]);
+    let mut unserved = std::pin::pin!(router.unserved_elsewhere(&ranges));
+    fake.heard.notify_waiters();
+    assert!((&mut unserved).now_or_never().is_none());
+    fake.holders.lock().clear();
+    fake.heard.notify_waiters();
+    assert!(unserved.now_or_never().is_some());
+}

@@ -1,0 +1,105 @@
+//! Replays the log for restored ranges on a dedicated thread, which delays no other range. Dead letters are not written
+//! again, and records are not counted again.
+
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::sync_channel;
+use std::time::Duration;
+
+use featuregrid_actors::host::ShardHandle;
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::range::RangeSet;
+
+use super::ReplicaContext;
+use super::restore::RestoreError;
+use crate::background;
+use crate::ingest::context::IngestContext;
+use crate::ingest::worker::{Inbox, IngestWorker};
+use crate::state::progress::IngestProgress;
+
+/// Lag behind the node's readers at which a replay ends. Their ring buffers have the rest.
+const REPLAY_LAG_MAX: Duration = Duration::from_millis(500);
+/// How long a replay uses only idle cores. Half of the time for which a leaving node waits for its successors.
+const IDLE_REPLAY_MAX: Duration = Duration::from_secs(15);
+
+#[derive(Clone, Copy)]
+enum ReplayPriority {
+    IdleCores,
+    /// That of the task that restores the ranges.
+    Inherited,
+}
+
+/// Stops the thread on drop, including when the future is cancelled.
+struct StopGuard(Arc<AtomicBool>);
+
+impl Drop for StopGuard {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+impl ReplicaContext {
+    /// Brings the ranges close to the node's readers. No thread feeds them when this returns.
+    pub(super) async fn replay(&self, ranges: &RangeSet) -> Result<(), RestoreError> {
+        if self.is_served_elsewhere(ranges) {
+            let is_urgent = tokio::time::timeout(IDLE_REPLAY_MAX, self.router.unserved_elsewhere(ranges));
+            if self.replay_at(ReplayPriority::IdleCores, ranges, is_urgent).await? {
+                return Ok(());
+            }
+            tracing::info!(ranges = ranges.len(), "the replay for new replicas continues at a higher priority");
+        }
+        self.replay_at(ReplayPriority::Inherited, ranges, std::future::pending::<()>()).await.map(drop)
+    }
+
+    /// Continues from the positions of the ranges. Returns `false` if it was interrupted.
+    async fn replay_at(
+        &self,
+        priority: ReplayPriority,
+        ranges: &RangeSet,
+        interrupt: impl Future,
+    ) -> Result<bool, RestoreError> {
+        let partitions = self.ingest.progress.running_partitions();
+        let starts = partitions.iter().map(|partition| (*partition, self.ingest.progress.start_offset(*partition)));
+        let progress = Arc::new(IngestProgress::new(starts));
+        let stop_guard = StopGuard(Arc::default());
+        let own = IngestContext {
+            peers: None,
+            sinks: self.ingest.sinks.for_replay(),
+            dead_letters: None,
+            progress: Arc::clone(&progress),
+            stop: Arc::clone(&stop_guard.0),
+            running_readers: Arc::default(),
+            sequential_partitions: false,
+            ..self.ingest.clone()
+        };
+        let shards = self.router.handles().iter().map(ShardHandle::with_own_buffer).collect();
+        let positions = self.router.positions(ranges, &OffsetVector::default()).await;
+        let stopped = progress.rebuild.stopped.notified();
+        let read = move || {
+            // This worker receives no commands: changes in the meantime are handled when the ranges are attached.
+            let (_command_sender, commands) = sync_channel(0);
+            let (_message_sender, messages) = sync_channel(0);
+            IngestWorker::new(own, shards, Inbox { commands, messages }, &partitions, positions).run();
+        };
+        let mut reading = pin!(async {
+            match priority {
+                ReplayPriority::IdleCores => background::run_on_idle_cores("replay", read).await,
+                ReplayPriority::Inherited => tokio::task::spawn_blocking(read).await.map_err(io::Error::other),
+            }
+        });
+        let failed = |error: io::Error| RestoreError::Log(error.to_string());
+        let has_ended = tokio::select! {
+            () = self.follow(ranges, REPLAY_LAG_MAX, || progress.reachable(self.ingest.visible.offsets())) => true,
+            () = stopped => true,
+            _ = interrupt => false,
+            ended = &mut reading => {
+                return Err(failed(ended.err().unwrap_or_else(|| io::Error::other("the reading thread has ended"))));
+            }
+        };
+        drop(stop_guard);
+        reading.await.map_err(failed)?;
+        progress.any_halted().map_or(Ok(has_ended), |why| Err(RestoreError::Log(why)))
+    }
+}

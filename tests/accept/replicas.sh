@@ -13,9 +13,12 @@ old=$(tests/released 02b0c23)
 
 if selected 1 "the simulator"; then
   TIMEFORMAT=%U
+  # At the same time, so that both meet the same speed of a shared machine.
+  declare -A simulating
   for side in old new; do
-    { time "${!side}" sim run all --seeds 0..2000 --report json > "$work/$side.json"; } 2> "$work/$side.seconds" || fail "$(cat "$work/$side.json")"
+    { time "${!side}" sim run all --seeds 0..2000 --report json > "$work/$side.json"; } 2> "$work/$side.seconds" & simulating[$side]=$!
   done
+  for side in old new; do wait "${simulating[$side]}" || fail "$(cat "$work/$side.json")"; done
   # A report lists only the marks that were reached.
   marks="$(ask 'list(it["marks"])' "$work/old.json") + ['drops', 'shard_restarts']"
   expect 'violations == 0 and not missed and cpu_seconds <= released_cpu_seconds' ask "dict(violations=it['violations'],

@@ -204,9 +204,13 @@ impl ReadRouter {
         self.assignment.range_of(KeyHash::of(key))
     }
 
-    #[must_use]
-    pub fn is_served_elsewhere(&self, range: RangeId) -> bool {
+    fn is_served_elsewhere(&self, range: RangeId) -> bool {
         self.remote_reads.as_ref().is_some_and(|remote_reads| !remote_reads.holders(range).is_empty())
+    }
+
+    #[must_use]
+    pub fn are_served_elsewhere(&self, ranges: &RangeSet) -> bool {
+        ranges.iter().all(|range| self.is_served_elsewhere(range))
     }
 
     /// Resolves when one of the ranges is served by no other node.
@@ -214,7 +218,7 @@ impl ReadRouter {
         let Some(remote_reads) = &self.remote_reads else { return };
         loop {
             let heard = remote_reads.next_heartbeat();
-            if !ranges.iter().all(|range| self.is_served_elsewhere(range)) {
+            if !self.are_served_elsewhere(ranges) {
                 return;
             }
             heard.await;

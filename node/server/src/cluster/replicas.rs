@@ -16,7 +16,7 @@ use std::sync::Arc;
 use featuregrid_actors::ownership::EncodedSnapshot;
 use featuregrid_actors::replicas::{ReplicaCommand, ReplicaEvent, RestoreCause};
 use featuregrid_protocol::position::{OffsetVector, offsets};
-use featuregrid_protocol::range::{RangeId, RangeSet};
+use featuregrid_protocol::range::RangeId;
 use futures_util::FutureExt as _;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::Receiver;
@@ -73,7 +73,7 @@ impl ReplicaContext {
         match command {
             ReplicaCommand::Restore { id, ranges, cause } => {
                 // While other nodes serve these ranges, leave the CPU to reads.
-                let can_wait = cause == RestoreCause::Assignment && self.is_served_elsewhere(&ranges);
+                let can_wait = cause == RestoreCause::Assignment && self.router.are_served_elsewhere(&ranges);
                 let runtime = if can_wait { background::handle() } else { Handle::current() };
                 // The table waits for a reply, even after a panic.
                 let restore = AssertUnwindSafe(self.restore(ranges, cause)).catch_unwind();
@@ -112,10 +112,6 @@ impl ReplicaContext {
                 running.spawn(async move { Some(ReplicaEvent::Cut(range, self.final_snapshot(range, since).await)) });
             }
         }
-    }
-
-    fn is_served_elsewhere(&self, ranges: &RangeSet) -> bool {
-        ranges.iter().all(|range| self.router.is_served_elsewhere(range))
     }
 
     async fn final_snapshot(&self, range: RangeId, since: Option<OffsetVector>) -> Option<Box<EncodedSnapshot>> {

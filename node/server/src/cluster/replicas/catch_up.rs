@@ -29,7 +29,7 @@ impl ReplicaContext {
             }
         };
         // The log has grown meanwhile, and reads that other nodes answer must not become staler by coming here.
-        if self.is_served_elsewhere(&ranges) {
+        if self.router.are_served_elsewhere(&ranges) {
             let refresh = self.follow(&ranges, SERVING_LAG_MAX, || progress.reachable(progress.log_ends()));
             let _ = tokio::time::timeout(began.elapsed().max(REFRESH_TIMEOUT), refresh).await;
         }

@@ -43,7 +43,7 @@ impl Drop for StopGuard {
 impl ReplicaContext {
     /// Brings the ranges close to the node's readers. No thread feeds them when this returns.
     pub(super) async fn replay(&self, ranges: &RangeSet) -> Result<(), RestoreError> {
-        if self.is_served_elsewhere(ranges) {
+        if self.router.are_served_elsewhere(ranges) {
             let is_urgent = tokio::time::timeout(IDLE_REPLAY_MAX, self.router.unserved_elsewhere(ranges));
             if self.replay_at(ReplayPriority::IdleCores, ranges, is_urgent).await? {
                 return Ok(());

@@ -81,7 +81,6 @@ fn advice(source: &SourcePlan, longest: Span, settings: &TopicConfig) -> Vec<(&'
 
 #[cfg(test)]
 mod tests {
-
     use super::*;
     use crate::testing;
 

@@ -63,7 +63,6 @@ fn unknown(source: &SourcePlan, why: String) -> AppendTimeError {
 
 #[cfg(test)]
 mod tests {
-
     use super::*;
     use crate::ingest::kafka::topic_config::TopicConfig;
     use crate::testing;

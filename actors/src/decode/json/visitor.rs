@@ -56,7 +56,7 @@ impl<'n, 'a> PathVisitor<'n, '_, 'a> {
     #[inline(always)]
     pub(super) fn take(self, raw: &'a str) -> Result<(), serde_json::Error> {
         for slot in &self.node.leaves {
-            self.fields[*slot] = leaf(raw, self.mode)?;
+            set_leaf(&mut self.fields[*slot], raw, self.mode)?;
         }
         if self.node.below.is_empty() || !raw.starts_with(['{', '[', '"']) {
             return Ok(());
@@ -172,18 +172,20 @@ impl Visitor<'_> for ChildName<'_> {
     }
 }
 
-#[inline]
-fn leaf(raw: &str, mode: ParseMode) -> Result<DecodedField<'_>, serde_json::Error> {
-    Ok(match raw.as_bytes() {
+/// Each case writes the field itself: a returned one would be copied through memory, which stalls the CPU.
+#[inline(always)]
+fn set_leaf<'a>(field: &mut DecodedField<'a>, raw: &'a str, mode: ParseMode) -> Result<(), serde_json::Error> {
+    match raw.as_bytes() {
         [b'"', .., b'"'] if !mode.has_escapes || !raw.contains('\\') => {
-            DecodedField::Text(Cow::Borrowed(&raw[1..raw.len() - 1]))
+            *field = DecodedField::Text(Cow::Borrowed(&raw[1..raw.len() - 1]));
         }
-        [b'"', ..] if mode.is_lenient && raw == BARE_NAN => DecodedField::Float(f64::NAN),
-        [b'"', ..] => DecodedField::Text(Cow::Owned(serde_json::from_str(raw)?)),
-        [b'n', ..] => DecodedField::Null,
-        [b't', ..] => DecodedField::Bool(true),
-        [b'f', ..] => DecodedField::Bool(false),
-        [b'{' | b'[', ..] => DecodedField::Composite(raw.into()),
-        _ => DecodedField::Number(raw.into()),
-    })
+        [b'"', ..] if mode.is_lenient && raw == BARE_NAN => *field = DecodedField::Float(f64::NAN),
+        [b'"', ..] => *field = DecodedField::Text(Cow::Owned(serde_json::from_str(raw)?)),
+        [b'n', ..] => *field = DecodedField::Null,
+        [b't', ..] => *field = DecodedField::Bool(true),
+        [b'f', ..] => *field = DecodedField::Bool(false),
+        [b'{' | b'[', ..] => *field = DecodedField::Composite(raw.into()),
+        _ => *field = DecodedField::Number(raw.into()),
+    }
+    Ok(())
 }

@@ -114,15 +114,7 @@ impl Shard {
     /// A shard without ranges; ranges are added under `plan`.
     #[must_use]
     pub fn new(plan: Arc<Plan>) -> Self {
-        Self::with_layout(Arc::new(PlanLayout::new(plan)))
-    }
-
-    /// An empty shard under the same plan, which need not be prepared again.
-    pub(crate) fn sibling(&self) -> Self {
-        Self::with_layout(Arc::clone(&self.layout))
-    }
-
-    fn with_layout(layout: Arc<PlanLayout>) -> Self {
+        let layout = Arc::new(PlanLayout::new(plan));
         Self {
             plans: BTreeMap::from([(layout.plan.index, Arc::clone(&layout.plan))]),
             layout,

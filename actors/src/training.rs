@@ -22,4 +22,4 @@ mod replay;
 pub use drafts::{DraftBatch, RecordDrafter, RecordOrigin};
 pub use history::{AcceptedDrafts, EventOrder, TrainingHistory, TrainingHistoryError};
 pub use queries::{QueryHandler, TrainingMode, TrainingQueries, VisibilityCutoff};
-pub use replay::TrainingPart;
+pub use replay::{ReplayShard, TrainingPart};

@@ -304,6 +304,7 @@ impl RecordDecoder {
         RecordOutcome::Dead(DeadReason::NoTimestamp)
     }
 
+    #[inline(always)]
     fn process(&mut self, offset: Offset, classify: impl FnOnce(&mut Self) -> RecordOutcome) -> Option<RecordOutcome> {
         if offset < self.position.next {
             return None;

@@ -12,7 +12,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use thiserror::Error;
 
 pub use self::batch::AcceptedDrafts;
-use super::queries::{QueryMatch, TrainingMode, TrainingQueries};
+use super::queries::{QueryMatch, TrainingMode, TrainingQueries, VisibilityTimes};
 use super::retention::RowRetention;
 use super::rows::RetainedRows;
 use super::visibility::{VisibilityCheckpoints, VisiblePosition};
@@ -117,7 +117,7 @@ impl HistoryPartition {
 #[derive(Debug)]
 pub struct TrainingHistory {
     pub(super) queries: Arc<TrainingQueries>,
-    pub(super) visibility_times: Arc<[Timestamp]>,
+    pub(super) visibility_times: VisibilityTimes,
     partitions: BTreeMap<PartitionId, HistoryPartition>,
     retention: RowRetention,
     /// Reused buffer: the entity of each row of the current chunk.
@@ -130,7 +130,7 @@ impl TrainingHistory {
     #[must_use]
     pub fn new(queries: TrainingQueries, budget: usize) -> Self {
         Self {
-            visibility_times: queries.visibility_times().into(),
+            visibility_times: queries.visibility_times(),
             retention: RowRetention::new(&queries),
             found: Vec::new(),
             queries: Arc::new(queries),
@@ -250,7 +250,10 @@ impl TrainingHistory {
             first_offset: None,
             repeated: Vec::new(),
             interpreter: RecordDecoder::new(Arc::clone(plan), id, PartitionPosition::start(0)),
-            checkpoints: VisibilityCheckpoints::new(self.queries.offsets(id), Arc::clone(&self.visibility_times)),
+            checkpoints: VisibilityCheckpoints::new(
+                self.queries.offsets(id),
+                Arc::clone(&self.visibility_times.distinct),
+            ),
         };
         self.partitions.insert(id, partition);
         self.check_budget()

@@ -52,6 +52,15 @@ pub(super) enum InternedCutoff {
     Token(u32),
 }
 
+/// The times of all [`InternedCutoff::At`].
+#[derive(Debug)]
+pub(super) struct VisibilityTimes {
+    /// Ascending.
+    pub(super) distinct: Arc<[Timestamp]>,
+    /// Saves a binary search, with its cache misses, for each query. Valid only for queries that have such a time.
+    pub(super) index_by_query: Vec<u32>,
+}
+
 /// One entity of one view.
 #[derive(Clone, Debug)]
 pub(super) struct QueriedEntity {
@@ -177,8 +186,8 @@ impl TrainingQueries {
     /// Approximate memory use.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        // Each query also needs a sort index and possibly a visibility time.
-        let query = size_of::<TrainingQuery>() + size_of::<u32>() + size_of::<Timestamp>();
+        // Each query also needs a sort index and possibly a visibility time with its index.
+        let query = size_of::<TrainingQuery>() + 2 * size_of::<u32>() + size_of::<Timestamp>();
         let entity = size_of::<QueriedEntity>() + size_of::<EntitySlot>() + 2 * size_of::<u32>();
         self.list.len() * query + self.entities.len() * entity + self.heap_bytes
     }
@@ -249,13 +258,20 @@ impl TrainingQueries {
         offsets
     }
 
-    /// The distinct visibility times, ascending.
-    pub(super) fn visibility_times(&self) -> Vec<Timestamp> {
-        let at = |query: &TrainingQuery| if let InternedCutoff::At(time) = query.cutoff { Some(time) } else { None };
-        let mut visibility_times: Vec<Timestamp> = self.list.iter().filter_map(at).collect();
-        visibility_times.sort_unstable();
-        visibility_times.dedup();
-        visibility_times
+    pub(super) fn visibility_times(&self) -> VisibilityTimes {
+        let at = |(query, number): (&TrainingQuery, u32)| match query.cutoff {
+            InternedCutoff::At(time) => Some((time, number)),
+            InternedCutoff::Nothing | InternedCutoff::Token(_) => None,
+        };
+        let mut sorted: Vec<(Timestamp, u32)> = self.list.iter().zip(0..).filter_map(at).collect();
+        sorted.sort_unstable_by_key(|(time, _)| *time);
+        let mut index_by_query = vec![0; if sorted.is_empty() { 0 } else { self.list.len() }];
+        let mut distinct = Vec::new();
+        for equal in sorted.chunk_by(|one, other| one.0 == other.0) {
+            equal.iter().for_each(|(_, query)| index_by_query[*query as usize] = distinct.len() as u32);
+            distinct.push(equal[0].0);
+        }
+        VisibilityTimes { distinct: distinct.into(), index_by_query }
     }
 
     /// The largest token offset of each partition for which it is above 0.

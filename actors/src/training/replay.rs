@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::frame::{DecodedChunk, Frame};
 use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{PartitionCounters, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::row::{RowBatch, RowHead};
@@ -22,15 +23,13 @@ pub struct TrainingPart<'a> {
     history: &'a TrainingHistory,
     bucket: &'a RowBucket,
     queried: Arc<IndexesByEntity>,
-    shard: Shard,
 }
 
 impl TrainingPart<'_> {
     /// Evaluates its queries, entity by entity.
-    pub fn evaluate(self, handler: &mut impl QueryHandler) {
-        let Self { history, bucket, queried, shard } = self;
+    pub fn evaluate(self, replay: &mut ReplayShard, handler: &mut impl QueryHandler) {
+        let Self { history, bucket, queried } = self;
         let rows = IndexesByEntity::new(bucket.entities.clone(), bucket.iter().map(|held| held.entity));
-        let mut replay = ReplayShard::new(shard);
         let mut held = Vec::new();
         for number in bucket.entities.clone() {
             held.clear();
@@ -38,10 +37,8 @@ impl TrainingPart<'_> {
             let entity = &history.queries.entities[number];
             let queries = queried.of(number).to_vec();
             match history.queries.known {
-                TrainingMode::AsHappened => {
-                    history.replay_as_happened(entity, &mut held, queries, &mut replay, handler)
-                }
-                TrainingMode::AsKnown => history.replay_as_known(entity, &mut held, queries, &mut replay, handler),
+                TrainingMode::AsHappened => history.replay_as_happened(entity, &mut held, queries, replay, handler),
+                TrainingMode::AsKnown => history.replay_as_known(entity, &mut held, queries, replay, handler),
             }
         }
     }
@@ -53,7 +50,8 @@ impl TrainingHistory {
     /// # Errors
     /// As [`Self::parts`], before any result is delivered.
     pub fn evaluate(&mut self, mut handler: impl QueryHandler) -> Result<(), TrainingHistoryError> {
-        self.parts()?.for_each(|part| part.evaluate(&mut handler));
+        let mut replay = ReplayShard::new(Arc::clone(&self.queries.plan));
+        self.parts()?.for_each(|part| part.evaluate(&mut replay, &mut handler));
         Ok(())
     }
 
@@ -67,13 +65,7 @@ impl TrainingHistory {
         let entities = history.queries.list.iter().map(|query| query.entity);
         let queried = Arc::new(IndexesByEntity::new(0..history.queries.entities.len(), entities));
         let buckets = history.retained_rows().buckets().iter();
-        let first = Shard::new(Arc::clone(&history.queries.plan));
-        Ok(buckets.map(move |bucket| TrainingPart {
-            history,
-            bucket,
-            queried: Arc::clone(&queried),
-            shard: first.sibling(),
-        }))
+        Ok(buckets.map(move |bucket| TrainingPart { history, bucket, queried: Arc::clone(&queried) }))
     }
 
     /// Replays events in event time order. T is one tick before each evaluation time, so that features with and without
@@ -116,7 +108,7 @@ impl TrainingHistory {
     ) {
         held.sort_unstable_by_key(|row| (row.partition, row.place));
         let mut ordered: Vec<(u32, Vec<(PartitionId, VisiblePosition)>)> =
-            queries.into_iter().map(|query| (query, self.positions(self.query(query).cutoff))).collect();
+            queries.into_iter().map(|query| (query, self.positions(query))).collect();
         // Sorting by the sum of offsets orders all comparable vectors correctly.
         ordered.sort_by_key(|(_, positions)| {
             positions.iter().map(|(_, position)| u128::from(position.next)).sum::<u128>()
@@ -146,19 +138,12 @@ impl TrainingHistory {
         self.queries.list[number as usize]
     }
 
-    /// The positions of all partitions at a cutoff, in a fixed order.
-    fn positions(&self, cutoff: InternedCutoff) -> Vec<(PartitionId, VisiblePosition)> {
-        // All partitions share the times, so search only once.
-        let time = match cutoff {
-            InternedCutoff::At(time) => self.visibility_times.binary_search(&time).ok(),
-            InternedCutoff::Nothing | InternedCutoff::Token(_) => None,
-        };
+    /// The positions of all partitions at the cutoff of a query, in a fixed order.
+    fn positions(&self, query: u32) -> Vec<(PartitionId, VisiblePosition)> {
         let position = |(partition, marks): (PartitionId, &super::visibility::VisibilityCheckpoints)| {
-            let position = match cutoff {
+            let position = match self.query(query).cutoff {
                 InternedCutoff::Nothing => VisiblePosition { next: 0, max: Timestamp::MIN },
-                InternedCutoff::At(_) => {
-                    time.map_or(VisiblePosition { next: 0, max: Timestamp::MIN }, |at| marks.at_time(at))
-                }
+                InternedCutoff::At(_) => marks.at_time(self.visibility_times.index_by_query[query as usize] as usize),
                 InternedCutoff::Token(token) => marks.at_offset(self.queries.tokens[token as usize].get(partition)),
             };
             (partition, position)
@@ -203,15 +188,17 @@ impl IndexesByEntity {
     }
 }
 
-/// A shard that holds one entity at a time.
-struct ReplayShard {
+/// A shard that holds one entity at a time. Each thread needs its own, under the plan of the queries.
+pub struct ReplayShard {
     shard: Shard,
     ranges: RangeSet,
     frame: Frame,
 }
 
 impl ReplayShard {
-    fn new(shard: Shard) -> Self {
+    #[must_use]
+    pub fn new(plan: Arc<Plan>) -> Self {
+        let shard = Shard::new(plan);
         let frame = DecodedChunk {
             index: shard.plan().index,
             from: 0,

@@ -21,7 +21,8 @@ use std::sync::Arc;
 use anyhow::{Context, bail};
 use featuregrid_actors::shard::ViewReading;
 use featuregrid_actors::training::{
-    EventOrder, QueryHandler, TrainingHistory, TrainingHistoryError, TrainingMode, TrainingQueries,
+    EventOrder, QueryHandler, ReplayShard, TrainingHistory, TrainingHistoryError, TrainingMode, TrainingPart,
+    TrainingQueries,
 };
 use featuregrid_protocol::definition;
 use featuregrid_protocol::key::{self, KeyHash};
@@ -187,10 +188,13 @@ impl TrainingJob<'_> {
             let sink = &mut EventSink { plan, history: &mut history, progress, findings };
             events::read(self.events, &self.options, sink)?;
             let answers = &Mutex::new(&mut *answers);
-            parallel::map(history.parts()?, |part| {
+            parallel::map(history.parts()?, || {
+                let mut shard = ReplayShard::new(Arc::clone(plan));
                 let mut queries = SpineQueries { plan, spine, places: &places, answers, progress, pending: Vec::new() };
-                part.evaluate(&mut queries);
-                queries.store();
+                move |part: TrainingPart<'_>| {
+                    part.evaluate(&mut shard, &mut queries);
+                    queries.store();
+                }
             });
             totals.counters = history.counters();
             totals.applied += history.rows();

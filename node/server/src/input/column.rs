@@ -49,17 +49,23 @@ impl TableColumn {
 
     #[inline(always)]
     pub(crate) fn cell(&self, row: usize) -> TableCell<'_> {
+        self.with_cell(row, |cell| cell)
+    }
+
+    /// If `take` is inlined, it is compiled once for each type, and the cell never passes through memory.
+    #[inline(always)]
+    pub(crate) fn with_cell<'a, T>(&'a self, row: usize, take: impl FnOnce(TableCell<'a>) -> T) -> T {
         match &self.values {
-            _ if self.has_nulls && self.array.is_null(row) => TableCell::Null,
-            ColumnValues::Int32(ints) => TableCell::Int(ints.values()[row].into()),
-            ColumnValues::Int64(ints) => TableCell::Int(ints.values()[row]),
-            ColumnValues::Float(floats) => TableCell::Float(floats.values()[row]),
-            ColumnValues::Time(times) => TableCell::Time(Timestamp(times.values()[row])),
-            ColumnValues::Text(texts) => TableCell::Text(texts.value(row).into()),
-            ColumnValues::TextView(texts) => TableCell::Text(texts.value(row).into()),
-            ColumnValues::Bytes(bytes) => TableCell::Bytes(bytes.value(row)),
-            ColumnValues::Digits(numbers) => TableCell::Number(numbers.value(row).into()),
-            ColumnValues::Other => TableCell::of(&*self.array, row),
+            _ if self.has_nulls && self.array.is_null(row) => take(TableCell::Null),
+            ColumnValues::Int32(ints) => take(TableCell::Int(ints.values()[row].into())),
+            ColumnValues::Int64(ints) => take(TableCell::Int(ints.values()[row])),
+            ColumnValues::Float(floats) => take(TableCell::Float(floats.values()[row])),
+            ColumnValues::Time(times) => take(TableCell::Time(Timestamp(times.values()[row]))),
+            ColumnValues::Text(texts) => take(TableCell::Text(texts.value(row).into())),
+            ColumnValues::TextView(texts) => take(TableCell::Text(texts.value(row).into())),
+            ColumnValues::Bytes(bytes) => take(TableCell::Bytes(bytes.value(row))),
+            ColumnValues::Digits(numbers) => take(TableCell::Number(numbers.value(row).into())),
+            ColumnValues::Other => take(TableCell::of(&*self.array, row)),
         }
     }
 }

@@ -8,10 +8,17 @@ use parking_lot::Mutex;
 
 use crate::machine::cores;
 
-/// Applies `work` to each item and returns the results in their order. A free thread takes the next item.
-pub(super) fn map<T, R: Send>(items: impl Iterator<Item = T> + Send, work: impl Fn(T) -> R + Sync) -> Vec<R> {
+/// Transforms each item and returns the results in their order. Each thread has a worker of its own, and takes the next
+/// item when it is free.
+pub(super) fn map<T, R: Send, W: FnMut(T) -> R>(
+    items: impl Iterator<Item = T> + Send,
+    new_worker: impl Fn() -> W + Sync,
+) -> Vec<R> {
     let items = Mutex::new(items.enumerate());
-    let run = || std::iter::from_fn(|| items.lock().next()).map(|(at, item)| (at, work(item))).collect::<Vec<_>>();
+    let run = || {
+        let mut work = new_worker();
+        std::iter::from_fn(|| items.lock().next()).map(|(at, item)| (at, work(item))).collect::<Vec<_>>()
+    };
     let mut results = std::thread::scope(|scope| {
         // If the system has no thread left, this one does all the work.
         let spawn = |_| std::thread::Builder::new().name("training".to_owned()).spawn_scoped(scope, run).ok();
@@ -101,6 +108,6 @@ mod tests {
 
     #[test]
     fn results_keep_the_order_of_the_items() {
-        assert!(super::map(0..10_000, |item| item * 2).into_iter().eq((0..20_000).step_by(2)));
+        assert!(super::map(0..10_000, || |item| item * 2).into_iter().eq((0..20_000).step_by(2)));
     }
 }

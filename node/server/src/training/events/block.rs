@@ -32,7 +32,7 @@ pub(super) enum BlockRows<'p> {
 #[derive(Clone, Copy)]
 pub(super) struct RowOfBlock<'a> {
     pub(super) index: usize,
-    pub(super) at: RowLocation<'a>,
+    pub(super) at: &'a RowLocation<'a>,
 }
 
 pub(super) trait RecordVisitor {

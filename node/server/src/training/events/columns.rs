@@ -139,12 +139,27 @@ impl<'p> FieldColumn<'p> {
         }
     }
 
+    /// Appends the field of a row to `fields`.
     #[inline(always)]
-    pub(super) fn read<'a>(&self, column: &'a TableColumn, row: usize, is_untyped: bool) -> DecodedField<'a> {
-        if self.rest.is_empty() {
-            self.field(self.typed(column.cell(row), is_untyped))
+    pub(super) fn read<'a>(
+        &self,
+        column: &'a TableColumn,
+        row: usize,
+        is_untyped: bool,
+        fields: &mut Vec<DecodedField<'a>>,
+    ) {
+        if !self.rest.is_empty() {
+            fields.push(self.read_nested(&*column.array, row, is_untyped));
+        } else if is_untyped {
+            fields.push(self.field(self.typed(column.cell(row), true)));
         } else {
-            self.read_nested(&*column.array, row, is_untyped)
+            // Each type of column writes the field itself, which saves copies through memory.
+            let field = fields.push_mut(DecodedField::Missing);
+            column.with_cell(
+                row,
+                #[inline(always)]
+                |cell| *field = self.field(self.typed(cell, false)),
+            );
         }
     }
 

@@ -109,7 +109,9 @@ impl JsonBlock<'_> {
                 Ok(FileRecord { payload: (text != "null").then(|| text.as_bytes().into()), ..FileRecord::default() })
             };
             record
-                .and_then(|record| visitor.record(file.id, &FileRecord { is_json, ..record }, RowOfBlock { index, at }))
+                .and_then(|record| {
+                    visitor.record(file.id, &FileRecord { is_json, ..record }, RowOfBlock { index, at: &at })
+                })
                 .with_context(|| at.to_string())?;
         }
         Ok(())

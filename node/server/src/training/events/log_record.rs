@@ -143,16 +143,22 @@ impl<'a> FileRecord<'a> {
         if column == LogColumn::Headers && self.set_header_list(&*cells.array, row) {
             return Ok(());
         }
-        match (column, cells.cell(row)) {
-            (LogColumn::Partition, TableCell::Int(number)) if let Ok(number) = number.try_into() => {
-                self.partition = number;
-            }
-            (LogColumn::Offset, TableCell::Int(offset @ 0..)) => self.offset = Some(offset as Offset),
-            (LogColumn::LogTimestamp, TableCell::Time(time)) => self.log_timestamp = Some(time),
-            (LogColumn::AppliedAt, TableCell::Time(time)) => self.applied_at = Some(time),
-            (_, cell) => return self.set(column, cell),
-        }
-        Ok(())
+        cells.with_cell(
+            row,
+            #[inline(always)]
+            |cell| {
+                match (column, cell) {
+                    (LogColumn::Partition, TableCell::Int(number)) if let Ok(number) = number.try_into() => {
+                        self.partition = number;
+                    }
+                    (LogColumn::Offset, TableCell::Int(offset @ 0..)) => self.offset = Some(offset as Offset),
+                    (LogColumn::LogTimestamp, TableCell::Time(time)) => self.log_timestamp = Some(time),
+                    (LogColumn::AppliedAt, TableCell::Time(time)) => self.applied_at = Some(time),
+                    (_, cell) => return self.set(column, cell),
+                }
+                Ok(())
+            },
+        )
     }
 
     /// Reads a list of headers without the detour through JSON, which cannot hold bytes. Returns whether it is one.

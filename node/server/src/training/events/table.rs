@@ -93,7 +93,7 @@ impl TableBlock<'_> {
         let columns = self.columns.get_or_init(|| self.all_columns());
         let mut fields = Vec::with_capacity(places.len());
         for index in rows {
-            let at = (self.reader.location)(file.path(), self.batch.numbers[index]);
+            let at = &(self.reader.location)(file.path(), self.batch.numbers[index]);
             let row = RowOfBlock { index, at };
             let mut record = FileRecord::default();
             for (part, column) in log {
@@ -116,7 +116,7 @@ impl TableBlock<'_> {
             }
             fields.clear();
             for field in places {
-                fields.push(field.read(&columns[field.column], index, field.column >= types.len()));
+                field.read(&columns[field.column], index, field.column >= types.len(), &mut fields);
             }
             visitor.event(file.id, &record, &fields, row).with_context(|| at.to_string())?;
         }

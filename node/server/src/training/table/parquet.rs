@@ -10,7 +10,7 @@ use arrow_array::{
     Array as _, ArrayRef, BooleanArray, Decimal128Array, DictionaryArray, Float64Array, Int8Array, Int64Array,
     StringArray, new_empty_array,
 };
-use arrow_buffer::NullBuffer;
+use arrow_buffer::{BooleanBuffer, NullBuffer};
 use arrow_schema::{DataType, Field, Schema};
 use featuregrid_protocol::value::{Value, ValueStatus};
 use parquet::arrow::ArrowWriter;
@@ -73,7 +73,7 @@ pub(super) fn write(set: &TrainingSet, path: &Path) -> anyhow::Result<()> {
         // Encoded columns wait in memory for their turn, so only a few are begun at a time.
         while !jobs.is_empty() {
             let wave = jobs.drain(..jobs.len().min(2 * cores()));
-            for chunks in parallel::map(wave, |(field, column, own)| encode(set, field, column, from..until, own)) {
+            for chunks in parallel::map(wave, || |(field, column, own)| encode(set, field, column, from..until, own)) {
                 chunks?.into_iter().try_for_each(|chunk| chunk.append_to_row_group(&mut group))?;
             }
         }
@@ -159,8 +159,8 @@ fn statuses(column: &TrainingColumn, rows: Range<usize>) -> anyhow::Result<Array
 
 /// `None` if `is_set` holds for all rows, which is cheaper to write.
 fn mask(marks: &[StatusAndFlags], is_set: impl Fn(StatusAndFlags) -> bool) -> Option<NullBuffer> {
-    let bits = marks.iter().map(|mark| is_set(*mark));
-    bits.clone().any(|bit| !bit).then(|| bits.collect())
+    let bits = NullBuffer::new(BooleanBuffer::collect_bool(marks.len(), |row| is_set(marks[row])));
+    (bits.null_count() > 0).then_some(bits)
 }
 
 fn flags(set: &TrainingSet, rows: Range<usize>) -> ArrayRef {

@@ -20,6 +20,9 @@ pub mod shard;
 pub mod supervisor;
 
 pub use handle::{ShardHandle, ShardStopped};
-pub use message::{OwnedPage, RangeActivity, RangePages, ShardRead, ShardReadItem, ShardReadOutcome, ShardStatus};
+pub use message::{
+    EntityLookup, OwnedPage, RangeActivity, RangePages, ShardRead, ShardReadItem, ShardReadOutcome, ShardReadReply,
+    ShardStatus,
+};
 pub use shard::{ApplyHook, ShardActor, ShardArguments, SliceHook};
 pub use supervisor::{ActorSupervisor, SupervisedChild};

@@ -5,12 +5,14 @@
 //!
 //! - `range`, `slab`, `router`, `frontier`, `layout`: data structures. `lookahead`: prefetching.
 //! - `assignment`, `frame_batch`: which rows go to a shard, and how they are collected for it.
-//! - `apply`, `read`: applying frames and reading features. `entities`: what sinks ask besides.
+//! - `apply`, `read`: applying frames and reading features. `answers`: the results of a batch of reads.
+//! - `entities`: what sinks ask besides.
 //! - `switch`, `translate`: plan changes.
 //! - `scan`, `mark`, `snapshot`, `install`: taking and restoring snapshots.
 //! - `bounded`, `eviction`: the memory limit and eviction to disk.
 //! - `digest`, `inspect`, `hot_keys`: diagnostics.
 
+mod answers;
 mod apply;
 mod assignment;
 mod bounded;
@@ -37,6 +39,7 @@ mod scan;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub use answers::{AnswerTable, ViewAnswer};
 pub use assignment::{GroupedRows, ShardAssignment};
 pub use bounded::{BoundedShard, EvictionStore, MemoryBound, MemoryEvictionStore};
 pub use digest::{Digest, DigestBuilder, IDS, PageBytes};
@@ -52,7 +55,7 @@ pub use frame_batch::{FrameBatch, FrameShare};
 pub use hot_keys::HotKey;
 pub use inspect::ActorFacts;
 pub use install::InstallError;
-pub use read::{ResultSelection, ViewReading};
+pub use read::{ReadingContext, ResultSelection, ViewReading};
 pub use scan::{ScanProgress, ScannedRange};
 use smallvec::SmallVec;
 pub use snapshot::RangeSnapshot;

@@ -1,8 +1,14 @@
 //! The results of a read: values, statuses and accuracy flags.
 
+mod compact;
+mod packed;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+
+pub use self::compact::CompactValue;
+pub use self::packed::{CompactReading, PackedReadings, PackedSlice};
 
 /// The value of one feature.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

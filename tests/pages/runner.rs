@@ -275,7 +275,8 @@ impl ScriptRunner {
             let got = &reading.readings[at];
             let text = text(&got.value);
             // A rounded evaluation time is compared once per read, not per value.
-            let raised: Vec<&str> = FeatureColumn::flag_names(encode::flags(got, EdgePrecision::Exact)).collect();
+            let raised: Vec<&str> =
+                FeatureColumn::flag_names(encode::flags(got.compact(), EdgePrecision::Exact)).collect();
             let same = text == *value && got.status.name() == *status && raised.iter().eq(flags.iter());
             if !same {
                 let flags = raised.join(" ");

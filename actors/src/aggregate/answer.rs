@@ -49,12 +49,12 @@ pub(crate) fn answer(
 }
 
 /// Like [`answer`], for the operators of [`AnswerSpec::is_basic`].
-#[inline]
+#[inline(always)]
 pub(crate) fn basic_answer(answer: &AnswerSpec, rows: BasicStatistics) -> FeatureReading {
     read(answer, basic_value(answer.operator, answer.items, rows), rows.bad > 0)
 }
 
-#[inline]
+#[inline(always)]
 fn basic_value(operator: Operator, items: MeasureType, rows: BasicStatistics) -> Value {
     match (operator, rows.n) {
         (Operator::Count, n) => Value::Int(i128::from(n)),

@@ -17,7 +17,7 @@ use crate::shard::{ActorFacts, FrameShare};
 use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
 
 use super::mailbox::ShardMailbox;
-use super::message::{RangeActivity, RangePages, ShardMessage, ShardRead, ShardReadOutcome, ShardStatus};
+use super::message::{RangeActivity, RangePages, ShardMessage, ShardRead, ShardReadReply, ShardStatus};
 use crate::shard::ScannedRange;
 use crate::snapshot::RebuildError;
 
@@ -82,7 +82,7 @@ impl ShardHandle {
     }
 
     /// Waits for a permit, then for the results.
-    pub async fn read(&self, read: ShardRead) -> Result<Vec<(usize, ShardReadOutcome)>, ShardStopped> {
+    pub async fn read(&self, read: ShardRead) -> Result<ShardReadReply, ShardStopped> {
         self.call_with_permit(|permit, reply| ShardMessage::Read(read, permit, reply)).await
     }
 

@@ -13,24 +13,28 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::replicas::InstallRequest;
-use crate::shard::{ActorFacts, FrameBatch, HotKey, ResultSelection, RowCounts, ScannedRange, ViewReading};
+use crate::shard::{ActorFacts, AnswerTable, FrameBatch, HotKey, ResultSelection, RowCounts, ScannedRange};
 use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
 use crate::snapshot::RebuildError;
 use crate::window::AsOf;
 
-/// A read of one view of one entity.
+/// An entity key and an evaluation time.
 #[derive(Clone, Debug)]
-pub struct ShardReadItem {
-    /// The caller's index for this item, returned with its outcome.
-    pub slot: usize,
-    /// Index into [`ShardRead::selections`].
-    pub selection: usize,
+pub struct EntityLookup {
     /// Canonical key bytes.
     pub key: Arc<[u8]>,
-    /// The evaluation time.
     pub as_of: AsOf,
-    /// The entity's row in [`ShardRead::sent`].
-    pub row: usize,
+}
+
+/// A read of one view of one entity.
+#[derive(Clone, Copy, Debug)]
+pub struct ShardReadItem {
+    /// Index into [`ShardRead::entities`], and the entity's row in [`ShardRead::sent`].
+    pub entity: usize,
+    /// Index into [`ShardRead::selections`].
+    pub selection: usize,
+    /// Of the entity's key.
+    pub hash: KeyHash,
 }
 
 /// A batch of reads, all answered from the same state, even at different evaluation times.
@@ -42,16 +46,25 @@ pub struct ShardRead {
     pub selections: Arc<[ResultSelection]>,
     /// The request values per selection. Missing entries count as empty.
     pub sent: Arc<[TypedRequestColumns]>,
+    /// Shared by all shards of a read.
+    pub entities: Arc<[EntityLookup]>,
     pub items: Arc<[ShardReadItem]>,
     /// The offsets that the state must have reached.
     pub at_least: Arc<OffsetVector>,
 }
 
-/// The outcome of one item.
 #[derive(Clone, Debug)]
+pub struct ShardReadReply {
+    /// One for each item.
+    pub outcomes: Vec<ShardReadOutcome>,
+    pub answers: AnswerTable,
+}
+
+/// The outcome of one item.
+#[derive(Clone, Copy, Debug)]
 pub enum ShardReadOutcome {
-    /// The values, and the offsets at which they were computed.
-    Reading(ViewReading, Arc<OffsetVector>),
+    /// Its row in [`ShardReadReply::answers`].
+    Answered(usize),
     /// The state has not reached the required offsets.
     Behind,
     /// The shard lacks the key's range, or the range's plan lacks the view.
@@ -108,8 +121,8 @@ pub struct RangeActivity {
 pub enum ShardMessage {
     /// Apply frames.
     Apply(FrameBatch, OwnedSemaphorePermit),
-    /// Read a batch. Each outcome is paired with its item's slot.
-    Read(ShardRead, OwnedSemaphorePermit, oneshot::Sender<Vec<(usize, ShardReadOutcome)>>),
+    /// Read a batch.
+    Read(ShardRead, OwnedSemaphorePermit, oneshot::Sender<ShardReadReply>),
     /// Compute the records of a sink for these ranges.
     Evaluate(Arc<SinkEvaluator>, Vec<RangeTask>, oneshot::Sender<Vec<RangeEvaluation>>),
     /// Activate a plan at these offsets.

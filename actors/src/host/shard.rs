@@ -18,10 +18,11 @@ use tokio::sync::oneshot;
 
 use super::handle::ShardHandle;
 use super::message::{
-    OwnedPage, RangeActivity, RangePages, ShardMessage, ShardRead, ShardReadItem, ShardReadOutcome, ShardStatus,
+    EntityLookup, OwnedPage, RangeActivity, RangePages, ShardMessage, ShardRead, ShardReadItem, ShardReadOutcome,
+    ShardReadReply, ShardStatus,
 };
 use crate::shard::{
-    ActorFacts, BoundedShard, FrameBatch, MemoryBound, ResultSelection, ScanProgress, ScannedRange, Shard,
+    ActorFacts, AnswerTable, BoundedShard, FrameBatch, MemoryBound, ResultSelection, ScanProgress, ScannedRange, Shard,
 };
 
 /// Instrumentation hook that wraps the application of each frame. It must call the closure once, be fast and not block.
@@ -102,9 +103,9 @@ impl Actor for ShardActor {
                 drop(permit);
             }
             ShardMessage::Read(read, permit, reply) => {
-                let outcomes = state.read(&read)?;
+                let answered = state.read(&read)?;
                 drop(permit);
-                let _ = reply.send(outcomes);
+                let _ = reply.send(answered);
             }
             ShardMessage::Evaluate(sink, tasks, reply) => {
                 let mut evaluations = Vec::new();
@@ -226,41 +227,45 @@ impl ShardState {
         self.enforce_memory_limit()
     }
 
-    fn read(&mut self, read: &ShardRead) -> io::Result<Vec<(usize, ShardReadOutcome)>> {
+    fn read(&mut self, read: &ShardRead) -> io::Result<ShardReadReply> {
         if read.index != self.shard.shard().plan().index {
-            return Ok(read.items.iter().map(|item| (item.slot, ShardReadOutcome::Redefined)).collect());
+            let outcomes = vec![ShardReadOutcome::Redefined; read.items.len()];
+            return Ok(ShardReadReply { outcomes, answers: AnswerTable::default() });
         }
-        let key = |item: &ShardReadItem| (read.selections[item.selection].view, KeyHash::of(&item.key));
-        let keys: Vec<_> = read.items.iter().map(key).collect();
-        let shard = self.shard.with_entities(keys.iter().map(|(_, hash)| *hash))?;
+        let shard = self.shard.with_entities(read.items.iter().map(|item| item.hash))?;
+        let readings = read.items.iter().map(|item| read.selections[item.selection].results.len()).sum();
+        let mut answers = AnswerTable::with_capacity(read.items.len(), readings);
+        let mut outcomes = Vec::with_capacity(read.items.len());
         // Most ranges share a frontier and callers sort by range, so its token is computed once per run.
         let mut token: Option<(Option<usize>, Arc<OffsetVector>, bool)> = None;
-        let mut outcomes = Vec::with_capacity(read.items.len());
-        shard.for_each_read(&keys, |shard, at| {
-            let item = &read.items[at];
+        let key_of = |item: &ShardReadItem| (read.selections[item.selection].view, item.hash);
+        shard.for_each_read(&read.items, key_of, |shard, item| {
             let ResultSelection { view, results } = &read.selections[item.selection];
-            let sent = read.sent.get(item.selection).map(|sent| sent.row(item.row)).unwrap_or_default();
-            let Some(reading) = shard.read_results(*view, results, &item.key, item.as_of, sent) else {
-                return outcomes.push((item.slot, ShardReadOutcome::NotLocal));
+            let EntityLookup { key, as_of } = &read.entities[item.entity];
+            let sent = read.sent.get(item.selection).map(|sent| sent.row(item.entity)).unwrap_or_default();
+            let first = answers.next_reading();
+            let Some(context) = shard.read_into(*view, results, (item.hash, key), *as_of, sent, &mut answers) else {
+                return outcomes.push(ShardReadOutcome::NotLocal);
             };
-            let frontier = shard.frontier_of(reading.range);
+            let frontier = shard.frontier_of(context.range);
             let (_, v, is_reached) = match &mut token {
                 Some(known) if known.0 == frontier => known,
                 other => {
-                    let v = shard.positions(reading.range).map(offsets).unwrap_or_default();
+                    let v = shard.positions(context.range).map(offsets).unwrap_or_default();
                     let is_reached = v.covers(&read.at_least);
                     other.insert((frontier, Arc::new(v), is_reached))
                 }
             };
-            let outcome =
-                if *is_reached { ShardReadOutcome::Reading(reading, Arc::clone(v)) } else { ShardReadOutcome::Behind };
-            outcomes.push((item.slot, outcome));
+            outcomes.push(match is_reached {
+                true => ShardReadOutcome::Answered(answers.end_row(first, context, v)),
+                false => ShardReadOutcome::Behind,
+            });
         });
         // A read adds memory only if it reloads evicted entities.
         if self.shard.shard().has_evicted() {
             self.enforce_memory_limit()?;
         }
-        Ok(outcomes)
+        Ok(ShardReadReply { outcomes, answers })
     }
 
     fn inspect(&mut self, view: usize, key: &[u8]) -> io::Result<Option<ActorFacts>> {

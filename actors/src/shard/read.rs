@@ -70,6 +70,42 @@ pub struct ViewReading {
     pub range: RangeId,
 }
 
+/// The fields of a [`ViewReading`] apart from its readings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReadingContext {
+    pub evaluation_time: Timestamp,
+    pub edge: EdgePrecision,
+    pub index: ControlIndex,
+    pub newest_event: Option<Timestamp>,
+    pub range: RangeId,
+}
+
+impl ViewReading {
+    pub(super) fn into_parts(self) -> (ReadingContext, Vec<FeatureReading>) {
+        let Self { evaluation_time, edge, readings, index, newest_event, range } = self;
+        (ReadingContext { evaluation_time, edge, index, newest_event, range }, readings)
+    }
+}
+
+impl ReadingContext {
+    pub(super) fn with_readings(self, readings: Vec<FeatureReading>) -> ViewReading {
+        let Self { evaluation_time, edge, index, newest_event, range } = self;
+        ViewReading { evaluation_time, edge, readings, index, newest_event, range }
+    }
+}
+
+/// Where a read puts its results.
+pub(crate) trait ReadingList {
+    fn append_reading(&mut self, reading: FeatureReading);
+}
+
+impl ReadingList for Vec<FeatureReading> {
+    #[inline(always)]
+    fn append_reading(&mut self, reading: FeatureReading) {
+        self.push(reading);
+    }
+}
+
 impl Shard {
     /// Reads all results of `view`, an index into the plan of the key's range, without request values. `key` is
     /// canonical. `None` if the range or view is absent.
@@ -99,7 +135,22 @@ impl Shard {
         as_of: AsOf,
         sent: TypedRequestRow<'_>,
     ) -> Option<ViewReading> {
-        let hash = KeyHash::of(key);
+        let mut readings = Vec::with_capacity(results.len());
+        let context = self.read_into(view, results, (KeyHash::of(key), key), as_of, sent, &mut readings)?;
+        Some(context.with_readings(readings))
+    }
+
+    /// Like [`Shard::read_results`], but appends to `readings`. If it fails, it may have appended some.
+    #[inline]
+    pub(crate) fn read_into(
+        &mut self,
+        view: usize,
+        results: &[usize],
+        (hash, key): (KeyHash, &[u8]),
+        as_of: AsOf,
+        sent: TypedRequestRow<'_>,
+        readings: &mut impl ReadingList,
+    ) -> Option<ReadingContext> {
         let at = self.find(hash)?;
         let layout = Arc::clone(&self.ranges[at].layout);
         let plan = layout.views.get(view)?;
@@ -126,37 +177,46 @@ impl Shard {
             Some(_) => shard.reading(&layout, plan, feature, time, before),
         };
         let shapes = &layout.shapes[plan.ladders.clone()];
-        let mut readings = Vec::with_capacity(results.len());
         for result in results {
-            readings.push(match plan.features.get(*result) {
-                Some(feature) if feature.is_basic && found.is_some() => self.basic_reading(shapes, feature, time),
+            let is_too_old = is_outside && !plan.is_of_request_alone[*result];
+            let mut reading = match plan.features.get(*result) {
+                Some(feature) if feature.is_basic && found.is_some() && !is_too_old => {
+                    // Appended at once: merged with the other cases, it would take a detour through memory.
+                    readings.append_reading(self.basic_reading(shapes, feature, time));
+                    continue;
+                }
                 Some(feature) => of_feature(self, feature),
                 None => self.derive(plan, *result, sent, of_feature)?,
-            });
-            if is_outside && !plan.is_of_request_alone[*result] {
-                readings.last_mut().into_iter().for_each(mark_outside_max_age);
+            };
+            if is_too_old {
+                mark_outside_max_age(&mut reading);
             }
+            readings.append_reading(reading);
         }
         let shown = match evaluation_time {
             Some(evaluation_time) => EvaluationTime { edge: plan.edge(evaluation_time, before), ..evaluation_time },
             None => EvaluationTime { at: time, edge: EdgePrecision::Exact },
         };
-        Some(ViewReading {
+        Some(ReadingContext {
             evaluation_time: shown.at,
             edge: shown.edge,
-            readings,
             index: layout.plan.index,
             newest_event: seen.newest,
             range: self.ranges[at].range,
         })
     }
 
-    /// Calls `read` with the index of each item, while the pages of the next ones are prefetched. An item is a view and
-    /// a key hash.
-    pub fn for_each_read(&mut self, items: &[(usize, KeyHash)], mut read: impl FnMut(&mut Self, usize)) {
+    /// Calls `read` with each item, while the pages of the next ones are prefetched. `key_of` gives the view and the key
+    /// hash of an item.
+    pub(crate) fn for_each_read<T>(
+        &mut self,
+        items: &[T],
+        key_of: impl Fn(&T) -> (usize, KeyHash),
+        mut read: impl FnMut(&mut Self, &T),
+    ) {
         let mut lookahead = PageLookahead::new(PageAccess::READ, items.len());
-        for item in 0..items.len() {
-            lookahead.locate(self, item, |at| items[at]);
+        for (at, item) in items.iter().enumerate() {
+            lookahead.locate(self, at, |at| key_of(&items[at]));
             read(self, item);
         }
     }
@@ -300,7 +360,7 @@ impl Shard {
     }
 
     /// Equal to [`Self::reading`] for a basic feature, in a fraction of the time.
-    #[inline]
+    #[inline(always)]
     fn basic_reading(
         &self,
         shapes: &[LadderShape],

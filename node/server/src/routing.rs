@@ -5,7 +5,9 @@
 //! of it that is recent enough.
 //!
 //! [`remote_reads`] forwards reads of ranges that other nodes serve, and `remote_request` has the messages for that.
+//! `answers` holds the result.
 
+mod answers;
 mod remote_reads;
 mod remote_request;
 
@@ -13,10 +15,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::host::{ShardHandle, ShardRead, ShardReadItem, ShardReadOutcome, ShardStatus};
+pub use featuregrid_actors::host::EntityLookup;
+use featuregrid_actors::host::{ShardHandle, ShardRead, ShardReadItem, ShardReadOutcome, ShardReadReply, ShardStatus};
 use featuregrid_actors::replicas::{ReplicaState, ReplicaView};
-use featuregrid_actors::shard::{ActorFacts, ResultSelection, ShardAssignment, ViewReading};
-use featuregrid_actors::window::AsOf;
+use featuregrid_actors::shard::{ActorFacts, ResultSelection, ShardAssignment, ViewAnswer};
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
@@ -31,6 +33,7 @@ use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+pub use self::answers::ReadAnswers;
 pub use self::remote_reads::{RemoteFuture, RemoteReads};
 pub use self::remote_request::{RemoteReply, RemoteRequest};
 use crate::state::plans::PlanRegistry;
@@ -66,14 +69,6 @@ pub enum ReadError {
     Redefined,
 }
 
-/// An entity key and an evaluation time.
-#[derive(Clone, Debug)]
-pub struct EntityLookup {
-    /// Canonical key bytes.
-    pub key: Arc<[u8]>,
-    pub as_of: AsOf,
-}
-
 /// A read of views for several entities. All evaluation times of one entity are read from the same state.
 #[derive(Clone, Debug)]
 pub struct RoutedRead {
@@ -82,7 +77,7 @@ pub struct RoutedRead {
     pub selections: Arc<[ResultSelection]>,
     /// Request values per selection, one row per entity. Selections beyond the end of the list have none.
     pub sent: Arc<[TypedRequestColumns]>,
-    pub entities: Vec<EntityLookup>,
+    pub entities: Arc<[EntityLookup]>,
     /// Minimum offsets of the state.
     pub at_least: OffsetVector,
     pub deadline: Instant,
@@ -96,9 +91,6 @@ enum ReadConsistency {
     /// No older than this.
     BoundedStaleness(Span),
 }
-
-/// One view of one entity, and the offsets it is a function of.
-pub type ViewAnswer = (ViewReading, Arc<OffsetVector>);
 
 /// The router's dependencies other than its shards.
 pub struct RouterDependencies {
@@ -177,17 +169,16 @@ impl ReadRouter {
         slot.read().clone()
     }
 
-    /// Returns answers ordered by entity, then by view.
-    pub async fn read(&self, read: RoutedRead) -> Result<Vec<Vec<ViewAnswer>>, ReadError> {
+    pub async fn read(&self, read: RoutedRead) -> Result<ReadAnswers, ReadError> {
         self.read_from(read, ReadConsistency::Monotonic).await
     }
 
     /// Like [`Self::read`], but accepts state up to `max_staleness` old, even if newer state was visible before.
-    pub async fn read_fresh(&self, read: RoutedRead, max_staleness: Span) -> Result<Vec<Vec<ViewAnswer>>, ReadError> {
+    pub async fn read_fresh(&self, read: RoutedRead, max_staleness: Span) -> Result<ReadAnswers, ReadError> {
         self.read_from(read, ReadConsistency::BoundedStaleness(max_staleness)).await
     }
 
-    async fn read_from(&self, read: RoutedRead, accepts: ReadConsistency) -> Result<Vec<Vec<ViewAnswer>>, ReadError> {
+    async fn read_from(&self, read: RoutedRead, accepts: ReadConsistency) -> Result<ReadAnswers, ReadError> {
         let Some(remote_reads) = &self.remote_reads else { return self.read_local(&read, accepts).await };
         let view = self.replicas.view();
         if read.entities.iter().all(|entity| view.serves_reads(self.range_of(&entity.key))) {
@@ -225,9 +216,8 @@ impl ReadRouter {
         }
     }
 
-    async fn read_local(&self, read: &RoutedRead, accepts: ReadConsistency) -> Result<Vec<Vec<ViewAnswer>>, ReadError> {
-        let views = read.selections.len();
-        let mut answers: Vec<Option<ViewAnswer>> = vec![None; read.entities.len() * views];
+    async fn read_local(&self, read: &RoutedRead, accepts: ReadConsistency) -> Result<ReadAnswers, ReadError> {
+        let mut answers = ReadAnswers::new(read.entities.len(), read.selections.len());
         let mut waiting = self.items(read);
         loop {
             // Before the query, so that no change during it is missed.
@@ -254,17 +244,7 @@ impl ReadRouter {
                 });
             }
         }
-        let mut rows = Vec::with_capacity(read.entities.len());
-        let mut answers = answers.into_iter();
-        for _ in &read.entities {
-            // `collect` would allocate room for at least four views.
-            let mut row = Vec::with_capacity(views);
-            for answer in answers.by_ref().take(views) {
-                row.push(answer.ok_or(ReadError::NoReplica)?);
-            }
-            rows.push(row);
-        }
-        Ok(rows)
+        answers.complete()
     }
 
     /// Groups the items of a read by shard, in range order.
@@ -276,11 +256,7 @@ impl ReadRouter {
         order.sort_unstable();
         for (hash, entity) in order {
             let at = self.assignment.shard_of(self.assignment.range_of(hash));
-            let of_shard = items.entry(at).or_default();
-            for selection in 0..views {
-                let EntityLookup { key, as_of } = read.entities[entity].clone();
-                of_shard.push(ShardReadItem { slot: entity * views + selection, selection, key, as_of, row: entity });
-            }
+            items.entry(at).or_default().extend((0..views).map(|selection| ShardReadItem { entity, selection, hash }));
         }
         items
     }
@@ -291,7 +267,7 @@ impl ReadRouter {
         read: &RoutedRead,
         accepts: ReadConsistency,
         items: BTreeMap<usize, Vec<ShardReadItem>>,
-        answers: &mut [Option<ViewAnswer>],
+        answers: &mut ReadAnswers,
     ) -> Result<(BTreeMap<usize, Vec<ShardReadItem>>, bool), ReadError> {
         let mut asked = FuturesUnordered::new();
         let at_least = Arc::new(read.at_least.clone());
@@ -306,6 +282,7 @@ impl ReadRouter {
                 index: read.index,
                 selections,
                 sent: Arc::clone(&read.sent),
+                entities: Arc::clone(&read.entities),
                 items: Arc::clone(&items),
                 at_least,
             };
@@ -313,30 +290,30 @@ impl ReadRouter {
         }
         let mut again = BTreeMap::new();
         let mut gone = false;
-        while let Some((at, items, view, outcomes)) = asked.next().await {
-            let Ok(outcomes) = outcomes else {
+        while let Some((at, items, view, reply)) = asked.next().await {
+            let Ok(ShardReadReply { outcomes, answers: table }) = reply else {
                 gone = true;
                 again.insert(at, items.to_vec());
                 continue;
             };
-            for ((slot, outcome), item) in outcomes.into_iter().zip(&*items) {
+            let mut accepted = Vec::with_capacity(items.len());
+            for (outcome, item) in outcomes.into_iter().zip(&*items) {
                 match outcome {
-                    ShardReadOutcome::Reading(reading, token)
-                        if self.accepts(accepts, read, item, &token, view.serves_reads(reading.range)) =>
-                    {
-                        answers[slot] = Some((reading, token));
+                    ShardReadOutcome::Answered(row) if self.accepts(accepts, read, item, table.row(row), &view) => {
+                        accepted.push(((item.entity, item.selection), row));
                     }
                     ShardReadOutcome::Redefined => return Err(ReadError::Redefined),
                     outcome => {
-                        let is_awaited = self.awaits(&view, self.range_of(&item.key))?;
+                        let is_awaited = self.awaits(&view, self.assignment.range_of(item.hash))?;
                         if !is_awaited && matches!(outcome, ShardReadOutcome::NotLocal) {
                             return Err(ReadError::NoReplica);
                         }
                         gone |= is_awaited;
-                        again.entry(at).or_insert_with(Vec::new).push(item.clone());
+                        again.entry(at).or_insert_with(Vec::new).push(*item);
                     }
                 }
             }
+            answers.add(table, accepted);
         }
         Ok((again, gone))
     }
@@ -361,13 +338,15 @@ impl ReadRouter {
         accepts: ReadConsistency,
         read: &RoutedRead,
         item: &ShardReadItem,
-        v: &OffsetVector,
-        serves: bool,
+        answer: ViewAnswer<'_>,
+        replicas: &ReplicaView,
     ) -> bool {
-        let ReadConsistency::BoundedStaleness(max) = accepts else { return serves };
+        let ReadConsistency::BoundedStaleness(max) = accepts else {
+            return replicas.serves_reads(answer.context.range);
+        };
         let plan = self.plan();
         let view = plan.views.get(read.selections[item.selection].view);
-        let staleness = view.and_then(|view| self.progress.staleness(view.source, v));
+        let staleness = view.and_then(|view| self.progress.staleness(view.source, answer.token));
         staleness.is_some_and(|staleness| staleness <= max)
     }
 

@@ -6,72 +6,59 @@
 use super::v1::feature_column::Values;
 use super::v1::value::Kind;
 use super::v1::{self, Bools, Decimals, FeatureColumn, Floats, Ints, Mixed, Status, Texts};
-use crate::value::{Value, ValueCounts};
+use crate::value::{CompactValue, Value, ValueCounts};
 
 impl Values {
     /// Builds the most compact column for these values; `None` if all are null. A null is encoded as the type's zero
     /// value.
-    pub fn of<'v>(values: impl Iterator<Item = &'v Value> + Clone) -> Option<Self> {
-        let known = values.clone().filter(|value| !matches!(value, Value::Null));
-        let small = |int: &i128| i64::try_from(*int).ok();
-        Some(match known.clone().next()? {
-            Value::Int(_) => {
-                let int = |value: &Value| if let Value::Int(int) = value { small(int) } else { null(value) };
-                match packed(values.clone(), int) {
-                    Some(values) => Self::Ints(Ints { values }),
-                    None => mixed(values),
-                }
+    pub fn of<'v>(values: impl Iterator<Item = CompactValue<'v>> + Clone) -> Option<Self> {
+        let all = values.clone();
+        let packed = match values.clone().find(|value| !matches!(value, CompactValue::Null))? {
+            CompactValue::Int(_) => {
+                packed(all, |value| if let CompactValue::Int(int) = value { Some(int) } else { None })
+                    .map(|values| Self::Ints(Ints { values }))
             }
-            Value::Decimal { scale, .. } => {
-                let unscaled = |value: &Value| match value {
-                    Value::Decimal { unscaled, scale: other } if other == scale => small(unscaled),
-                    _ => null(value),
+            CompactValue::Decimal { scale, .. } => {
+                let unscaled = |value| match value {
+                    CompactValue::Decimal { unscaled, scale: other } if other == scale => Some(unscaled),
+                    _ => None,
                 };
-                match packed(values.clone(), unscaled) {
-                    Some(unscaled) => Self::Decimals(Decimals { unscaled, scale: u32::from(*scale) }),
-                    None => mixed(values),
-                }
+                packed(all, unscaled).map(|unscaled| Self::Decimals(Decimals { unscaled, scale: u32::from(scale) }))
             }
-            Value::Float(_) => {
-                let float = |value: &Value| match value {
-                    Value::Float(float) => Some(*float),
-                    _ => null(value).map(|_| 0.0),
+            CompactValue::Float(_) => {
+                packed(all, |value| if let CompactValue::Float(float) = value { Some(float) } else { None })
+                    .map(|values| Self::Floats(Floats { values }))
+            }
+            CompactValue::Bool(_) => {
+                Some(Self::Bools(Bools { values: all.map(|value| value == CompactValue::Bool(true)).collect() }))
+            }
+            CompactValue::Large(Value::Text(_)) => {
+                let text = |value| match value {
+                    CompactValue::Large(Value::Text(text)) => text.to_string(),
+                    _ => String::new(),
                 };
-                match packed(values.clone(), float) {
-                    Some(values) => Self::Floats(Floats { values }),
-                    None => mixed(values),
-                }
+                Some(Self::Texts(Texts { values: all.map(text).collect() }))
             }
-            Value::Bool(_) => {
-                let values = values.map(|value| *value == Value::Bool(true)).collect();
-                Self::Bools(Bools { values })
-            }
-            Value::Text(_) => {
-                let text = |value: &Value| if let Value::Text(text) = value { text.to_string() } else { String::new() };
-                Self::Texts(Texts { values: values.map(text).collect() })
-            }
-            Value::List(_) | Value::Counts(_) => mixed(values),
-            Value::Null => return None,
-        })
+            CompactValue::Large(_) | CompactValue::Null => None,
+        };
+        Some(packed.unwrap_or_else(|| Self::Mixed(Mixed { values: values.map(encode_compact).collect() })))
     }
 }
 
-/// Unlike `collect` into an `Option`, this allocates once.
-fn packed<'v, T>(values: impl Iterator<Item = &'v Value>, convert: impl Fn(&Value) -> Option<T>) -> Option<Vec<T>> {
+/// `None` if a value is neither null nor converted. Unlike `collect` into an `Option`, this allocates once.
+fn packed<'v, T: Default>(
+    values: impl Iterator<Item = CompactValue<'v>>,
+    convert: impl Fn(CompactValue<'v>) -> Option<T>,
+) -> Option<Vec<T>> {
     let mut packed = Vec::with_capacity(values.size_hint().0);
     for value in values {
-        packed.push(convert(value)?);
+        packed.push(if let CompactValue::Null = value { T::default() } else { convert(value)? });
     }
     Some(packed)
 }
 
-#[inline]
-fn null(value: &Value) -> Option<i64> {
-    matches!(value, Value::Null).then_some(0)
-}
-
-fn mixed<'v>(values: impl Iterator<Item = &'v Value>) -> Values {
-    Values::Mixed(all(values))
+fn encode_compact(value: CompactValue<'_>) -> v1::Value {
+    if let CompactValue::Large(value) = value { encode_value(value) } else { encode_value(&value.to_value()) }
 }
 
 fn all<'v>(values: impl Iterator<Item = &'v Value>) -> Mixed {

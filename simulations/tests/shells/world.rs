@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use featuregrid_actors::decode::RecordDecoder;
 use featuregrid_actors::host::{
-    ActorSupervisor, ShardActor, ShardArguments, ShardHandle, ShardRead, ShardReadItem, ShardReadOutcome, ShardStopped,
-    SupervisedChild,
+    ActorSupervisor, EntityLookup, ShardActor, ShardArguments, ShardHandle, ShardRead, ShardReadItem, ShardReadOutcome,
+    ShardStopped, SupervisedChild,
 };
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::replicas::InstallRequest;
@@ -376,20 +376,24 @@ impl ActorWorld {
             ReferenceAsOf::At(at) => window::AsOf::At(at),
             ReferenceAsOf::Now(clock) => window::AsOf::Now { clock },
         };
-        let item = ShardReadItem { slot: 0, selection: 0, key: bytes.as_slice().into(), as_of: seen_from, row: 0 };
+        let item = ShardReadItem { entity: 0, selection: 0, hash: KeyHash::of(&bytes) };
         let request = ShardRead {
             index: self.plan.index,
             selections: [ResultSelection::whole(&self.plan, at)].into(),
             sent: [].into(),
+            entities: [EntityLookup { key: bytes.as_slice().into(), as_of: seen_from }].into(),
             items: [item].into(),
             at_least: Arc::new(at_least.clone()),
         };
-        let Ok(outcomes) = shard_handle.read(request).await else {
+        let Ok(reply) = shard_handle.read(request).await else {
             self.mark("asked_the_dead");
             return false;
         };
-        match &outcomes[..] {
-            [(0, ShardReadOutcome::Reading(got, v))] => {
+        match &reply.outcomes[..] {
+            [ShardReadOutcome::Answered(row)] => {
+                let answer = reply.answers.row(*row);
+                let got = answer.to_reading();
+                let v = answer.token;
                 let want = self.reference.read(got.index, v, view, &bytes, as_of).expect("the index and view exist");
                 assert!(v.covers(&at_least), "{view} {name}: {v:?} is older than {at_least:?}");
                 let got = (got.evaluation_time, got.edge, &got.readings);
@@ -399,9 +403,9 @@ impl ActorWorld {
                 self.mark("answers");
                 return true;
             }
-            [(0, ShardReadOutcome::Behind)] => self.mark("behind"),
+            [ShardReadOutcome::Behind] => self.mark("behind"),
             // Not installed yet.
-            [(0, ShardReadOutcome::NotLocal)] => self.mark("elsewhere"),
+            [ShardReadOutcome::NotLocal] => self.mark("elsewhere"),
             other => unreachable!("{other:?}"),
         }
         false

@@ -20,8 +20,8 @@ use super::support::{
     SECOND, ShardTestLog, events, key_bytes, plans, schedules, shard, six_events, start, two_level_plan,
 };
 use crate::host::{
-    ActorSupervisor, ApplyHook, ShardActor, ShardArguments, ShardHandle, ShardRead, ShardReadItem, ShardReadOutcome,
-    ShardStopped, SupervisedChild,
+    ActorSupervisor, ApplyHook, EntityLookup, ShardActor, ShardArguments, ShardHandle, ShardRead, ShardReadItem,
+    ShardReadOutcome, ShardStopped, SupervisedChild,
 };
 use crate::ownership::control::ActivationHistory;
 use crate::replicas::InstallRequest;
@@ -122,17 +122,21 @@ impl World {
         let key = key_bytes(number % 3);
         let as_of = AsOf::Now { clock: Timestamp(i64::from(number) * SECOND) };
         let home = self.ranges.iter().position(|range| range.contains(KeyHash::of(&key))).unwrap() / RANGES;
-        let item = ShardReadItem { slot: 0, selection: 0, key: key.clone().into(), as_of, row: 0 };
+        let item = ShardReadItem { entity: 0, selection: 0, hash: KeyHash::of(&key) };
         let read = ShardRead {
             index: self.plan.index,
             selections: [ResultSelection::whole(&self.plan, 0)].into(),
             sent: Arc::default(),
+            entities: [EntityLookup { key: key.clone().into(), as_of }].into(),
             items: [item].into(),
             at_least: Arc::default(),
         };
-        if let Ok([(_, ShardReadOutcome::Reading(reading, token))]) = self.handle(home).read(read).await.as_deref() {
-            let reading = reading.clone();
-            let token = (**token).clone();
+        if let Ok(reply) = self.handle(home).read(read).await
+            && let [ShardReadOutcome::Answered(row)] = reply.outcomes[..]
+        {
+            let answer = reply.answers.row(row);
+            let reading = answer.to_reading();
+            let token = (**answer.token).clone();
             self.replies.lock().push(ObservedReply::Reading { key, as_of, reading, token });
         }
     }

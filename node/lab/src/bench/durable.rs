@@ -279,7 +279,7 @@ fn single_user_read(node: &Node, user: &str) -> RoutedRead {
         index: plan.index,
         selections: [ResultSelection::whole(&plan, 0)].into(),
         sent: Arc::default(),
-        entities: vec![EntityLookup { key: key.into(), as_of: AsOf::Now { clock: clock::wall() } }],
+        entities: [EntityLookup { key: key.into(), as_of: AsOf::Now { clock: clock::wall() } }].into(),
         at_least: Default::default(),
         deadline: Instant::now() + CATCH_UP_TIMEOUT,
     }

@@ -22,7 +22,7 @@ pub(crate) fn got(column: &FeatureColumn, entity: usize) -> String {
 
 /// Formats a reading of the reference implementation in the same way.
 pub(crate) fn want(reading: &FeatureReading, edge: EdgePrecision) -> String {
-    let flags = encode::flags(reading, edge) & FLAGS;
+    let flags = encode::flags(reading.compact(), edge) & FLAGS;
     format!("{} {} {flags}", reading.value, reading.status.name())
 }
 

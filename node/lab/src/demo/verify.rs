@@ -158,8 +158,9 @@ pub async fn compare(node: &Node, reference: &mut ReferenceModel, v: &OffsetVect
                     deadline: Instant::now() + READ_TIMEOUT,
                 };
                 let answers = node.router.read(read).await?;
-                for (key, answer) in keys.iter().zip(&answers) {
-                    let [(got, token)] = answer.as_slice() else { bail!("the reply has no view") };
+                for (key, answer) in keys.iter().zip(answers.of_selection(0)) {
+                    let got = answer.to_reading();
+                    let token = answer.token;
                     if **token != *v {
                         bail!(
                             "the node advanced to {token:?} while {v:?} was compared; stop producing records, then try again"

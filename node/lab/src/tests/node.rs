@@ -106,7 +106,7 @@ fn read_u1(v: OffsetVector, deadline: Instant) -> RoutedRead {
         index: ControlIndex(0),
         selections: [ResultSelection { view: 0, results: [0].into() }].into(),
         sent: Arc::default(),
-        entities: vec![EntityLookup { key: bytes.into(), as_of }],
+        entities: [EntityLookup { key: bytes.into(), as_of }].into(),
         at_least: v,
         deadline,
     }
@@ -124,8 +124,7 @@ async fn a_killed_shard_comes_back_to_the_same_state() {
         killed.cell().kill();
         // Reads during the restart wait; they never see older state than before.
         let answer = node.router.read(read_u1(OffsetVector::default(), Instant::now() + TIMEOUT)).await;
-        let (_, token) = &answer.unwrap()[0][0];
-        assert!(token.covers(&before.v));
+        assert!(answer.unwrap().at(0, 0).token.covers(&before.v));
         fixture.append(3000);
         tokio::time::sleep(Duration::from_millis(150)).await;
         assert!(!node.router.handles()[at].is_same_instance(&killed));
@@ -298,7 +297,7 @@ async fn at_least_gives_read_your_writes() {
         fixture.append(1);
         let v = fixture.log.ends();
         let answers = node.router.read(read_u1(v.clone(), Instant::now() + TIMEOUT)).await.unwrap();
-        assert!(answers[0][0].1.covers(&v));
+        assert!(answers.at(0, 0).token.covers(&v));
     }
     node.stop().await;
 }
@@ -343,7 +342,7 @@ async fn partitions_halt_when_retention_deleted_their_start() {
     assert_eq!(status(&node).await.totals.records, 0, "nothing resets");
     // Reads do not wait for a halted partition; a read whose `at_least` requires it fails.
     let answers = node.router.read(read_u1(OffsetVector::default(), Instant::now() + TIMEOUT)).await.unwrap();
-    assert!(answers[0][0].0.readings.iter().all(|reading| reading.status == ValueStatus::NotFound));
+    assert!(answers.at(0, 0).readings.iter().all(|reading| reading.status == ValueStatus::NotFound));
     let refused = node.router.read(read_u1(fixture.log.ends(), Instant::now() + Duration::from_millis(50))).await;
     assert_eq!(refused.unwrap_err(), ReadError::Behind);
     tokio::time::timeout(TIMEOUT, node.rebuilt()).await.unwrap();
@@ -493,7 +492,7 @@ async fn a_stalled_shard_pauses_consumption_and_loses_nothing() {
         key::encode([format!("u{user}").as_str()], &mut key);
         let deadline = Instant::now() + TIMEOUT;
         let read = RoutedRead {
-            entities: vec![EntityLookup { key: key.into(), as_of: AsOf::At(Timestamp(1_767_225_600_000_000)) }],
+            entities: [EntityLookup { key: key.into(), as_of: AsOf::At(Timestamp(1_767_225_600_000_000)) }].into(),
             ..read_u1(before.v.clone(), deadline)
         };
         node.router.read(read).await.unwrap();
@@ -574,7 +573,7 @@ async fn an_empty_log_answers_not_found() {
     let fixture = Fixture::new(&folder);
     let node = fixture.start(DEFINITIONS).await;
     let answers = node.router.read(read_u1(OffsetVector::default(), Instant::now() + TIMEOUT)).await.unwrap();
-    let readings = &answers[0][0].0.readings;
+    let readings = answers.at(0, 0).to_reading().readings;
     assert!(readings.iter().all(|reading| reading.status == ValueStatus::NotFound && reading.value == Value::Null));
     node.stop().await;
 }

@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::position::OffsetVector;
-use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
+use featuregrid_protocol::value::{CompactReading, CompactValue, EdgePrecision, ValueStatus};
 use featuregrid_protocol::wire::v1::{self, FeatureColumn};
 
 pub fn token(v: &OffsetVector) -> v1::Token {
@@ -14,6 +14,7 @@ pub fn offsets(token: Option<v1::Token>) -> OffsetVector {
     OffsetVector(offsets.into_iter().map(|(partition, next)| (PartitionId(partition), next)).collect())
 }
 
+#[inline]
 pub(crate) fn status(status: ValueStatus) -> v1::Status {
     match status {
         ValueStatus::Present => v1::Status::Present,
@@ -27,12 +28,13 @@ pub(crate) fn status(status: ValueStatus) -> v1::Status {
 }
 
 /// The bits of `FeatureColumn.flags`.
-pub fn flags(reading: &FeatureReading, edge: EdgePrecision) -> u32 {
+#[inline]
+pub fn flags(reading: CompactReading<'_>, edge: EdgePrecision) -> u32 {
     let bits = [
         (edge == EdgePrecision::Rounded || reading.rounded, FeatureColumn::ROUNDED),
         (reading.inexact_input, FeatureColumn::INEXACT_INPUT),
         (reading.partial_coverage, FeatureColumn::PARTIAL_COVERAGE),
-        (matches!(reading.value, Value::Null), FeatureColumn::NO_VALUE),
+        (matches!(reading.value, CompactValue::Null), FeatureColumn::NO_VALUE),
     ];
     bits.into_iter().filter(|(is_set, _)| *is_set).fold(0, |flags, (_, bit)| flags | bit)
 }

@@ -18,7 +18,9 @@ use parking_lot::Mutex;
 use tokio::sync::futures::Notified;
 
 use super::remote_request::RemoteQuery;
-use super::{EntityLookup, ReadConsistency, ReadError, ReadRouter, RemoteReply, RemoteRequest, RoutedRead, ViewAnswer};
+use super::{
+    EntityLookup, ReadAnswers, ReadConsistency, ReadError, ReadRouter, RemoteReply, RemoteRequest, RoutedRead,
+};
 
 /// Entities per request, so that the reply fits into a message and nodes share the work of a large read.
 const ENTITIES_MAX: usize = 256;
@@ -123,7 +125,7 @@ impl ReadRouter {
         remote_reads: &Arc<dyn RemoteReads>,
         read: &RoutedRead,
         accepts: ReadConsistency,
-    ) -> Result<Vec<Vec<ViewAnswer>>, ReadError> {
+    ) -> Result<ReadAnswers, ReadError> {
         loop {
             // Before the attempt, so that no change during it is missed.
             let heard = remote_reads.next_heartbeat();
@@ -147,7 +149,7 @@ impl ReadRouter {
         view: &ReplicaView,
         read: &RoutedRead,
         accepts: ReadConsistency,
-    ) -> Result<Vec<Vec<ViewAnswer>>, ReadError> {
+    ) -> Result<ReadAnswers, ReadError> {
         let mut groups: BTreeMap<Vec<NodeId>, Vec<usize>> = BTreeMap::new();
         for (row, EntityLookup { key, .. }) in read.entities.iter().enumerate() {
             groups.entry(holders(view, remote_reads, self.range_of(key))).or_default().push(row);
@@ -164,7 +166,7 @@ impl ReadRouter {
             .collect();
         let local_read = async {
             if local_rows.is_empty() {
-                Ok(Vec::new())
+                Ok(ReadAnswers::new(0, read.selections.len()))
             } else {
                 self.read_local(&read.subset(&local_rows), accepts).await
             }
@@ -172,17 +174,18 @@ impl ReadRouter {
         let remote_read = async {
             let mut answered = Vec::new();
             while let Some((rows, reply)) = in_flight.next().await {
-                answered.push((rows, reply?.answers(read.selections.len())?));
+                let answers = reply?.answers(rows.len(), read.selections.len())?;
+                answered.push((rows, answers));
             }
             Ok(answered)
         };
         // The first error cancels both: ranges may have moved and must be located again.
         let (local_answers, answered) = tokio::try_join!(local_read, remote_read)?;
-        let mut answers: Vec<Option<Vec<ViewAnswer>>> = vec![None; read.entities.len()];
-        for (rows, read) in answered.into_iter().chain([(local_rows, local_answers)]) {
-            rows.into_iter().zip(read).for_each(|(row, answer)| answers[row] = Some(answer));
+        let mut answers = ReadAnswers::new(read.entities.len(), read.selections.len());
+        for (rows, subset) in answered.into_iter().chain([(local_rows, local_answers)]) {
+            answers.add_subset(&rows, subset);
         }
-        answers.into_iter().collect::<Option<_>>().ok_or(ReadError::NoReplica)
+        answers.complete()
     }
 
     /// The current state of one entity in a view, numbered as in the definitions of `index`.

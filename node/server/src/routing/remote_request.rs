@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use featuregrid_actors::host::{OwnedPage, RangePages};
-use featuregrid_actors::shard::{ActorFacts, HotKey, ResultSelection, ViewReading};
+use featuregrid_actors::shard::{ActorFacts, AnswerTable, HotKey, ResultSelection, ViewReading};
 use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::codec::StoredRecord;
 use featuregrid_protocol::ids::{ControlIndex, ViewId};
@@ -15,7 +15,7 @@ use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::time::Span;
 use serde::{Deserialize, Serialize};
 
-use super::{EntityLookup, ReadConsistency, ReadError, ReadRouter, RoutedRead, ViewAnswer};
+use super::{EntityLookup, ReadAnswers, ReadConsistency, ReadError, ReadRouter, RoutedRead};
 
 /// Page bytes per reply: well below the message limit, even with one large page.
 const PAGES_BYTES_MAX: usize = 1 << 20;
@@ -109,34 +109,39 @@ impl RemoteQuery {
 }
 
 impl RemoteReply {
-    fn readings(answers: Vec<Vec<ViewAnswer>>) -> Self {
-        let mut tokens = Vec::<Arc<OffsetVector>>::new();
+    fn readings(answers: &ReadAnswers) -> Self {
+        let mut tokens = Vec::new();
         let mut readings = Vec::new();
-        for (reading, token) in answers.into_iter().flatten() {
+        for answer in answers.iter() {
             // Adjacent readings are usually of the same range.
-            let at = tokens.iter().rposition(|known| *known == token).unwrap_or_else(|| {
-                tokens.push(token);
+            let at = tokens.iter().rposition(|known| *known == answer.token).unwrap_or_else(|| {
+                tokens.push(answer.token);
                 tokens.len() - 1
             });
-            readings.push((reading, at));
+            readings.push((answer.to_reading(), at));
         }
-        Self::Readings(tokens.iter().map(|token| (**token).clone()).collect(), readings)
+        Self::Readings(tokens.into_iter().map(|token| (**token).clone()).collect(), readings)
     }
 
-    /// Unpacks the readings into `views` answers per entity.
-    pub(super) fn answers(self, views: usize) -> Result<Vec<Vec<ViewAnswer>>, ReadError> {
+    /// The answers to a request of this many entities and views.
+    pub(super) fn answers(self, entities: usize, views: usize) -> Result<ReadAnswers, ReadError> {
         let (tokens, readings) = match self {
             Self::Readings(tokens, readings) => (tokens, readings),
             Self::Refused(why) => return Err(why),
             Self::Facts(_) | Self::Pages(..) | Self::Busy(_) => return Err(ReadError::NoReplica),
         };
         let tokens: Vec<Arc<OffsetVector>> = tokens.into_iter().map(Arc::new).collect();
-        if readings.iter().any(|(_, at)| *at >= tokens.len()) {
+        if readings.len() != entities * views || readings.iter().any(|(_, at)| *at >= tokens.len()) {
             return Err(ReadError::NoReplica);
         }
-        let views = views.max(1);
-        let mut answers = readings.into_iter().map(|(reading, at)| (reading, Arc::clone(&tokens[at])));
-        Ok((0..answers.len().div_ceil(views)).map(|_| answers.by_ref().take(views).collect()).collect())
+        let mut table =
+            AnswerTable::with_capacity(readings.len(), readings.iter().map(|(it, _)| it.readings.len()).sum());
+        for (reading, at) in readings {
+            table.push(reading, &tokens[at]);
+        }
+        let mut answers = ReadAnswers::new(entities, views);
+        answers.add(table, (0..entities * views).map(|row| ((row / views, row % views), row)));
+        Ok(answers)
     }
 }
 
@@ -146,7 +151,7 @@ impl ReadRouter {
         let answered = match request {
             RemoteRequest::Read { index, query } => {
                 let (read, accepts) = query.read(index);
-                self.read_local(&read, accepts).await.map(RemoteReply::readings)
+                self.read_local(&read, accepts).await.map(|answers| RemoteReply::readings(&answers))
             }
             RemoteRequest::Inspect { index, view, key } => {
                 self.inspect_local(index, view, key.into()).await.map(RemoteReply::Facts)
@@ -174,3 +179,6 @@ impl ReadRouter {
         Ok(RemoteReply::Pages(RangePages { positions, pages }, left.peek().is_some()))
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -6,7 +6,7 @@ use featuregrid_actors::shard::ResultSelection;
 use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::request::TypedRequestColumns;
 
-use crate::routing::ViewAnswer;
+use crate::routing::ReadAnswers;
 use crate::sinks::ServedViews;
 
 /// Views with the same join keys: they are read together.
@@ -21,10 +21,7 @@ pub(super) struct ViewGroup {
 }
 
 /// Pairs the groups of a read with their answers.
-pub(super) fn served<'a>(
-    groups: &'a [ViewGroup],
-    answers: &'a [Vec<Vec<ViewAnswer>>],
-) -> impl Iterator<Item = ServedViews<'a>> {
+pub(super) fn served<'a>(groups: &'a [ViewGroup], answers: &'a [ReadAnswers]) -> impl Iterator<Item = ServedViews<'a>> {
     groups.iter().zip(answers).map(|(ViewGroup { selections, keys, .. }, answers)| ServedViews {
         selections,
         keys,

@@ -18,7 +18,7 @@ use super::service::{route, sent};
 use crate::clock;
 use crate::convert::encode;
 use crate::node::Node;
-use crate::routing::{EntityLookup, RoutedRead};
+use crate::routing::{EntityLookup, ReadAnswers, RoutedRead};
 
 pub(super) async fn read(
     node: &Node,
@@ -49,11 +49,7 @@ pub(super) async fn read(
     });
     let groups = try_join_all(reads).await?;
     node.sinks.log_read(plan, super::groups::served(&logged, &groups));
-    let mut groups = groups.into_iter();
-    let mut answers = groups.next().unwrap_or_default();
-    for group in groups {
-        answers.iter_mut().zip(group).for_each(|(row, views)| row.extend(views));
-    }
+    let answers: Vec<_> = groups.iter().flat_map(ReadAnswers::columns).collect();
 
     let mut reply = response(node, plan, requested, &selections, &answers);
     for (column, ServiceResult { view, result }) in reply.features.iter_mut().zip(&requested.results) {

@@ -206,8 +206,7 @@ async fn read(
         }
     }
     let mut selections = Vec::new();
-    let mut befores = Vec::new();
-    let mut afters = Vec::new();
+    let mut answers = Vec::new();
     for (key, group) in groups {
         let entity_at = |at| EntityLookup { key: Arc::clone(key), as_of: AsOf::At(at) };
         let (group, sent): (Vec<ResultSelection>, Vec<TypedRequestColumns>) =
@@ -216,14 +215,12 @@ async fn read(
             index: plan.index,
             selections: group.as_slice().into(),
             sent: sent.into(),
-            entities: vec![entity_at(decoded.oldest), entity_at(decoded.ts + Span::TICK)],
+            entities: [entity_at(decoded.oldest), entity_at(decoded.ts + Span::TICK)].into(),
             at_least: token.clone(),
             deadline,
         };
-        let mut answers = node.router.read(read).await.map_err(read_failure_status)?.into_iter();
+        answers.push(node.router.read(read).await.map_err(read_failure_status)?);
         selections.extend(group);
-        befores.extend(answers.next().unwrap_or_default());
-        afters.extend(answers.next().unwrap_or_default());
     }
     if selections.is_empty() {
         // There is nothing to read, but the event must still be visible before the reply is sent.
@@ -231,6 +228,9 @@ async fn read(
             return Err(Status::deadline_exceeded("the event was appended, but is not visible yet"));
         }
     }
-    let answer = |answers| response(node, plan, requested, &selections, &[answers]);
-    Ok((answer(befores), answer(afters)))
+    let [before, after] = [0, 1].map(|entity| {
+        let answers = answers.iter().flat_map(|group| group.of_entity(entity)).map(|answer| vec![answer]);
+        response(node, plan, requested, &selections, &answers.collect::<Vec<_>>())
+    });
+    Ok((before, after))
 }

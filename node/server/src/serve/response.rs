@@ -3,46 +3,43 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_actors::shard::ResultSelection;
+use featuregrid_actors::shard::{ResultSelection, ViewAnswer};
 use featuregrid_protocol::plan::{Plan, ServiceResult};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::value::{EdgePrecision, FeatureReading, ValueStatus};
+use featuregrid_protocol::value::ValueStatus;
 use featuregrid_protocol::wire::v1;
 use featuregrid_protocol::wire::v1::feature_column::Values;
 
 use super::requested::RequestedResults;
 use crate::convert::encode;
 use crate::node::Node;
-use crate::routing::ViewAnswer;
 use crate::telemetry::feature_status;
 
-/// Builds the response from the `answers` to `selections`. All view and result indices refer to `plan`.
+/// Builds the response. `answers` has a list for each of the `selections`, by entity. All view and result indices refer
+/// to `plan`.
 pub(super) fn response(
     node: &Node,
     plan: &Plan,
     requested: &RequestedResults,
     selections: &[ResultSelection],
-    answers: &[Vec<ViewAnswer>],
+    answers: &[Vec<ViewAnswer<'_>>],
 ) -> v1::GetFeaturesResponse {
     let places = requested.results.iter().filter_map(|ServiceResult { view, result }| {
         let selection = selections.iter().position(|selection| selection.view == *view)?;
         Some((selection, selections[selection].index_of(*result)?, plan.views[*view].results().nth(*result)?))
     });
     let counters = node.metrics.feature_status(plan);
-    // The answers are scattered in memory, so the pointers to them are followed once and not for every feature.
-    let rows_of = |selection: usize| -> Vec<(&[FeatureReading], EdgePrecision)> {
-        answers.iter().map(|views| &views[selection].0).map(|it| (&it.readings[..], it.edge)).collect()
-    };
-    let rows: Vec<_> = (0..selections.len()).map(rows_of).collect();
+    // The contexts are scattered in memory, so the pointers to them are followed once and not for every feature.
+    let edges: Vec<Vec<_>> = answers.iter().map(|all| all.iter().map(|it| it.context.edge).collect()).collect();
     let mut features = Vec::with_capacity(requested.results.len());
     features.extend(places.map(|(selection, place, feature)| {
         let view = selections[selection].view;
+        let readings = || answers[selection].iter().map(|answer| answer.readings.at(place));
         let mut counts = [0; ValueStatus::ALL.len()];
-        let (statuses, flags) = rows[selection]
-            .iter()
-            .map(|(readings, edge)| {
-                let reading = &readings[place];
+        let (statuses, flags) = readings()
+            .zip(&edges[selection])
+            .map(|(reading, edge)| {
                 counts[reading.status as usize] += 1;
                 (i32::from(encode::status(reading.status)), encode::flags(reading, *edge))
             })
@@ -51,7 +48,7 @@ pub(super) fn response(
         v1::FeatureColumn {
             view: plan.views[view].name.clone(),
             feature: feature.to_owned(),
-            values: Values::of(rows[selection].iter().map(|(readings, _)| &readings[place].value)),
+            values: Values::of(readings().map(|reading| reading.value)),
             statuses: collapse_if_uniform(statuses),
             flags: collapse_if_uniform(flags),
             r#type: None,
@@ -59,21 +56,21 @@ pub(super) fn response(
     }));
     let mut tokens = Tokens::default();
     let mut columns = Vec::new();
-    for (column, ResultSelection { view, .. }) in selections.iter().enumerate() {
-        let readings = || answers.iter().map(|views| &views[column].0);
-        let places: Vec<u32> = answers.iter().map(|views| tokens.index_of(&views[column].1)).collect();
+    for (ResultSelection { view, .. }, answers) in selections.iter().zip(answers) {
+        let contexts = || answers.iter().map(|answer| answer.context);
+        let places: Vec<u32> = answers.iter().map(|answer| tokens.index_of(answer.token)).collect();
         // Staleness depends only on the token, and entities share a few tokens: compute it once per token.
-        let mut known: BTreeMap<u32, i64> = BTreeMap::new();
-        let staleness = places.iter().zip(answers).map(|(place, views)| {
-            let compute = || node.progress.staleness(plan.views[*view].source, &views[column].1);
-            *known.entry(*place).or_insert_with(|| compute().map_or(i64::MAX, |staleness| staleness.0))
+        let mut known = vec![None; tokens.distinct.len()];
+        let staleness = places.iter().zip(answers).map(|(place, answer)| {
+            let compute = || node.progress.staleness(plan.views[*view].source, answer.token);
+            *known[*place as usize].get_or_insert_with(|| compute().map_or(i64::MAX, |staleness| staleness.0))
         });
         let staleness = collapse_if_uniform(staleness.collect());
         columns.push(v1::ViewColumn {
             view: plan.views[*view].name.clone(),
-            effective_instants_micros: readings().map(|reading| reading.evaluation_time.0).collect(),
-            newest_events_micros: readings().map(|reading| reading.newest_event.unwrap_or(Timestamp::MIN).0).collect(),
-            epochs: node.epochs(readings().map(|reading| reading.range)),
+            effective_instants_micros: contexts().map(|context| context.evaluation_time.0).collect(),
+            newest_events_micros: contexts().map(|context| context.newest_event.unwrap_or(Timestamp::MIN).0).collect(),
+            epochs: node.epochs(contexts().map(|context| context.range)),
             tokens: places,
             staleness_micros: staleness,
         });

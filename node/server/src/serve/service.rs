@@ -21,7 +21,7 @@ use super::{members, named_keys, push};
 use crate::clock;
 use crate::convert::encode;
 use crate::node::Node;
-use crate::routing::{EntityLookup, RETRY_INTERVAL, ReadError, RoutedRead, ViewAnswer};
+use crate::routing::{EntityLookup, RETRY_INTERVAL, ReadAnswers, ReadError, RoutedRead};
 use crate::sinks::ServedViews;
 use crate::telemetry::{ClientLibrary, PipelineStage, RequestOutcome, traceparent, traces};
 
@@ -131,7 +131,7 @@ impl FeatureGridService {
             plan,
             logged_keys.as_ref().map(|keys| ServedViews { selections: &selections, keys, answers: &answers }),
         );
-        Ok(response(&self.node, plan, &requested, &selections, &answers))
+        Ok(response(&self.node, plan, &requested, &selections, &answers.columns().collect::<Vec<_>>()))
     }
 }
 
@@ -140,7 +140,7 @@ pub(super) async fn route(
     node: &Node,
     read: RoutedRead,
     max_staleness_micros: Option<i64>,
-) -> Result<Vec<Vec<ViewAnswer>>, Status> {
+) -> Result<ReadAnswers, Status> {
     let started = clock::monotonic();
     let answers = match max_staleness_micros {
         Some(max) => node.router.read_fresh(read, Span(max)).await,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::shard::{ResultSelection, ViewReading};
+use featuregrid_actors::shard::{ResultSelection, ViewAnswer, ViewReading};
 use featuregrid_actors::sinks::{RangeEvaluation, RangeTask, SinkEvaluator, TriggerOutcome, including_time};
 use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::limits::DURATION_MAX;
@@ -85,7 +85,7 @@ async fn read(
     evaluator: &SinkEvaluator,
     view: &SinkView,
     records: &[&SinkRecord],
-    entities: Vec<EntityLookup>,
+    entities: Arc<[EntityLookup]>,
 ) -> Result<Vec<ViewReading>, ReadError> {
     let mut at_least = OffsetVector::default();
     if evaluator.plan.views[view.view].source == evaluator.sink.source {
@@ -103,7 +103,7 @@ async fn read(
     // A replica in its first backlog does not serve yet, but has all that these events need.
     let accepts_backlog = !read.at_least.0.is_empty() && !router.replicas().view().recovering.is_empty();
     let answers = if accepts_backlog { router.read_fresh(read, DURATION_MAX).await } else { router.read(read).await };
-    Ok(answers?.into_iter().flatten().map(|(reading, _)| reading).collect())
+    Ok(answers?.iter().map(ViewAnswer::to_reading).collect())
 }
 
 impl NodeSinks {
@@ -112,7 +112,7 @@ impl NodeSinks {
         for view in &evaluator.sink.views {
             let Some(key) = evaluator.key_in(view, record) else { continue };
             let entity = EntityLookup { key: key.into(), as_of: AsOf::Now { clock: record.at } };
-            for reading in read(&self.context.router, evaluator, view, &[record], vec![entity]).await? {
+            for reading in read(&self.context.router, evaluator, view, &[record], [entity].into()).await? {
                 SinkEvaluator::fill(record, &view.current, reading);
             }
         }

@@ -10,14 +10,14 @@ use featuregrid_protocol::sinks::SinkRecord;
 use parking_lot::Mutex;
 
 use super::NodeSinks;
-use crate::routing::ViewAnswer;
+use crate::routing::ReadAnswers;
 use crate::{clock, entropy};
 
 /// The views of a read that have the same keys, with one key and one list of answers per row.
 pub struct ServedViews<'a> {
     pub selections: &'a [ResultSelection],
     pub keys: &'a [Arc<[u8]>],
-    pub answers: &'a [Vec<ViewAnswer>],
+    pub answers: &'a ReadAnswers,
 }
 
 #[derive(Default)]
@@ -75,8 +75,8 @@ impl NodeSinks {
 fn record(evaluator: &SinkEvaluator, served: &[ServedViews<'_>], read: u64, row: usize) -> Option<SinkRecord> {
     let mut record = None;
     for (view, views) in evaluator.sink.views.iter().flat_map(|view| served.iter().map(move |views| (view, views))) {
-        let mut answers = views.selections.iter().zip(views.answers.get(row)?);
-        let Some((selection, (reading, offsets))) = answers.find(|(selection, _)| selection.view == view.view) else {
+        let mut answers = views.selections.iter().zip(views.answers.of_entity(row));
+        let Some((selection, answer)) = answers.find(|(selection, _)| selection.view == view.view) else {
             continue;
         };
         let wanted = view.current.results.iter().zip(&view.current.slots);
@@ -86,11 +86,11 @@ fn record(evaluator: &SinkEvaluator, served: &[ServedViews<'_>], read: u64, row:
         }
         let record = record.get_or_insert_with(|| SinkRecord {
             key: views.keys[row].to_vec(),
-            offsets: (**offsets).clone(),
-            ..evaluator.new_record(format!("{read:016x}/{row}"), Vec::new(), reading.evaluation_time)
+            offsets: (**answer.token).clone(),
+            ..evaluator.new_record(format!("{read:016x}/{row}"), Vec::new(), answer.context.evaluation_time)
         });
         SinkEvaluator::fill_keys(&mut record.values, view, &views.keys[row]);
-        values.into_iter().for_each(|(slot, at)| record.values[slot].clone_from(&reading.readings[at].value));
+        values.into_iter().for_each(|(slot, at)| record.values[slot] = answer.readings.at(at).value.to_value());
     }
     record
 }

@@ -61,7 +61,7 @@ impl StatusAndFlags {
 
     #[must_use]
     pub fn of(reading: &FeatureReading, edge: EdgePrecision) -> Self {
-        Self(reading.status as u8 | (encode::flags(reading, edge) << 4) as u8)
+        Self(reading.status as u8 | (encode::flags(reading.compact(), edge) << 4) as u8)
     }
 
     /// `None` if the row lacks the join keys of the view.

@@ -160,10 +160,7 @@ async fn collect_update(node: &Node, shown: &WorkloadDisplay, rate: u64) -> anyh
         };
         columns.iter().map(value).collect()
     };
-    let rows = names.into_iter().zip(&answers).map(|(name, views)| {
-        let readings = views.first().map_or(&[][..], |(reading, _)| &reading.readings);
-        (name, values(readings))
-    });
+    let rows = names.into_iter().zip(answers.of_selection(0).map(|answer| values(&answer.to_reading().readings)));
     let state = status(node).await;
     let millis = |percent| node.freshness.percentile(percent).map(|age: Span| age.0 as f64 / 1000.0);
     Ok(ScreenUpdate {

@@ -134,7 +134,7 @@ async fn append_one_by_one(node: &Node, records: &mut dyn RecordGenerator) -> an
             index: plan.index,
             selections: [ResultSelection::whole(&plan, 0)].into(),
             sent: Arc::default(),
-            entities: vec![EntityLookup { key: bytes.into(), as_of: AsOf::Now { clock: clock::wall() } }],
+            entities: [EntityLookup { key: bytes.into(), as_of: AsOf::Now { clock: clock::wall() } }].into(),
             at_least,
             deadline: acked + Duration::from_secs(10),
         };

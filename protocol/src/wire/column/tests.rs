@@ -6,7 +6,11 @@ use super::*;
 
 fn column(values: &[Value]) -> FeatureColumn {
     let flags = values.iter().map(|value| if *value == Value::Null { FeatureColumn::NO_VALUE } else { 0 });
-    FeatureColumn { values: Values::of(values.iter()), flags: flags.collect(), ..FeatureColumn::default() }
+    FeatureColumn {
+        values: Values::of(values.iter().map(Value::compact)),
+        flags: flags.collect(),
+        ..FeatureColumn::default()
+    }
 }
 
 fn value() -> impl Strategy<Value = Value> {

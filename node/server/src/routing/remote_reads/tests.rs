@@ -68,7 +68,7 @@ fn router(fake: &Arc<FakeNodes>, timeout: Duration) -> (ReadRouter, RoutedRead) 
         index: plan.index,
         selections: [ResultSelection::whole(&plan, 0)].into(),
         sent: Arc::default(),
-        entities: vec![EntityLookup { key: Arc::from(&b"u1"[..]), as_of: AsOf::At(Timestamp(7)) }],
+        entities: [EntityLookup { key: Arc::from(&b"u1"[..]), as_of: AsOf::At(Timestamp(7)) }].into(),
         at_least: OffsetVector::default(),
         deadline: Instant::now() + timeout,
     };
@@ -106,7 +106,7 @@ async fn read_without_a_replica_is_repeated_at_a_new_view_and_at_a_heartbeat() {
 
     *fake.holders.lock() = vec![NodeId(0)];
     fake.heard.notify_waiters();
-    assert_eq!(reading_entity.await.unwrap()[0][0].0, reading());
+    assert_eq!(reading_entity.await.unwrap().at(0, 0).to_reading(), reading());
     assert_eq!(*fake.asked.lock(), [1, 1, 0]);
 }
 

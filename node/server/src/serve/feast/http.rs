@@ -27,7 +27,7 @@ use super::reply;
 use super::request::{FeastQuery, parse_query};
 use crate::clock;
 use crate::node::Node;
-use crate::routing::{EntityLookup, RETRY_INTERVAL, ReadError, RoutedRead, ViewAnswer};
+use crate::routing::{EntityLookup, RETRY_INTERVAL, ReadAnswers, ReadError, RoutedRead};
 use crate::telemetry::{ClientLibrary, PipelineStage, RequestOutcome, feature_status, traceparent, traces};
 
 const EVALUATION_TIME_HEADER: HeaderName = HeaderName::from_static("featuregrid-instant");
@@ -149,11 +149,11 @@ async fn answer(state: &HandlerState, request: Request, deadline: Instant) -> Re
 }
 
 /// Counts the statuses that the reply has.
-fn count(counters: &feature_status::FeatureStatusCounters, query: &FeastQuery<'_>, answers: &[Vec<Vec<ViewAnswer>>]) {
+fn count(counters: &feature_status::FeatureStatusCounters, query: &FeastQuery<'_>, answers: &[ReadAnswers]) {
     for (group, rows) in query.groups.iter().zip(answers) {
         for (column, selection) in group.selections.iter().enumerate() {
             let mut counts = [0; ValueStatus::ALL.len()];
-            for reading in rows.iter().flat_map(|views| &views[column].0.readings) {
+            for reading in rows.of_selection(column).flat_map(|answer| answer.readings.iter()) {
                 counts[reading.status as usize] += 1;
             }
             feature_status::add(counters, selection.view, counts);
@@ -168,10 +168,10 @@ async fn read_at_common_time(
     index: ControlIndex,
     query: &FeastQuery<'_>,
     deadline: Instant,
-) -> Result<(Timestamp, Vec<Vec<Vec<ViewAnswer>>>), ReadError> {
+) -> Result<(Timestamp, Vec<ReadAnswers>), ReadError> {
     let clock = clock::wall();
     let answers = read(node, index, query, AsOf::Now { clock }, deadline).await?;
-    let evaluation_times = answers.iter().flatten().flatten().map(|(reading, _)| reading.evaluation_time);
+    let evaluation_times = answers.iter().flat_map(ReadAnswers::iter).map(|answer| answer.context.evaluation_time);
     match evaluation_times.max().filter(|furthest| *furthest > clock) {
         None => Ok((clock, answers)),
         Some(furthest) => Ok((furthest, read(node, index, query, AsOf::At(furthest), deadline).await?)),
@@ -184,7 +184,7 @@ async fn read(
     query: &FeastQuery<'_>,
     as_of: AsOf,
     deadline: Instant,
-) -> Result<Vec<Vec<Vec<ViewAnswer>>>, ReadError> {
+) -> Result<Vec<ReadAnswers>, ReadError> {
     let mut answers = Vec::with_capacity(query.groups.len());
     for group in &query.groups {
         let entities = group.keys.iter().map(|key| EntityLookup { key: Arc::clone(key), as_of }).collect();

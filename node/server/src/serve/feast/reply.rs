@@ -9,13 +9,13 @@ use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
 use super::request::FeastQuery;
-use crate::routing::ViewAnswer;
+use crate::routing::ReadAnswers;
 
 /// How Feast writes that there is no event.
 const NO_EVENT: &str = "1970-01-01T00:00:00Z";
 
 /// Encodes a reply. `answers` has one entry per group of the query, in order.
-pub(super) fn encode(query: &FeastQuery<'_>, answers: &[Vec<Vec<ViewAnswer>>]) -> String {
+pub(super) fn encode(query: &FeastQuery<'_>, answers: &[ReadAnswers]) -> String {
     let mut text = String::from("{\"metadata\":{\"feature_names\":");
     let names = query.entities.iter().map(|(name, _)| *name).chain(query.names.iter().map(String::as_str));
     list(&mut text, names, quote);
@@ -36,14 +36,14 @@ pub(super) fn encode(query: &FeastQuery<'_>, answers: &[Vec<Vec<ViewAnswer>>]) -
             Some((group, column, selections[column].index_of(wanted.result)?))
         };
         let Some((group, column, place)) = (0..query.groups.len()).find_map(place) else { continue };
-        let rows = || answers[group].iter().map(|views| &views[column].0);
-        let readings = || rows().map(|row| &row.readings[place]);
+        let rows = || answers[group].of_selection(column);
+        let readings: Vec<_> = rows().map(|row| row.readings.at(place).to_reading()).collect();
         open(&mut text);
-        list(&mut text, readings(), |text, reading| value(text, &reading.value));
+        list(&mut text, readings.iter(), |text, reading| value(text, &reading.value));
         text.push_str(",\"statuses\":");
-        list(&mut text, readings(), |text, reading| quote(text, status(reading)));
+        list(&mut text, readings.iter(), |text, reading| quote(text, status(reading)));
         text.push_str(",\"event_timestamps\":");
-        list(&mut text, rows().zip(readings()), |text, (row, reading)| event(text, row.newest_event, reading));
+        list(&mut text, rows().zip(&readings), |text, (row, reading)| event(text, row.context.newest_event, reading));
         text.push('}');
     }
     text.push_str("],\"status\":true}");

@@ -1,0 +1,92 @@
+//! The readings of many entities in a few allocations, each with the offsets at which it was computed.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::value::{CompactReading, FeatureReading, PackedReadings, PackedSlice};
+
+use super::read::{ReadingContext, ReadingList, ViewReading};
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct AnswerTable {
+    rows: Vec<AnswerRow>,
+    readings: PackedReadings,
+    /// Consecutive rows usually share one.
+    tokens: Vec<Arc<OffsetVector>>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+struct AnswerRow {
+    context: ReadingContext,
+    readings: Range<u32>,
+    token: u32,
+}
+
+/// One view of one entity.
+#[derive(Clone, Copy, Debug)]
+pub struct ViewAnswer<'a> {
+    pub context: &'a ReadingContext,
+    /// In the order of the selection.
+    pub readings: PackedSlice<'a>,
+    /// The offsets that the readings are a function of.
+    pub token: &'a Arc<OffsetVector>,
+}
+
+impl AnswerTable {
+    /// `readings` is the total of all rows.
+    #[must_use]
+    pub fn with_capacity(rows: usize, readings: usize) -> Self {
+        Self { rows: Vec::with_capacity(rows), readings: PackedReadings::with_capacity(readings), tokens: Vec::new() }
+    }
+
+    /// Appends a row.
+    pub fn push(&mut self, reading: ViewReading, token: &Arc<OffsetVector>) {
+        let (context, readings) = reading.into_parts();
+        let first = self.next_reading();
+        readings.into_iter().for_each(|reading| self.readings.push(reading));
+        self.end_row(first, context, token);
+    }
+
+    pub(crate) fn next_reading(&self) -> u32 {
+        self.readings.len() as u32
+    }
+
+    /// Makes a row of the readings from `first` on, and returns its index.
+    #[inline]
+    pub(crate) fn end_row(&mut self, first: u32, context: ReadingContext, token: &Arc<OffsetVector>) -> usize {
+        if !self.tokens.last().is_some_and(|last| Arc::ptr_eq(last, token)) {
+            self.tokens.push(Arc::clone(token));
+        }
+        self.rows.push(AnswerRow {
+            context,
+            readings: first..self.next_reading(),
+            token: self.tokens.len() as u32 - 1,
+        });
+        self.rows.len() - 1
+    }
+
+    /// # Panics
+    /// If there is no such row.
+    #[inline]
+    #[must_use]
+    pub fn row(&self, row: usize) -> ViewAnswer<'_> {
+        let AnswerRow { context, readings, token } = &self.rows[row];
+        let readings = self.readings.slice(readings.start as usize..readings.end as usize);
+        ViewAnswer { context, readings, token: &self.tokens[*token as usize] }
+    }
+}
+
+impl ReadingList for AnswerTable {
+    #[inline(always)]
+    fn append_reading(&mut self, reading: FeatureReading) {
+        self.readings.push(reading);
+    }
+}
+
+impl ViewAnswer<'_> {
+    #[must_use]
+    pub fn to_reading(self) -> ViewReading {
+        self.context.with_readings(self.readings.iter().map(CompactReading::to_reading).collect())
+    }
+}

@@ -1,0 +1,106 @@
+//! The answers to a read. They stay in the tables in which shards and other nodes returned them.
+
+use featuregrid_actors::shard::{AnswerTable, ViewAnswer};
+
+use super::ReadError;
+
+/// An answer for each entity and each selection of a [`RoutedRead`](super::RoutedRead).
+#[derive(Clone, Debug, PartialEq)]
+pub struct ReadAnswers {
+    entities: usize,
+    selections: usize,
+    tables: Vec<AnswerTable>,
+    /// By entity, then by selection.
+    places: Vec<AnswerPlace>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct AnswerPlace {
+    table: u32,
+    row: u32,
+}
+
+impl AnswerPlace {
+    const MISSING: Self = Self { table: u32::MAX, row: u32::MAX };
+}
+
+impl ReadAnswers {
+    /// Every answer is missing at first. The router returns only answers that have passed [`Self::complete`].
+    pub(super) fn new(entities: usize, selections: usize) -> Self {
+        Self { entities, selections, tables: Vec::new(), places: vec![AnswerPlace::MISSING; entities * selections] }
+    }
+
+    /// Adds the given rows of a table, each with its entity and selection.
+    pub(super) fn add(&mut self, table: AnswerTable, rows: impl IntoIterator<Item = ((usize, usize), usize)>) {
+        let mut is_used = false;
+        for ((entity, selection), row) in rows {
+            self.places[entity * self.selections + selection] =
+                AnswerPlace { table: self.tables.len() as u32, row: row as u32 };
+            is_used = true;
+        }
+        // A read that waits gets a table from each of its attempts.
+        if is_used {
+            self.tables.push(table);
+        }
+    }
+
+    /// Adds the complete answers to a read of only these entities.
+    pub(super) fn add_subset(&mut self, entities: &[usize], subset: Self) {
+        let first = self.tables.len() as u32;
+        for (entity, places) in entities.iter().zip(subset.places.chunks(self.selections.max(1))) {
+            for (selection, place) in places.iter().enumerate() {
+                self.places[entity * self.selections + selection] =
+                    AnswerPlace { table: first + place.table, ..*place };
+            }
+        }
+        self.tables.extend(subset.tables);
+    }
+
+    /// Fails if an answer is missing.
+    pub(super) fn complete(self) -> Result<Self, ReadError> {
+        if self.places.contains(&AnswerPlace::MISSING) { Err(ReadError::NoReplica) } else { Ok(self) }
+    }
+
+    /// # Panics
+    /// If the read has no such entity or selection.
+    #[inline]
+    #[must_use]
+    pub fn at(&self, entity: usize, selection: usize) -> ViewAnswer<'_> {
+        assert!(selection < self.selections, "the read has this selection");
+        let AnswerPlace { table, row } = self.places[entity * self.selections + selection];
+        self.tables[table as usize].row(row as usize)
+    }
+
+    /// By entity.
+    pub fn of_selection(&self, selection: usize) -> impl ExactSizeIterator<Item = ViewAnswer<'_>> + Clone {
+        (0..self.entities).map(move |entity| self.at(entity, selection))
+    }
+
+    /// By selection.
+    pub fn of_entity(&self, entity: usize) -> impl Iterator<Item = ViewAnswer<'_>> {
+        (0..self.selections).map(move |selection| self.at(entity, selection))
+    }
+
+    /// For each selection, its answers by entity.
+    pub fn columns(&self) -> impl Iterator<Item = Vec<ViewAnswer<'_>>> {
+        (0..self.selections).map(|selection| self.of_selection(selection).collect())
+    }
+
+    /// By entity, then by selection.
+    pub fn iter(&self) -> impl Iterator<Item = ViewAnswer<'_>> {
+        (0..self.entities).flat_map(|entity| self.of_entity(entity))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn attempt_without_an_answer_leaves_nothing_behind() {
+        let mut answers = ReadAnswers::new(1, 1);
+        answers.add(AnswerTable::with_capacity(1, 30), []);
+        assert_eq!(answers, ReadAnswers::new(1, 1));
+        assert_eq!(answers.complete(), Err(ReadError::NoReplica));
+    }
+}

@@ -1,0 +1,53 @@
+//! Tests that answers keep their entity, view and token on their way through other nodes.
+
+use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
+
+use super::*;
+
+const VIEWS: usize = 2;
+
+/// Differs for each entity and view. The views have different numbers of results.
+fn reading(entity: usize, view: usize) -> ViewReading {
+    let values = [Value::Text(format!("{entity}/{view}").into()), Value::Int(entity as i128)];
+    let reading = |value| FeatureReading {
+        value,
+        status: ValueStatus::Present,
+        inexact_input: false,
+        partial_coverage: entity == 1,
+        rounded: false,
+    };
+    ViewReading {
+        evaluation_time: Timestamp(entity as i64),
+        edge: EdgePrecision::Exact,
+        readings: values.into_iter().take(1 + view).map(reading).collect(),
+        index: ControlIndex(3),
+        newest_event: Some(Timestamp(view as i64)),
+        range: RangeId::WHOLE,
+    }
+}
+
+/// Even and odd entities have different tokens, of which the first entity's comes first.
+fn reply(entities: &[usize]) -> RemoteReply {
+    let token = |parity: usize| OffsetVector([(PartitionId(0), ((entities[0] + parity) % 2) as u64)].into());
+    let of_entity = |entity: usize| (0..VIEWS).map(move |view| (reading(entity, view), (entities[0] + entity) % 2));
+    RemoteReply::Readings(vec![token(0), token(1)], entities.iter().copied().flat_map(of_entity).collect())
+}
+
+#[test]
+fn replies_for_subsets_add_up_to_the_reply_for_all() {
+    let mut answers = ReadAnswers::new(5, VIEWS);
+    for entities in [&[3, 0][..], &[1], &[4, 2]] {
+        answers.add_subset(entities, reply(entities).answers(entities.len(), VIEWS).unwrap());
+    }
+    assert_eq!(RemoteReply::readings(&answers), reply(&[0, 1, 2, 3, 4]));
+    assert!(answers.of_selection(1).map(|answer| answer.to_reading()).eq((0..5).map(|entity| reading(entity, 1))));
+}
+
+#[test]
+fn reply_of_another_size_or_without_its_token_is_refused() {
+    assert_eq!(reply(&[0, 1]).answers(3, VIEWS), Err(ReadError::NoReplica));
+    assert_eq!(reply(&[0, 1]).answers(1, VIEWS), Err(ReadError::NoReplica));
+    assert_eq!(RemoteReply::Readings(Vec::new(), vec![(reading(0, 0), 0)]).answers(1, 1), Err(ReadError::NoReplica));
+}

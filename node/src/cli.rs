@@ -18,6 +18,7 @@ mod eval;
 mod event_files;
 mod feast;
 mod get;
+mod huge_pages;
 mod load;
 mod members;
 mod node;
@@ -47,6 +48,8 @@ use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::time::Span;
 use featuregrid_server::config::{ADDRESS, RANGES};
 use featuregrid_server::telemetry::logs::LogFormat;
+
+use self::huge_pages::HugePages;
 
 /// The exit code after Ctrl-C or SIGTERM, by the convention of shells.
 const INTERRUPTED: u8 = 130;
@@ -233,7 +236,7 @@ fn run(command: CliCommand) -> anyhow::Result<ExitCode> {
         CliCommand::Config(command) => config::run(&command),
         CliCommand::Sim(command) => sim::run(&command),
         CliCommand::TrainingSet(arguments) => training_set::run(&arguments),
-        CliCommand::Serve(arguments) => block_on(serve::run(arguments)),
+        CliCommand::Serve(arguments) => block_on(serve::run(arguments, HugePages::defer())),
         CliCommand::Doctor(arguments) => block_on(doctor::run(arguments)),
         CliCommand::Ops(arguments) => block_on(ops::run(arguments)),
         CliCommand::Produce(arguments) => block_on(produce::run(arguments)),
@@ -242,7 +245,11 @@ fn run(command: CliCommand) -> anyhow::Result<ExitCode> {
         CliCommand::Snapshot(command) => block_on(snapshot::run(command)),
         CliCommand::State(command) => block_on(state::run(command)),
         CliCommand::Push(arguments) => block_on(push::run(arguments)),
-        CliCommand::Load(arguments) => block_on(load::run(arguments)),
+        CliCommand::Load(arguments) => {
+            // Its own stalls would count as latency of the nodes.
+            HugePages::defer();
+            block_on(load::run(arguments))
+        }
         CliCommand::Apply(arguments) => block_on(apply::run(arguments)),
         CliCommand::Definitions(arguments) => block_on(apply::definitions(arguments)),
         CliCommand::Upgrade(arguments) => block_on(upgrade::run(arguments)),

@@ -33,6 +33,18 @@ fn explicit_port_must_be_free_but_default_port_need_not() {
 }
 
 #[test]
+fn node_with_little_state_has_no_huge_pages() {
+    let scratch = TestFolder::new();
+    let data = scratch.at("data");
+    let address = crate::harness::free_address();
+    let serve = ["serve", "--definitions", IOT, "--data", &data, "--listen", &address];
+    let program = BackgroundProcess::start(&[&serve[..], &["--feast", "off", "--metrics", "off"]].concat());
+    FinishedCommand::of(&["state", "digest", "--address", &address, "--wait", "60s", "-o", "json"]).report();
+    let status = program.status();
+    assert!(status.contains("THP_enabled:\t0\n"), "{status}");
+}
+
+#[test]
 fn serve_reports_a_taken_port_without_a_panic() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = taken.local_addr().expect("it is bound").to_string();

@@ -16,6 +16,7 @@ use featuregrid_server::serve::{FeastServer, GrpcServer};
 use featuregrid_server::telemetry::traces::TraceExporter;
 use featuregrid_server::tls::TlsContext;
 
+use super::huge_pages::HugePages;
 use super::node::{NodeArguments, PreparedNode};
 use super::setting_flags::{HasFlagGroup, SettingFlags};
 use super::store::StoreArguments;
@@ -47,7 +48,7 @@ impl ServeArguments {
     }
 }
 
-pub(super) async fn run(arguments: ServeArguments) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(arguments: ServeArguments, huge_pages: HugePages) -> anyhow::Result<ExitCode> {
     enable_mutation(arguments.mutation.as_deref())?;
     exit_with_parent()?;
     let effective = arguments.effective()?;
@@ -71,6 +72,8 @@ pub(super) async fn run(arguments: ServeArguments) -> anyhow::Result<ExitCode> {
     if let Some(monitoring) = &monitoring {
         monitoring.attach(&node);
     }
+    let router = Arc::downgrade(&node.router);
+    tokio::spawn(huge_pages.enable_when_large(move || router.upgrade().map_or(0, |router| router.bytes())));
     let served = serve(&config, &node, tls.as_ref(), monitoring.as_ref()).await;
     if let Some(monitoring) = monitoring {
         monitoring.stop().await;

@@ -69,6 +69,11 @@ impl BackgroundProcess {
         Self(command.spawn().expect("the binary starts"))
     }
 
+    /// The text of `/proc/PID/status`.
+    pub(crate) fn status(&self) -> String {
+        std::fs::read_to_string(format!("/proc/{}/status", self.0.id())).expect("it runs")
+    }
+
     /// Sends SIGKILL, like a crash or an out-of-memory kill.
     pub(crate) fn kill_9(mut self) {
         self.0.kill().expect("it runs");

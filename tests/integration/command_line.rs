@@ -40,7 +40,7 @@ fn node_with_little_state_has_no_huge_pages() {
     let serve = ["serve", "--definitions", IOT, "--data", &data, "--listen", &address];
     let program = BackgroundProcess::start(&[&serve[..], &["--feast", "off", "--metrics", "off"]].concat());
     FinishedCommand::of(&["state", "digest", "--address", &address, "--wait", "60s", "-o", "json"]).report();
-    let status = program.status();
+    let status = program.proc_status();
     assert!(status.contains("THP_enabled:\t0\n"), "{status}");
 }
 

@@ -29,7 +29,9 @@ impl HugePages {
         while state_bytes() < LARGE_STATE_BYTES {
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
-        set_disabled(false);
+        if set_disabled(false) {
+            tracing::info!(state_bytes = state_bytes(), "the state is large; huge pages are allowed from now on");
+        }
     }
 }
 

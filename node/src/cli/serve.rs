@@ -72,6 +72,7 @@ pub(super) async fn run(arguments: ServeArguments, huge_pages: HugePages) -> any
     if let Some(monitoring) = &monitoring {
         monitoring.attach(&node);
     }
+    // The task ends only with the runtime, so it must not keep the router alive after the node has stopped.
     let router = Arc::downgrade(&node.router);
     tokio::spawn(huge_pages.enable_when_large(move || router.upgrade().map_or(0, |router| router.bytes())));
     let served = serve(&config, &node, tls.as_ref(), monitoring.as_ref()).await;

@@ -70,7 +70,7 @@ impl BackgroundProcess {
     }
 
     /// The text of `/proc/PID/status`.
-    pub(crate) fn status(&self) -> String {
+    pub(crate) fn proc_status(&self) -> String {
         std::fs::read_to_string(format!("/proc/{}/status", self.0.id())).expect("it runs")
     }
 

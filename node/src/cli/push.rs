@@ -1,11 +1,13 @@
 //! `featuregrid push`: appends one event and prints its entity's features before and after it.
 
-use std::io::Read as _;
+use std::fs::File;
+use std::io::Read;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use featuregrid_protocol::limits::RECORD_BYTES_MAX;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{Header, PushRequest};
 use serde_json::json;
@@ -55,17 +57,28 @@ fn parse_header(text: &str) -> Result<Header, &'static str> {
     Ok(Header { name: name.to_owned(), value: Some(value.into()) })
 }
 
+/// Stops at the limit of a record: more is most likely a file of many events, which need not fit into memory.
+fn read_event(input: impl Read) -> anyhow::Result<Vec<u8>> {
+    let mut payload = Vec::new();
+    input.take(RECORD_BYTES_MAX as u64 + 1).read_to_end(&mut payload)?;
+    if payload.len() > RECORD_BYTES_MAX {
+        bail!(
+            "the event was not appended: it is larger than {} MiB, the limit of a record. `push` takes one event; \
+             write many events to the source's Kafka topic, or compute their features with `featuregrid eval`",
+            RECORD_BYTES_MAX >> 20
+        );
+    }
+    Ok(payload)
+}
+
 pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
     let payload = match (arguments.file, arguments.event.unwrap_or_default()) {
         (Some(file), _) if file.as_os_str() != "-" => {
-            std::fs::read(&file).with_context(|| file.display().to_string())?
+            let name = || file.display().to_string();
+            read_event(File::open(&file).with_context(name)?).with_context(name)?
         }
         (None, event) if event != "-" => event.into_bytes(),
-        _ => {
-            let mut payload = Vec::new();
-            std::io::stdin().read_to_end(&mut payload).context("standard input")?;
-            payload
-        }
+        _ => read_event(std::io::stdin()).context("standard input")?,
     };
     let values = client::request_values(&arguments.request)?;
     let mut client = client::connect(&arguments.address, STARTUP_WAIT).await?;

@@ -4,6 +4,7 @@
 
 use std::time::{Duration, Instant};
 
+use featuregrid_protocol::limits::RECORD_BYTES_MAX;
 use featuregrid_protocol::time::{Span, Timestamp};
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::message::{Header, Headers as _, Message as _, OwnedHeaders};
@@ -110,6 +111,22 @@ fn push_refuses_seconds_that_are_read_as_milliseconds() {
     let node = OrdersNode::start(&folder, &definitions, &[]);
     let push = node.run(&["push", "orders", r#"{"at": 1768478400}"#, "--key", r#"{"id": 7}"#]);
     assert!(push.code != Some(0) && push.stderr.contains("{ path: at, type: timestamp(s) }"), "{}", push.stderr);
+}
+
+#[test]
+fn push_takes_the_largest_record_and_names_a_larger_file() {
+    let folder = TestFolder::new();
+    let node = OrdersNode::start(&folder, DEFINITIONS, &[]);
+    let push = |file: &str| node.run(&["push", "orders", "--key", r#"{"id": 7}"#, "--file", file]);
+    let largest = format!("{{{}}}", " ".repeat(RECORD_BYTES_MAX - 2));
+    // The second exceeds the limit of a gRPC request, too.
+    for content in [format!("{largest} "), largest.repeat(2)] {
+        let refused = push(&folder.write("events.json", &content));
+        assert_eq!(refused.code, Some(1), "{}", refused.stderr);
+        let reason = "events.json: the event was not appended: it is larger than 10 MiB";
+        assert!(refused.stderr.contains(reason), "{}", refused.stderr);
+    }
+    assert_eq!(push(&folder.write("event.json", &largest)).report()["offset"], 0);
 }
 
 #[test]

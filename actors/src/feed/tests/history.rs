@@ -69,10 +69,7 @@ impl RandomHistory {
                 self.world.in_flight.push(copy);
             }
             77..83 => self.world.tick(Span::millis(i64::from(c))),
-            83..85 => {
-                let held = self.world.nodes[node].ranges.iter();
-                self.saved.extend(held.map(|(range, state)| (*range, state.clone())));
-            }
+            83..85 => self.saved.extend(self.world.snapshot(node)),
             85 => self.world.drop_range(node, range),
             86..88 => {
                 let state = self.saved(range, usize::from(c));

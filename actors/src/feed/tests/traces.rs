@@ -1,4 +1,4 @@
-//! The traces of protocol A with their rules enabled. [`super::world`] checks every applied frame.
+//! The traces of protocol A, and B5, with their rules enabled. [`super::world`] checks every applied frame.
 
 use featuregrid_protocol::range::{RangeId, RangeSet};
 
@@ -186,4 +186,22 @@ fn a6_reader_does_not_filter_by_placement() {
     assert_eq!((next(&world, 0, &stays), next(&world, 1, &moves)), (20, 20));
     assert_eq!(world.nodes[1].ranges[&only(&moves)].rows.len(), 4, "1, 5, 9, 17; 13 is late");
     world.settle();
+}
+
+#[test]
+fn b5_snapshot_ahead_of_all_reports_continues_across_an_activation() {
+    let mut world = world();
+    let set = quarters([0]);
+    follow(&mut world, 1, &set);
+    quiesce(&mut world);
+    world.read(0, 10);
+    quiesce(&mut world);
+    let (range, state) = world.snapshot(1).remove(0);
+    world.drop_range(1, range);
+    world.restart_sender(0, &FeedTestWorld::empty().position);
+    world.prepare(None);
+    world.decide(true, 0);
+    world.add(1, &set, |_| state.clone());
+    world.settle();
+    assert_eq!(world.nodes[1].ranges[&range].rows[..4], [(0, 0), (4, 0), (8, 0), (12, 1)]);
 }

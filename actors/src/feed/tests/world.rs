@@ -70,6 +70,8 @@ pub(super) struct FeedTestWorld {
     truth: TestActivations,
     /// A decision is pending.
     prepared: bool,
+    /// The highest next offset of any snapshot.
+    stored: Offset,
 }
 
 impl FeedTestWorld {
@@ -93,6 +95,7 @@ impl FeedTestWorld {
             in_flight: Vec::new(),
             truth: TestActivations(Vec::new()),
             prepared: false,
+            stored: 0,
         }
     }
 
@@ -109,6 +112,13 @@ impl FeedTestWorld {
             self.nodes[node].ranges.insert(range, state);
             self.perform(out);
         }
+    }
+
+    /// Stores the state of every range of a node.
+    pub(super) fn snapshot(&mut self, node: usize) -> Vec<(RangeId, ModelRangeState)> {
+        let ranges = &self.nodes[node].ranges;
+        self.stored = ranges.values().map(|state| state.position.next).fold(self.stored, Offset::max);
+        ranges.clone().into_iter().collect()
     }
 
     pub(super) fn drop_range(&mut self, node: usize, range: RangeId) {
@@ -175,12 +185,12 @@ impl FeedTestWorld {
         }
     }
 
-    /// The pending entry is decided: aborted, or in force `beyond` offsets after every report.
+    /// The pending entry is decided: aborted, or in force `beyond` offsets after every report and snapshot (B, R4).
     pub(super) fn decide(&mut self, active: bool, beyond: u64) {
         if std::mem::take(&mut self.prepared) && active {
             let reported = self.nodes.iter().map(FeedTestNode::report).max().unwrap_or(0);
             let previous = self.truth.0.last().copied().unwrap_or(0);
-            self.truth.0.push(reported.max(previous) + beyond);
+            self.truth.0.push(reported.max(self.stored).max(previous) + beyond);
         }
     }
 

@@ -4,6 +4,7 @@
 #![expect(clippy::disallowed_methods, reason = "real processes run in real time")]
 
 mod faults;
+mod waking;
 
 use std::time::{Duration, Instant};
 

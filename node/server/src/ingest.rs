@@ -172,7 +172,8 @@ pub trait LogConsumer: Send {
     /// # Errors
     /// Any [`LogError`]; the call must be retried.
     fn assign(&mut self, from: &[(PartitionId, Offset)]) -> Result<(), LogError>;
-    /// Delivers up to [`POLL_RECORDS_MAX`] available records; waits at most `wait` for the first.
+    /// Delivers up to [`POLL_RECORDS_MAX`] available records; waits at most `wait` for the first. It may return earlier
+    /// without any: on Kafka, unparking the thread ends the wait.
     ///
     /// # Errors
     /// An error that names a partition halts it; the consumer continues with the other partitions.

@@ -1,9 +1,9 @@
 //! The event log on Kafka, through librdkafka: manual partition assignment, committed records only, no offset reset. It
 //! joins no consumer group and commits offsets only for lag monitoring.
 //!
-//! Connections: `cluster`, `settings`, `client`. Reading: `consumer`, `fetch`, `cursor`, `batch`. Writing: `append`,
-//! `producer`. Offsets: `bounds`, `group`. Topics: `topic`, `identity`, `native`. Startup checks: `topic_config`,
-//! `advice`, `append_time`. For sinks: `sink_producer`, `whole_topic`.
+//! Connections: `cluster`, `settings`, `client`. Reading: `consumer`, `fetch`, `cursor`, `batch`, `waker`. Writing:
+//! `append`, `producer`. Offsets: `bounds`, `group`. Topics: `topic`, `identity`, `native`. Startup checks:
+//! `topic_config`, `advice`, `append_time`. For sinks: `sink_producer`, `whole_topic`.
 
 mod advice;
 mod append;
@@ -25,6 +25,7 @@ mod sign_in;
 pub(crate) mod sink_producer;
 mod whole_topic;
 mod topic;
+mod waker;
 
 use std::collections::BTreeMap;
 use std::ffi::CStr;

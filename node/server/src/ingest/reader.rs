@@ -3,12 +3,13 @@
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::{Arc, OnceLock};
+use std::thread::Thread;
 use std::time::Duration;
 
-use featuregrid_actors::feed::FeedMessage;
+use featuregrid_actors::feed::{FeedMessage, ToReader};
 use featuregrid_actors::host::ShardHandle;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::position::{OffsetVector, PartitionPositions, RangePositions};
@@ -39,6 +40,32 @@ pub struct ReaderChannels(Arc<Mutex<BTreeMap<usize, ReaderChannel>>>);
 struct ReaderChannel {
     commands: SyncSender<ReaderCommand>,
     messages: SyncSender<FeedMessage>,
+    /// Set by the thread before it first looks at its queues.
+    thread: Arc<OnceLock<Thread>>,
+}
+
+impl ReaderChannel {
+    fn send_command(&self, command: ReaderCommand) {
+        let _ = self.commands.try_send(command);
+        self.wake();
+    }
+
+    fn send_message(&self, message: FeedMessage) {
+        // Every frame is acknowledged, and a subscriber has credit for several.
+        let can_wait = matches!(message, FeedMessage::ToReader(ToReader::Ack(_)));
+        let _ = self.messages.try_send(message);
+        if !can_wait {
+            self.wake();
+        }
+    }
+
+    /// Ends the thread's wait for the log. After each change of its ranges, a node gets no rows until its new
+    /// subscription is answered, so a poll timeout on both sides would delay all of its ranges.
+    fn wake(&self) {
+        if let Some(thread) = self.thread.get() {
+            thread.unpark();
+        }
+    }
 }
 
 impl ReaderChannels {
@@ -53,7 +80,7 @@ impl ReaderChannels {
         let reader_channels = self.0.lock();
         if let Some(channel) = reader_channels.get(&reader) {
             // A restarted thread picks up all discovered and halted partitions itself.
-            let _ = channel.commands.try_send(command);
+            channel.send_command(command);
         }
     }
 
@@ -61,21 +88,21 @@ impl ReaderChannels {
     pub fn route_message(&self, discovery_index: usize, message: FeedMessage) {
         let reader_channels = self.0.lock();
         if let Some(channel) = reader_channels.get(&(discovery_index % reader_channels.len().max(1))) {
-            let _ = channel.messages.try_send(message);
+            channel.send_message(message);
         }
     }
 
     pub fn broadcast(&self, command: impl Fn() -> ReaderCommand) {
         let reader_channels = self.0.lock();
         for channel in reader_channels.values() {
-            let _ = channel.commands.try_send(command());
+            channel.send_command(command());
         }
     }
 
-    fn register(&self, reader: usize, ranges: u32) -> Inbox {
+    fn register(&self, reader: usize, ranges: u32, thread: Arc<OnceLock<Thread>>) -> Inbox {
         let (commands, command_receiver) = sync_channel(COMMANDS_MAX + 2 * ranges as usize);
         let (messages, message_receiver) = sync_channel(FEED_MESSAGES_MAX);
-        self.0.lock().insert(reader, ReaderChannel { commands, messages });
+        self.0.lock().insert(reader, ReaderChannel { commands, messages, thread });
         Inbox { commands: command_receiver, messages: message_receiver }
     }
 }
@@ -119,11 +146,13 @@ impl Actor for PartitionReader {
         arguments: ReaderArguments,
     ) -> Result<(), ActorProcessingErr> {
         let ReaderArguments { reader, readers, context, router, reader_channels } = arguments;
+        let thread = Arc::<OnceLock<Thread>>::default();
         // Register first, so that no shard restart or new partition is missed after the positions are read.
-        let inbox = reader_channels.register(reader, router.ranges());
+        let inbox = reader_channels.register(reader, router.ranges(), Arc::clone(&thread));
         let partitions = context.progress.of_reader(reader, readers);
         let reading = Arc::clone(&context.running_readers);
         let run = move || {
+            thread.get_or_init(std::thread::current);
             reading.fetch_add(1, Ordering::Relaxed);
             let ended = catch_unwind(AssertUnwindSafe(|| {
                 if let Some((shards, positions)) = context.runtime.block_on(begin(&context, &router, &partitions)) {
@@ -189,4 +218,32 @@ fn find_expired(log: &dyn EventLog, wanted: &[(PartitionId, Offset)]) -> Vec<(Pa
         }
     }
     expired
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use featuregrid_actors::feed::UnsubscribeRequest;
+    use featuregrid_protocol::ids::Generation;
+
+    use super::*;
+
+    #[test]
+    fn commands_and_feed_messages_unpark_the_reader() {
+        const WAIT: Duration = Duration::from_secs(120);
+        let channels = ReaderChannels::default();
+        let inbox = channels.register(0, 1, Arc::new(std::thread::current().into()));
+        let partition = PartitionId(0);
+        let request = UnsubscribeRequest { partition, generation: Generation::default() };
+        let began = Instant::now();
+        channels.route_message(0, FeedMessage::ToReader(ToReader::Unsubscribe(request)));
+        std::thread::park_timeout(WAIT);
+        channels.send(0, ReaderCommand::Discovered(partition));
+        std::thread::park_timeout(WAIT);
+        channels.broadcast(|| ReaderCommand::Halted(partition));
+        std::thread::park_timeout(WAIT);
+        assert!(began.elapsed() < WAIT, "a wait ended by its timeout");
+        assert_eq!((inbox.messages.try_iter().count(), inbox.commands.try_iter().count()), (1, 2));
+    }
 }

@@ -16,9 +16,6 @@ use super::retrying_consumer::RetryingConsumer;
 use super::schema_wait::SchemaWait;
 use super::{LogError, LogEvent};
 
-/// Poll timeout. Short, because the same thread also reads the live log.
-const POLL_WAIT: Duration = Duration::from_millis(5);
-
 struct Replay {
     consumer: RetryingConsumer,
     decoder: PartitionDecoder,
@@ -114,7 +111,8 @@ impl Replay {
         if schema_wait.update(context, partition, Some(decoder)) {
             consumer.assign(if schema_wait.is_waiting() { Vec::new() } else { vec![(partition, decoder.next())] });
         }
-        consumer.poll(POLL_WAIT, &mut |event| decode_until(context, decoder, until, event))?;
+        // The same thread reads the live log, and waits there.
+        consumer.poll(Duration::ZERO, &mut |event| decode_until(context, decoder, until, event))?;
         decoder.cut();
         ready.extend(decoder.take());
         Ok(())

@@ -44,7 +44,7 @@ use crate::telemetry::{BackpressureCause, PartitionMeter, PipelineStage, PollTal
 const WAITING_CHUNKS_MAX: usize = 64;
 /// Poll timeout. Ticks and commands are handled between polls.
 const POLL_WAIT: Duration = Duration::from_millis(20);
-/// Poll timeout in a cluster, where feed messages may arrive meanwhile.
+/// Poll timeout in a cluster, for the feed messages that do not end a poll: acknowledgements, and all on an embedded log.
 const POLL_WAIT_SHARED: Duration = Duration::from_millis(10);
 /// Poll timeout while chunks wait for their dead letters or a replay runs.
 const POLL_WAIT_SHORT: Duration = Duration::from_millis(1);
@@ -55,7 +55,7 @@ const DEAD_LETTER_WAIT: Duration = Duration::from_millis(200);
 /// Reading resumes once state is below this share of the budget.
 const RESUME_PERCENT: usize = 90;
 
-/// The input queues of a reader thread.
+/// The input queues of a reader thread. [Their senders](super::reader::ReaderChannels) unpark it.
 pub struct Inbox {
     pub commands: Receiver<ReaderCommand>,
     /// Feed messages from other nodes. Any of them may be lost.
@@ -212,17 +212,18 @@ impl IngestWorker {
     /// Handles feed messages from other nodes, unless consumption is paused. A thread that polls no log waits here.
     fn receive_messages(&mut self) {
         let is_idle = self.is_idle();
-        let mut received = Vec::new();
         if self.pauses.is_paused() {
             if is_idle {
                 std::thread::park_timeout(POLL_WAIT);
             }
             return;
         }
-        if is_idle {
-            received.extend(self.inbox.messages.recv_timeout(POLL_WAIT));
+        let take = || self.inbox.messages.try_iter().take(FEED_MESSAGES_MAX).collect::<Vec<_>>();
+        let mut received = take();
+        if is_idle && received.is_empty() {
+            std::thread::park_timeout(POLL_WAIT);
+            received = take();
         }
-        received.extend(self.inbox.messages.try_iter().take(FEED_MESSAGES_MAX));
         for received in received {
             let partition = received.partition();
             let mut actions = Vec::new();

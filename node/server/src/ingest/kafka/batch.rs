@@ -26,6 +26,7 @@ use rdkafka::error::RDKafkaErrorCode;
 use super::ADMIT_HEADER_C;
 use super::client::{ConsumerClient, drain_events};
 use super::cursor::RecordFingerprint;
+use super::waker::PollWaker;
 use crate::ingest::POLL_RECORDS_MAX;
 
 /// A message, borrowed from librdkafka.
@@ -78,6 +79,7 @@ pub(super) struct BatchQueue {
     queue: ptr::NonNull<sys::rd_kafka_queue_t>,
     lines: ptr::NonNull<sys::rd_kafka_queue_t>,
     messages: Vec<*mut sys::rd_kafka_message_t>,
+    waker: Arc<PollWaker>,
     /// Outlives the queue.
     consumer: Arc<ConsumerClient>,
 }
@@ -87,7 +89,7 @@ unsafe impl Send for BatchQueue {}
 
 impl BatchQueue {
     /// The queue that all assigned partitions forward to; `None` if the consumer has none.
-    pub(super) fn new(consumer: Arc<ConsumerClient>) -> Option<Self> {
+    pub(super) fn new(consumer: Arc<ConsumerClient>, waker: Arc<PollWaker>) -> Option<Self> {
         // SAFETY: the client pointer is valid while the consumer lives; the queue counts as a reference to it.
         let queue = ptr::NonNull::new(unsafe { sys::rd_kafka_queue_get_consumer(consumer.client().native_ptr()) })?;
         // SAFETY: as above.
@@ -99,31 +101,20 @@ impl BatchQueue {
         // SAFETY: client and queue are valid; the client holds a reference to the queue of its own.
         unsafe { sys::rd_kafka_set_log_queue(consumer.client().native_ptr(), lines.as_ptr()) };
         let messages = vec![ptr::null_mut(); POLL_RECORDS_MAX];
-        Some(Self { queue, lines, messages, consumer })
-    }
-
-    /// Appends available messages after the first `from`, without waiting, and returns their count.
-    fn take(&mut self, from: usize) -> usize {
-        let room = &mut self.messages[from..];
-        // SAFETY: the array has room for as many pointers as are asked for.
-        let count = unsafe { sys::rd_kafka_consume_batch_queue(self.queue.as_ptr(), 0, room.as_mut_ptr(), room.len()) };
-        usize::try_from(count).unwrap_or(0)
+        Some(Self { queue, lines, messages, waker, consumer })
     }
 
     /// Takes up to [`POLL_RECORDS_MAX`] messages or errors; waits at most `wait` for the first. Delivers pending log
     /// lines, then each message or error with its topic and partition.
     pub(super) fn poll(&mut self, wait: Duration, mut to: impl PollHandler) {
-        let mut count = self.take(0);
-        if count == 0 {
-            // The batch call waits until its array is full; this one until there is anything.
-            let wait = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
-            // SAFETY: the queue is ours; the message is destroyed with the others.
-            let first = unsafe { sys::rd_kafka_consume_queue(self.queue.as_ptr(), wait) };
-            if !first.is_null() {
-                self.messages[0] = first;
-                count = 1 + self.take(1);
-            }
-        }
+        let Self { queue, messages, waker, .. } = self;
+        let count = waker.take_within(wait, || {
+            // Without a timeout of its own, because it would wait until the array is full.
+            // SAFETY: the array has room for as many pointers as are asked for.
+            let count =
+                unsafe { sys::rd_kafka_consume_batch_queue(queue.as_ptr(), 0, messages.as_mut_ptr(), messages.len()) };
+            usize::try_from(count).unwrap_or(0)
+        });
         let batch = MessageBatch(&self.messages[..count]);
         to.on_batch();
         let diagnosis = self.consumer.client().context();

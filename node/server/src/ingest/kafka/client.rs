@@ -19,6 +19,7 @@ use rdkafka::producer::{Producer, ThreadedProducer};
 pub(super) use self::diagnosis::{ClientDiagnosis, help_for};
 use self::events::ClientRegistration;
 pub(super) use self::events::drain_events;
+use super::waker::PollWaker;
 use super::{KafkaCluster, identity};
 use crate::ingest::LogError;
 
@@ -63,10 +64,22 @@ pub(super) struct KafkaClient<H> {
 }
 
 impl<H: ClientHandle + FromClientConfigAndContext<ClientDiagnosis>> KafkaClient<H> {
-    fn create(cluster: &KafkaCluster, mut config: ClientConfig, server: QueueServer) -> Result<Self, KafkaError> {
+    fn create(cluster: &KafkaCluster, config: ClientConfig, server: QueueServer) -> Result<Self, KafkaError> {
+        Self::create_with(cluster, config, server, |_| {})
+    }
+
+    /// `prepare` gets the handle before it is shared.
+    fn create_with(
+        cluster: &KafkaCluster,
+        mut config: ClientConfig,
+        server: QueueServer,
+        prepare: impl FnOnce(&mut H),
+    ) -> Result<Self, KafkaError> {
         // Debug lines are produced only for the contexts in the setting `debug`.
         config.set_log_level(RDKafkaLogLevel::Debug);
-        let handle: Arc<H> = Arc::new(config.create_with_context(ClientDiagnosis::default())?);
+        let mut handle: H = config.create_with_context(ClientDiagnosis::default())?;
+        prepare(&mut handle);
+        let handle = Arc::new(handle);
         let tokens = cluster.tokens.clone().map(token_feed::TokenFeed::new);
         let registration = ClientRegistration::new(Arc::clone(&handle) as Arc<dyn ClientHandle>, server, tokens)?;
         Ok(Self { _registration: registration, handle })
@@ -88,10 +101,12 @@ impl<H> Deref for KafkaClient<H> {
 
 impl KafkaCluster {
     /// For records. Its owner must poll it, also without an assignment.
-    pub(super) fn reading_client(&self) -> Result<ConsumerClient, KafkaError> {
+    pub(super) fn reading_client(&self, waker: Arc<PollWaker>) -> Result<ConsumerClient, KafkaError> {
         let mut config = self.consumer();
         identity::enable_metadata_logging(&mut config);
-        KafkaClient::create(self, config, QueueServer::Owner)
+        ConsumerClient::create_with(self, config, QueueServer::Owner, |consumer| {
+            consumer.set_nonempty_callback(move || waker.wake());
+        })
     }
 
     /// For metadata and offsets. Its partitions end before the first open transaction.

@@ -59,11 +59,12 @@ impl KafkaConsumer {
         identities: BTreeMap<SourceId, TopicId>,
         from: &[(PartitionId, Offset)],
     ) -> Result<Self, LogError> {
-        let client = Arc::new(cluster.reading_client().map_err(not_created)?);
+        let waker = Arc::default();
+        let client = Arc::new(cluster.reading_client(Arc::clone(&waker)).map_err(not_created)?);
         let no_queue = || not_created(KafkaError::ClientCreation("the consumer has no queue".to_owned()));
         let mut consumer = Self {
             topics: topics.clone(),
-            queue: BatchQueue::new(Arc::clone(&client)).ok_or_else(no_queue)?,
+            queue: BatchQueue::new(Arc::clone(&client), waker).ok_or_else(no_queue)?,
             client,
             fetches: BTreeMap::new(),
             idle_cursors: BTreeMap::new(),

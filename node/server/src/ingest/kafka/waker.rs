@@ -1,0 +1,39 @@
+//! Lets a poll wait by parking its thread. Unlike a wait inside librdkafka, that can be ended by other threads too, and
+//! by any of the consumers that the thread polls in turn.
+
+use std::thread::Thread;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+/// The thread whose last poll found nothing.
+#[derive(Debug, Default)]
+pub(super) struct PollWaker(Mutex<Option<Thread>>);
+
+impl PollWaker {
+    /// librdkafka calls this when the queue stops being empty. It holds the queue's lock meanwhile.
+    pub(super) fn wake(&self) {
+        if let Some(thread) = self.0.lock().take() {
+            thread.unpark();
+        }
+    }
+
+    /// Returns how many messages `take` found, at once or after parking for at most `wait`. After a result of 0, the
+    /// next message still unparks the thread.
+    pub(super) fn take_within(&self, wait: Duration, mut take: impl FnMut() -> usize) -> usize {
+        let mut register_and_take = || {
+            // In this order, so that no message arrives unnoticed between the two.
+            *self.0.lock() = Some(std::thread::current());
+            take()
+        };
+        let mut count = register_and_take();
+        if count == 0 && !wait.is_zero() {
+            std::thread::park_timeout(wait);
+            count = register_and_take();
+        }
+        if count > 0 {
+            *self.0.lock() = None;
+        }
+        count
+    }
+}

@@ -4,9 +4,11 @@
 //! add:  restore (object store) -> replay (dedicated thread) -> attach to the node's readers -> catch up -> serve
 //! drop: stop advertising -> detach from the readers -> remove from the shard
 //! ```
-//! `restore` loads snapshots, `replay` reads the log from their offsets, and `catch_up` waits for the rest.
+//! `restore` loads snapshots as `pacing` allows, `replay` reads the log from their offsets, and `catch_up` waits for
+//! the rest.
 
 mod catch_up;
+mod pacing;
 mod replay;
 mod restore;
 
@@ -14,7 +16,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use featuregrid_actors::ownership::EncodedSnapshot;
-use featuregrid_actors::replicas::{ReplicaCommand, ReplicaEvent, RestoreCause};
+use featuregrid_actors::replicas::{ReplicaCommand, ReplicaEvent};
 use featuregrid_protocol::position::{OffsetVector, offsets};
 use featuregrid_protocol::range::RangeId;
 use futures_util::FutureExt as _;
@@ -22,6 +24,7 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc::Receiver;
 use tokio::task::{JoinHandle, JoinSet};
 
+pub use self::pacing::InstallPacer;
 use super::ownership::OwnershipHandle;
 use crate::background;
 use crate::ingest::context::{IngestContext, ReaderCommand};
@@ -33,6 +36,7 @@ pub struct ReplicaContext {
     pub ingest: IngestContext,
     pub ownership: OwnershipHandle,
     pub readers: ReaderChannels,
+    pub pacer: InstallPacer,
 }
 
 /// Stops on drop.
@@ -72,9 +76,7 @@ impl ReplicaContext {
     fn begin(self: Arc<Self>, command: ReplicaCommand, running: &mut JoinSet<Option<ReplicaEvent>>) {
         match command {
             ReplicaCommand::Restore { id, ranges, cause } => {
-                // While other nodes serve these ranges, leave the CPU to reads.
-                let can_wait = cause == RestoreCause::Assignment && self.router.are_served_elsewhere(&ranges);
-                let runtime = if can_wait { background::handle() } else { Handle::current() };
+                let runtime = if self.can_wait(&ranges, cause) { background::handle() } else { Handle::current() };
                 // The table waits for a reply, even after a panic.
                 let restore = AssertUnwindSafe(self.restore(ranges, cause)).catch_unwind();
                 running.spawn_on(

@@ -22,7 +22,7 @@ use crate::cluster::ownership::{
     StartedIncarnation,
 };
 use crate::cluster::peers::ClusterMembers;
-use crate::cluster::replicas::{ReplicaContext, ReplicaTask};
+use crate::cluster::replicas::{InstallPacer, ReplicaContext, ReplicaTask};
 use crate::cluster::snapshots::SnapshotTasks;
 use crate::cluster::{ownership, peers};
 use crate::disk::eviction::EvictionFolder;
@@ -319,7 +319,8 @@ fn start_replicas(
     commands: mpsc::Receiver<ReplicaCommand>,
 ) -> ReplicaTask {
     let ActorDependencies { context: ingest, ownership, listeners: readers, .. } = parts.clone();
-    ReplicaTask::start(ReplicaContext { router: Arc::clone(router), ingest, ownership, readers }, commands)
+    let pacer = InstallPacer::new(tokio::runtime::Handle::current().metrics().num_workers());
+    ReplicaTask::start(ReplicaContext { router: Arc::clone(router), ingest, ownership, readers, pacer }, commands)
 }
 
 fn start_history(

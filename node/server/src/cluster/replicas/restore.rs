@@ -10,14 +10,10 @@ use featuregrid_actors::snapshot::RebuildError;
 use featuregrid_protocol::position::{OffsetVector, RangePositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use futures_util::future::try_join_all;
-use futures_util::{StreamExt as _, stream};
 use thiserror::Error;
 
 use super::ReplicaContext;
 use crate::cluster::ownership::{SnapshotLoadError, StoredSnapshot};
-
-/// Ranges per shard that are fetched or decoded at a time.
-const PREFETCH: usize = 3;
 
 /// Why ranges were not restored. Their snapshots are unchanged.
 #[derive(Debug, Error)]
@@ -53,7 +49,8 @@ impl ReplicaContext {
     }
 
     async fn try_restore(&self, ranges: &RangeSet, cause: RestoreCause) -> Result<(), RestoreError> {
-        try_join_all(self.router.by_shard(ranges).into_iter().map(|(shard, ranges)| self.load(shard, ranges))).await?;
+        let shards = self.router.by_shard(ranges);
+        try_join_all(shards.into_iter().map(|(shard, ranges)| self.load(shard, ranges, cause))).await?;
         match cause {
             // The node's own readers replay: they may feed no other range, and only they write dead letters.
             RestoreCause::Recovery => Ok(()),
@@ -61,20 +58,20 @@ impl ReplicaContext {
         }
     }
 
-    async fn load(&self, shard: ShardHandle, mut left: Vec<RangeId>) -> Result<(), RestoreError> {
-        let order = std::iter::from_fn(|| self.router.recovery().next_of(&mut left));
-        let mut loading = stream::iter(order).map(|range| self.load_range(&shard, range)).buffer_unordered(PREFETCH);
-        while loading.next().await.transpose()?.is_some() {
-            // Reads with `max_staleness` may accept the snapshot.
-            self.ingest.visible.changed.notify_waiters();
-            #[cfg(feature = "plants")]
-            crate::crash::at(crate::crash::CrashPoint::InRecovery);
-        }
-        Ok(())
+    /// Whether the CPU is better left to reads, because other nodes serve these ranges.
+    pub(super) fn can_wait(&self, ranges: &RangeSet, cause: RestoreCause) -> bool {
+        cause == RestoreCause::Assignment && self.router.are_served_elsewhere(ranges)
     }
 
-    async fn load_range(&self, shard: &ShardHandle, range: RangeId) -> Result<(), RestoreError> {
-        let StoredSnapshot { manifest, parts } = self.ownership.restore(range).await?;
+    async fn load(&self, shard: ShardHandle, mut left: Vec<RangeId>, cause: RestoreCause) -> Result<(), RestoreError> {
+        let order = std::iter::from_fn(|| self.router.recovery().next_of(&mut left));
+        let fetches = order.map(|range| async move { Ok((range, self.ownership.restore(range).await?)) });
+        let can_wait = |(range, _): &(RangeId, _)| self.can_wait(&RangeSet::from_iter([*range]), cause);
+        self.pacer.run(fetches, can_wait, |(range, stored)| self.install(&shard, range, stored)).await
+    }
+
+    async fn install(&self, shard: &ShardHandle, range: RangeId, stored: StoredSnapshot) -> Result<(), RestoreError> {
+        let StoredSnapshot { manifest, parts } = stored;
         tracing::debug!(%range, parts = parts.len(), "restoring");
         let bytes = parts.iter().map(|part| part.len() as u64).sum();
         // The snapshot may use definitions that this node has not activated yet.
@@ -83,6 +80,10 @@ impl ReplicaContext {
         let starts = progress.partitions().into_iter().map(|it| (it, progress.start_position(it))).collect();
         shard.install(InstallRequest { range, manifest, parts, history, starts }).await??;
         self.router.recovery().count(bytes);
+        // Reads with `max_staleness` may accept the snapshot.
+        self.ingest.visible.changed.notify_waiters();
+        #[cfg(feature = "plants")]
+        crate::crash::at(crate::crash::CrashPoint::InRecovery);
         Ok(())
     }
 }

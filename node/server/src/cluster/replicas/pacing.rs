@@ -48,7 +48,8 @@ mod tests {
     /// Installs five snapshots in each shard, and returns how many installations ran at once.
     async fn most_at_once(threads: usize, shards: usize, can_wait: bool) -> usize {
         let pacer = InstallPacer::new(threads);
-        let (running, seen) = (&Cell::new(0), &RefCell::new(Vec::new()));
+        let running = &Cell::new(0);
+        let seen = &RefCell::new(Vec::new());
         let install = |_| async move {
             running.set(running.get() + 1);
             seen.borrow_mut().push(running.get());

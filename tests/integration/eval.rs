@@ -1,27 +1,12 @@
 //! `featuregrid eval`: window boundaries, exact decimals, and error locations.
 
+use std::sync::LazyLock;
+
 use serde_json::Value;
 
-use crate::harness::{FinishedCommand, TestFolder};
+use crate::harness::{FinishedCommand, SPEND, TestFolder};
 
-const EDGE: &str = "project: edge
-entities:
-  user: { join_keys: [user_id] }
-sources:
-  payments:
-    kafka: { topic: payments }
-    format: json
-    fields: { user_id: user_id, amount: { path: amount, type: decimal(2) } }
-    event_timestamp: ts
-feature_views:
-  spend:
-    entity: user
-    source: payments
-    features:
-      count: { count: true, windows: [5m, 1h] }
-      total: { sum: amount, windows: [1h] }
-      mean: { mean: amount, windows: [5m] }
-";
+static EDGE: LazyLock<String> = LazyLock::new(|| format!("{SPEND}      mean: {{ mean: amount, windows: [5m] }}\n"));
 
 fn eval(definitions: &str, events: &str, spine: &str) -> FinishedCommand {
     let scratch = TestFolder::new();
@@ -44,7 +29,7 @@ fn spine(user: &str, times: &[&str]) -> String {
 fn a_window_opens_after_its_event_and_closes_at_a_hop() {
     let times = ["12:00:00Z", "12:00:00.000001Z", "12:05:00Z", "12:05:04.999999Z", "12:05:05Z"];
     let event = "{\"user_id\":\"u1\",\"amount\":10,\"ts\":\"2026-01-01T12:00:00Z\"}\n";
-    let rows = rows(&eval(EDGE, event, &spine("u1", &times)));
+    let rows = rows(&eval(&EDGE, event, &spine("u1", &times)));
     let status: Vec<_> = rows.iter().map(|row| row["status"]["count_5m"].as_str().unwrap_or_default()).collect();
     assert_eq!(status, ["NOT_FOUND", "PRESENT", "PRESENT", "PRESENT", "PRESENT"]);
     let counts: Vec<_> = rows.iter().map(|row| row["features"]["count_5m"].as_i64()).collect();
@@ -58,7 +43,7 @@ fn ten_tenths_are_one() {
     let events: String = (0..10)
         .map(|second| format!("{{\"user_id\":\"u2\",\"amount\":0.1,\"ts\":\"2026-01-01T12:00:0{second}Z\"}}\n"))
         .collect();
-    let run = eval(EDGE, &events, &spine("u2", &["12:01:00Z"]));
+    let run = eval(&EDGE, &events, &spine("u2", &["12:01:00Z"]));
     assert!(run.stdout.contains("\"total_1h\":1,") || run.stdout.contains("\"total_1h\":1}"), "{}", run.stdout);
     assert_eq!(rows(&run)[0]["features"]["mean_5m"].as_f64(), Some(0.1));
 }
@@ -70,7 +55,7 @@ fn a_mean_is_read_as_it_was_printed() {
         format!("{{\"user_id\":\"u3\",\"amount\":{amount},\"ts\":\"2026-01-01T12:00:{second:02}Z\"}}\n")
     };
     let events: String = (0..55).map(|second| event(second, if second == 7 { "2420.9" } else { "0" })).collect();
-    let rows = rows(&eval(EDGE, &events, &spine("u3", &["12:01:00Z"])));
+    let rows = rows(&eval(&EDGE, &events, &spine("u3", &["12:01:00Z"])));
     assert_eq!(rows[0]["features"]["mean_5m"].as_f64(), Some(24_209.0 / 550.0));
 }
 

@@ -1,26 +1,14 @@
 //! `eval` and `training-set` on files as people have them: formats, order, label types, warnings and exit codes.
 
+use std::sync::LazyLock;
+
 use serde_json::{Value, json};
 
-use crate::harness::{BackgroundProcess, FinishedCommand, TestFolder, free_address};
+use crate::harness::{BackgroundProcess, FinishedCommand, TestFolder, free_address, spend_with_features};
 
 const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/input/files");
-const DEFINITIONS: &str = "project: shop
-entities:
-  user: { join_keys: [user_id] }
-sources:
-  payments:
-    kafka: { topic: payments }
-    format: json
-    fields: { user_id: user_id, amount: { path: amount, type: decimal(2) } }
-    event_timestamp: ts
-feature_views:
-  spend:
-    entity: user
-    source: payments
-    features:
-      spend: { sum: amount, window: lifetime }
-";
+static DEFINITIONS: LazyLock<String> =
+    LazyLock::new(|| spend_with_features("      spend: { sum: amount, window: lifetime }\n"));
 const SPINE: &str = "user_id,as_of\n7,1772800000\n";
 const EVENTS: &str = "user_id,amount,ts\n7,1.5,1772700000000\n";
 
@@ -93,8 +81,8 @@ fn kcat_lines_supply_key_headers_and_timestamp() {
 
 #[test]
 fn events_may_use_the_names_of_log_columns() {
-    assert_eq!(spend(DEFINITIONS, r#"{"user_id":7,"amount":2,"ts":1772700000000,"offset":1,"payload":"x"}"#), 2);
-    assert_eq!(spend(DEFINITIONS, "source,partition,payload,user_id,amount,ts\nweb,a,x,7,2,1772700000000"), 2);
+    assert_eq!(spend(&DEFINITIONS, r#"{"user_id":7,"amount":2,"ts":1772700000000,"offset":1,"payload":"x"}"#), 2);
+    assert_eq!(spend(&DEFINITIONS, "source,partition,payload,user_id,amount,ts\nweb,a,x,7,2,1772700000000"), 2);
 }
 
 #[test]
@@ -124,7 +112,7 @@ fn files_need_no_log_timestamps_under_reading_2() {
 
 #[test]
 fn suspicious_input_is_pointed_out() {
-    let eval = |events, spine| run(&["eval"], DEFINITIONS, events, spine);
+    let eval = |events, spine| run(&["eval"], &DEFINITIONS, events, spine);
     assert_says(&eval(EVENTS, "user_id,as_of\n007,1772800000"), 0, r#"the spine has ["007"], the events ["7"]"#);
     assert_says(&eval(EVENTS, "user_id,as_of\n7,20260305"), 0, "spine:2: `as_of` is read as 1970");
     assert_says(&eval(EVENTS, ""), 0, "the spine has no rows");
@@ -138,7 +126,7 @@ fn the_ending_selects_the_output_format() {
     let folder = TestFolder::new();
     let spine = "user_id,as_of,note,zip,label\n7,1772800000,\"a,b\",007,1\n8,1772800000,,1,0.5\n";
     let write =
-        |name| run(&["training-set", "--known=as-happened", "-o", &folder.at(name)], DEFINITIONS, EVENTS, spine);
+        |name| run(&["training-set", "--known=as-happened", "-o", &folder.at(name)], &DEFINITIONS, EVENTS, spine);
     assert_says(&write("table.xlsx"), 1, "the ending `.xlsx` is unknown");
     assert_eq!((write("table.CSV").code, write("table.parquet").code), (Some(0), Some(0)));
     assert_eq!(
@@ -147,7 +135,7 @@ fn the_ending_selects_the_output_format() {
          7,1772800000,\"a,b\",007,1,1.5,PRESENT,\n\
          8,1772800000,,1,0.5,,NOT_FOUND,\n"
     );
-    let definitions = folder.write("definitions.yaml", DEFINITIONS);
+    let definitions = folder.write("definitions.yaml", &DEFINITIONS);
     let events = folder.write("events", EVENTS);
     let row = FinishedCommand::of(&["eval", &definitions, "--events", &events, "--spine", &folder.at("table.parquet")])
         .report();
@@ -157,7 +145,7 @@ fn the_ending_selects_the_output_format() {
 #[test]
 fn another_port_of_a_node_is_explained() {
     let folder = TestFolder::new();
-    let definitions = folder.write("definitions.yaml", DEFINITIONS);
+    let definitions = folder.write("definitions.yaml", &DEFINITIONS);
     let [address, feast, metrics] = std::array::from_fn(|_| free_address());
     let serve = ["serve", "--definitions", &definitions, "--data", &folder.at("data"), "--listen", &address];
     let _node = BackgroundProcess::start(&[&serve[..], &["--feast", &feast, "--metrics", &metrics]].concat());

@@ -1,6 +1,7 @@
 //! The test harness: running the binary (`program`), temporary folders (`scratch`), a shared Kafka broker (`kafka`,
-//! `topic`), S3 servers (`s3`) and a schema `registry`.
+//! `topic`), S3 servers (`s3`), a schema `registry` and shared `definitions`.
 
+mod definitions;
 mod kafka;
 mod ports;
 mod program;
@@ -9,6 +10,7 @@ mod s3;
 mod scratch;
 mod topic;
 
+pub(crate) use definitions::{SPEND, spend_with_features};
 pub(crate) use kafka::brokers;
 pub(crate) use kafka::secure_brokers;
 pub(crate) use ports::free_address;

@@ -4,23 +4,9 @@ use std::io::{Read as _, Write as _};
 
 use serde_json::{Value, json};
 
-use crate::harness::{BackgroundProcess, FinishedCommand, TestFolder};
+use crate::harness::{BackgroundProcess, FinishedCommand, TestFolder, spend_with_features};
 
-const DEFINITIONS: &str = "project: risk
-entities:
-  user: { join_keys: [user_id] }
-sources:
-  payments:
-    kafka: { topic: payments }
-    format: json
-    fields: { user_id: user_id, amount: { path: amount, type: decimal(2) } }
-    event_timestamp: ts
-feature_views:
-  risk:
-    entity: user
-    source: payments
-    features:
-      mean: { mean: amount, windows: [24h] }
+const FEATURES: &str = "      mean: { mean: amount, windows: [24h] }
       stddev: { stddev: amount, windows: [24h] }
     request: { amount: decimal(2), country: text }
     derived:
@@ -43,7 +29,7 @@ fn feast(address: &str, body: &Value) -> Value {
 #[test]
 fn a_score_is_the_same_wherever_its_values_come_from() {
     let scratch = TestFolder::new();
-    let definitions = scratch.write("definitions.yaml", DEFINITIONS);
+    let definitions = scratch.write("definitions.yaml", &spend_with_features(FEATURES));
     let data = scratch.at("data");
     let address = crate::harness::free_address();
     let port = crate::harness::free_address();
@@ -56,7 +42,7 @@ fn a_score_is_the_same_wherever_its_values_come_from() {
     for amount in [10, 30] {
         FinishedCommand::of(&["push", "payments", &event(amount), "--address", &address, "-o", "json"]).report();
     }
-    let get = ["get", "risk", "user_id=u1", "--address", &address, "-o", "json"];
+    let get = ["get", "spend", "user_id=u1", "--address", &address, "-o", "json"];
     let scored =
         FinishedCommand::of(&[&get[..], &["--request", "amount=35.00", "--request", "country=DE"]].concat()).report();
     assert_eq!(scored["features"]["z"], json!(1.5), "{scored}");
@@ -70,7 +56,7 @@ fn a_score_is_the_same_wherever_its_values_come_from() {
     let wrong = FinishedCommand::of(&[&get[..], &["--request", "amount=much"]].concat());
     assert!(wrong.stderr.contains("request value `amount` of row 0 is \"much\""), "{}", wrong.stderr);
 
-    let features = ["risk:z", "risk:german"];
+    let features = ["spend:z", "spend:german"];
     let entities = json!({ "user_id": ["u1", "nobody"], "amount": [35.0, 35.0], "country": ["DE", "FR"] });
     let reply = feast(&port, &json!({ "entities": entities, "features": features }));
     assert_eq!(reply["results"][1]["values"], json!([1.5, null]), "{reply}");

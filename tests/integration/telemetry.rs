@@ -7,24 +7,7 @@ use std::net::TcpStream;
 
 use serde_json::Value;
 
-use crate::harness::{BackgroundProcess, FinishedCommand, TestFolder, free_address};
-
-const DEFINITIONS: &str = "project: shop
-entities:
-  user: { join_keys: [user_id] }
-sources:
-  payments:
-    kafka: { topic: payments }
-    format: json
-    fields: { user_id: user_id, amount: { path: amount, type: decimal(2) } }
-    event_timestamp: ts
-feature_views:
-  spend:
-    entity: user
-    source: payments
-    features:
-      total: { sum: amount, windows: [1h] }
-";
+use crate::harness::{BackgroundProcess, FinishedCommand, SPEND, TestFolder, free_address};
 
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 
@@ -95,7 +78,7 @@ fn metrics_agree_with_the_status_and_spans_are_lines() {
         FinishedCommand::of(&["state", "digest", "--address", address, "--wait", "60s", "--report", "json"]).report();
         program
     };
-    let first = serve(DEFINITIONS, "first.jsonl");
+    let first = serve(SPEND, "first.jsonl");
     for amount in 1..=3 {
         let event = format!("{{\"user_id\":\"u1\",\"amount\":{amount},\"ts\":\"2026-01-01T12:00:0{amount}Z\"}}");
         let push = FinishedCommand::of(&[
@@ -145,7 +128,7 @@ fn metrics_agree_with_the_status_and_spans_are_lines() {
     has("push", &["source", "bytes"]);
     assert!(!spans_of_first.contains_key("activation"));
 
-    let changed = format!("{DEFINITIONS}      count: {{ count: true, windows: [5m] }}\n");
+    let changed = format!("{SPEND}      mean: {{ mean: amount, windows: [5m] }}\n");
     let second = serve(&changed, "second.jsonl");
     assert_eq!(sum(&scrape(metrics), "featuregrid_control_index"), 1);
     let selftest = FinishedCommand::of(&["selftest", "grid", "--push", "payments", "--address", address]);

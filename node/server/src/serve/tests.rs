@@ -3,6 +3,7 @@
 mod named_keys;
 mod on_demand;
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use featuregrid_protocol::ids::SourceId;
@@ -22,25 +23,11 @@ use crate::ingest::embedded::EmbeddedLog;
 use crate::ingest::{EventLog as _, NewRecord};
 use crate::node::NodeSettings;
 
-pub(super) const DEFINITIONS: &str = "
-project: edge
-entities:
-  user: { join_keys: [user_id] }
-sources:
-  payments:
-    kafka: { topic: payments }
-    format: json
-    fields: { user_id: user_id, amount: { path: amount, type: decimal(2) } }
-    event_timestamp: ts
-    event_id: id
-feature_views:
-  spend:
-    entity: user
-    source: payments
-    features:
-      count: { count: true, windows: [5m] }
-      total: { sum: amount, windows: [1h] }
-      mean: { mean: amount, windows: [1h] }
+pub(super) static DEFINITIONS: LazyLock<String> = LazyLock::new(|| {
+    let spend = include_str!("../../../../tests/accept/spend.yaml");
+    spend.replace("[5m, 1h]", "[5m]").replace("timestamp: ts\n", "timestamp: ts\n    event_id: id\n") + ADDITIONS
+});
+const ADDITIONS: &str = "      mean: { mean: amount, windows: [1h] }
     derived: { per_event: total_1h / count_5m }
 feature_services:
   model: [spend:per_event, spend:count_5m]
@@ -71,7 +58,7 @@ async fn a_client_gets_columns_statuses_and_a_token() {
         ..NewRecord::default()
     };
     log.append(&[payment("12.50"), payment("0.25")]).unwrap();
-    let settings = NodeSettings::new(DEFINITIONS, "edge.yaml", log.clone().for_plans(), data, 16);
+    let settings = NodeSettings::new(DEFINITIONS.as_str(), "edge.yaml", log.clone().for_plans(), data, 16);
     let node = Arc::new(Node::start(settings).await.unwrap());
     node.owns_all().await;
     let server = GrpcServer::start(Arc::clone(&node), "127.0.0.1:0").await.unwrap();
@@ -160,7 +147,7 @@ pub(super) async fn node(folder: &tempfile::TempDir, definitions: &str) -> Arc<N
 async fn served(
     folder: &tempfile::TempDir,
 ) -> (Arc<Node>, GrpcServer, FeatureGridClient<tonic::transport::Channel>, AdminClient<tonic::transport::Channel>) {
-    served_with(folder, DEFINITIONS).await
+    served_with(folder, &DEFINITIONS).await
 }
 
 /// Like [`served`], with the given definitions.

@@ -64,7 +64,7 @@ fn payment(user: &str, at: Timestamp) -> NewRecord {
 #[tokio::test(flavor = "multi_thread")]
 async fn reply_has_columns_of_one_evaluation_time() {
     let folder = tempfile::tempdir().unwrap();
-    let node = node(&folder, DEFINITIONS).await;
+    let node = node(&folder, &DEFINITIONS).await;
     let server = FeastServer::start(Arc::clone(&node), "127.0.0.1:0").await.unwrap();
     assert_eq!(send_request(&server, "GET /health", "").await.status, 503);
     server.set_serving();
@@ -112,7 +112,7 @@ async fn reply_has_columns_of_one_evaluation_time() {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_error_is_a_json_string() {
     let folder = tempfile::tempdir().unwrap();
-    let node = node(&folder, DEFINITIONS).await;
+    let node = node(&folder, &DEFINITIONS).await;
     let server = FeastServer::start(Arc::clone(&node), "127.0.0.1:0").await.unwrap();
     let body = json!({ "entities": { "user_id": ["u1", null] }, "features": ["spend:count_5m"] }).to_string();
     for (line, body, status, class, words) in [

@@ -42,9 +42,9 @@ mod upgrade;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use clap::{Parser, Subcommand, ValueEnum};
-use featuregrid_protocol::mutations::Mutation;
+use featuregrid_protocol::mutations::{self, Mutation};
 use featuregrid_protocol::time::Span;
 use featuregrid_server::config::{ADDRESS, RANGES};
 use featuregrid_server::telemetry::logs::LogFormat;
@@ -316,18 +316,9 @@ fn enable_mutation(name: Option<&str>) -> anyhow::Result<()> {
         let names: Vec<&str> = Mutation::ALL.iter().map(|mutation| mutation.name()).collect();
         bail!("there is no fault `{name}`; available: {}", names.join(", "));
     };
-    set_mutation(mutation)
-}
-
-#[cfg(feature = "plants")]
-fn set_mutation(mutation: Mutation) -> anyhow::Result<()> {
-    featuregrid_protocol::mutations::choose(Some(mutation));
+    ensure!(mutations::AVAILABLE, "this build cannot enable the fault `{name}`; build with --features plants");
+    mutations::choose(Some(mutation));
     Ok(())
-}
-
-#[cfg(not(feature = "plants"))]
-fn set_mutation(mutation: Mutation) -> anyhow::Result<()> {
-    bail!("this build cannot enable the fault `{}`; build with --features plants", mutation.name())
 }
 
 #[cfg(test)]

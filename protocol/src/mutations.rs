@@ -2,6 +2,8 @@
 //!
 //! Unless their cargo feature is enabled, every check is the constant `false`.
 
+use std::sync::atomic::{AtomicU32, Ordering};
+
 macro_rules! mutations {
     ($($(#[$doc:meta])* $name:ident => $text:literal,)*) => {
         /// One rule that can be switched off.
@@ -173,37 +175,20 @@ impl Mutation {
     }
 }
 
-/// Whether the mutation is enabled; always false without the cargo feature.
+/// Whether this build can enable mutations and crash points. Code tests this constant instead of the cargo feature, so
+/// that every build checks all of it; the optimizer removes the rest.
+pub const AVAILABLE: bool = cfg!(feature = "plants");
+
+static CHOSEN: AtomicU32 = AtomicU32::new(u32::MAX);
+
+/// Whether the mutation is enabled; always false unless [`AVAILABLE`].
 #[inline]
 #[must_use]
 pub fn enabled(mutation: Mutation) -> bool {
-    imp::enabled(mutation)
+    AVAILABLE && CHOSEN.load(Ordering::Relaxed) == mutation as u32
 }
 
-#[cfg(feature = "plants")]
-pub use imp::choose;
-
-#[cfg(feature = "plants")]
-mod imp {
-    use std::sync::atomic::{AtomicU32, Ordering};
-
-    use super::Mutation;
-
-    static CHOSEN: AtomicU32 = AtomicU32::new(u32::MAX);
-
-    pub(super) fn enabled(mutation: Mutation) -> bool {
-        CHOSEN.load(Ordering::Relaxed) == mutation as u32
-    }
-
-    /// Enables one mutation for the whole process, or none. No other test may run beside one that calls this.
-    pub fn choose(mutation: Option<Mutation>) {
-        CHOSEN.store(mutation.map_or(u32::MAX, |mutation| mutation as u32), Ordering::Relaxed);
-    }
-}
-
-#[cfg(not(feature = "plants"))]
-mod imp {
-    pub(super) const fn enabled(_: super::Mutation) -> bool {
-        false
-    }
+/// Enables one mutation for the whole process, or none. No other test may run beside one that calls this.
+pub fn choose(mutation: Option<Mutation>) {
+    CHOSEN.store(mutation.map_or(u32::MAX, |mutation| mutation as u32), Ordering::Relaxed);
 }

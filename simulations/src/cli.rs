@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use clap::{Parser, Subcommand, ValueEnum};
-use featuregrid_protocol::mutations::Mutation;
+use featuregrid_protocol::mutations::{self, Mutation};
 use parking_lot::Mutex;
 use serde_json::json;
 use thiserror::Error;
@@ -111,7 +111,6 @@ enum CliError {
     Scenario(String),
     #[error("there is no known bug `{0}`; `sim list` lists them")]
     UnknownMutation(String),
-    #[cfg(not(feature = "plants"))]
     #[error("this build cannot enable known bugs; build with `--features plants`")]
     NoPlants,
     #[error("{path}: {error}")]
@@ -362,15 +361,12 @@ fn find_mutation(name: &str) -> Result<Mutation, CliError> {
         .ok_or_else(|| CliError::UnknownMutation(name.to_owned()))
 }
 
-#[cfg(feature = "plants")]
 fn enable_mutation(mutation: Option<Mutation>) -> Result<(), CliError> {
-    featuregrid_protocol::mutations::choose(mutation);
+    if mutation.is_some() && !mutations::AVAILABLE {
+        return Err(CliError::NoPlants);
+    }
+    mutations::choose(mutation);
     Ok(())
-}
-
-#[cfg(not(feature = "plants"))]
-fn enable_mutation(mutation: Option<Mutation>) -> Result<(), CliError> {
-    mutation.map_or(Ok(()), |_| Err(CliError::NoPlants))
 }
 
 fn print_summary(summary: &SimSummary, format: Format) -> Result<(), CliError> {

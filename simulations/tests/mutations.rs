@@ -2,8 +2,6 @@
 //!
 //! A mutation holds for the whole process and would fail any test that runs beside it, so this program has one test.
 
-#![cfg(feature = "plants")]
-
 use featuregrid_protocol::mutations::{Mutation, choose};
 use featuregrid_simulations::windows::{compare_until, run_case};
 

@@ -24,10 +24,12 @@ use std::collections::BTreeMap;
 
 pub use effect::{ReplayId, SenderEffect};
 use featuregrid_protocol::frame::{DecodedChunk, Frame};
-use featuregrid_protocol::ids::{ControlIndex, Generation, Incarnation, Offset, PartitionId, TopicId};
+use featuregrid_protocol::ids::{ControlIndex, Generation, Incarnation, NodeId, Offset, PartitionId, TopicId};
 use featuregrid_protocol::position::PartitionPosition;
+use featuregrid_protocol::range::RangeSet;
 use subscription::FeedSubscription;
 
+use super::coverage::HashCoverage;
 use super::ring::ChunkRing;
 use super::start::start_of;
 use super::statistics::FeedStatistics;
@@ -57,8 +59,8 @@ pub struct FeedSender {
     /// The latest known active entry and its activation offset in this partition.
     active: (ControlIndex, Offset),
     statistics: FeedStatistics,
-    #[cfg(feature = "plants")]
-    stale_map: BTreeMap<featuregrid_protocol::ids::NodeId, super::coverage::HashCoverage>,
+    /// Empty, unless the mutation of trace A6 is enabled.
+    stale_map: BTreeMap<NodeId, HashCoverage>,
 }
 
 impl FeedSender {
@@ -80,7 +82,6 @@ impl FeedSender {
             replay_last: 0,
             active: (index, index_from),
             statistics: FeedStatistics::default(),
-            #[cfg(feature = "plants")]
             stale_map: BTreeMap::new(),
         }
     }
@@ -113,13 +114,8 @@ impl FeedSender {
     }
 
     /// Sets the outdated placement that the mutation of trace A6 filters by.
-    #[cfg(feature = "plants")]
-    pub fn set_stale_map(
-        &mut self,
-        owned: &BTreeMap<featuregrid_protocol::ids::NodeId, featuregrid_protocol::range::RangeSet>,
-    ) {
-        self.stale_map =
-            owned.iter().map(|(node, set)| (*node, super::coverage::HashCoverage::of(set.iter()))).collect();
+    pub fn set_stale_map(&mut self, owned: &BTreeMap<NodeId, RangeSet>) {
+        self.stale_map = owned.iter().map(|(node, set)| (*node, HashCoverage::of(set.iter()))).collect();
     }
 }
 

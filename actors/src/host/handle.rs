@@ -76,7 +76,6 @@ impl ShardHandle {
     }
 
     /// Simulates a stuck shard by holding all frame permits until the result is dropped.
-    #[cfg(feature = "plants")]
     pub async fn stall(&self) -> Result<OwnedSemaphorePermit, ShardStopped> {
         Arc::clone(&self.rows).acquire_many_owned(SHARD_ROW_BATCHES_MAX as u32).await.map_err(|_| ShardStopped)
     }

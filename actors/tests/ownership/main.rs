@@ -8,6 +8,7 @@ mod node;
 mod store;
 mod world;
 
+use featuregrid_protocol::mutations::{self, Mutation, choose};
 use parking_lot::Mutex;
 use world::{EngineTestCounters, EngineTestWorld};
 
@@ -35,10 +36,11 @@ fn random_worlds_keep_the_invariants() {
     assert!(total.did_everything(), "{total:?}");
 }
 
-#[cfg(feature = "plants")]
 #[test]
 fn every_mutation_causes_a_violation() {
-    use featuregrid_protocol::mutations::{Mutation, choose};
+    if !mutations::AVAILABLE {
+        return;
+    }
     let _one = ONE_AT_A_TIME.lock();
     // Trace C8 is left to a simulator scenario, because random runs seldom reach it.
     let mutations = [

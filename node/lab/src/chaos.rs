@@ -1,5 +1,4 @@
 //! Faults for real processes: a [`schedule`] for a cluster, and `kills` of a single node at crash points.
 
-#[cfg(feature = "plants")]
 pub mod kills;
 pub mod schedule;

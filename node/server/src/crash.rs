@@ -1,9 +1,11 @@
 //! Crash points for durability tests: on request, the process aborts (like `kill -9`) or suspends itself at a known
-//! instruction. Only in builds with the mutation feature.
+//! instruction. Builds without mutations ignore the request.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+
+use featuregrid_protocol::mutations;
 
 /// `POINT:N`: abort at the Nth hit of the crash point, or at the first later hit that allows it.
 pub const CRASH_AT: &str = "FEATUREGRID_CRASH_AT";
@@ -66,6 +68,9 @@ static STOPPED: OnceLock<Instant> = OnceLock::new();
 const FREEZE_MIN: Duration = Duration::from_secs(1);
 
 fn request() -> Option<CrashRequest> {
+    if !mutations::AVAILABLE {
+        return None;
+    }
     *REQUEST.get_or_init(|| {
         let freezes = std::env::var_os(FREEZE_AT).is_some();
         let text = std::env::var(if freezes { FREEZE_AT } else { CRASH_AT }).ok()?;

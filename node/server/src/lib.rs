@@ -23,7 +23,6 @@ pub mod clock;
 pub mod cluster;
 pub mod config;
 pub mod convert;
-#[cfg(feature = "plants")]
 pub mod crash;
 pub mod disk;
 pub mod entropy;

@@ -405,7 +405,6 @@ mod actors;
 pub mod digest;
 pub mod offset_commit;
 mod observer;
-#[cfg(feature = "plants")]
 mod mutation;
 mod start;
 pub mod status;

@@ -5,7 +5,6 @@
 
 pub mod drive_write;
 pub mod snapshot_cache;
-#[cfg(feature = "plants")]
 pub mod crashing;
 pub mod local;
 pub mod memory;

@@ -5,7 +5,6 @@
 //! - `kills`: does the same while the node is killed repeatedly (`--kills`).
 //! - `nodes`: runs a cluster of processes (`--nodes`).
 
-#[cfg(feature = "plants")]
 mod kills;
 mod live;
 mod nodes;
@@ -21,6 +20,7 @@ use anyhow::bail;
 use clap::ValueEnum;
 use featuregrid_lab::demo::workload::SimulatedWorkload;
 use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::mutations;
 use featuregrid_server::disk::{DataDir, WorkFolder};
 use featuregrid_server::ingest::EventLog;
 use featuregrid_server::ingest::embedded::{EmbeddedLog, PARTITIONS};
@@ -158,7 +158,8 @@ pub(super) async fn run(arguments: DemoArguments) -> anyhow::Result<ExitCode> {
     }
     let verifying = async {
         match arguments.kills {
-            Some(kills) => run_with_kills(&arguments, resources, kills).await,
+            Some(_) if !mutations::AVAILABLE => bail!("--kills needs a build with --features plants"),
+            Some(kills) => kills::run(&arguments, resources, kills).await,
             None => verify::run(&arguments, resources).await,
         }
     };
@@ -166,16 +167,6 @@ pub(super) async fn run(arguments: DemoArguments) -> anyhow::Result<ExitCode> {
         done = verifying => done,
         () = shutdown_signal() => Ok(INTERRUPTED.into()),
     }
-}
-
-#[cfg(feature = "plants")]
-async fn run_with_kills(arguments: &DemoArguments, resources: DemoResources, kills: u32) -> anyhow::Result<ExitCode> {
-    kills::run(arguments, resources, kills).await
-}
-
-#[cfg(not(feature = "plants"))]
-async fn run_with_kills(_: &DemoArguments, _: DemoResources, _: u32) -> anyhow::Result<ExitCode> {
-    bail!("--kills needs a build with --features plants")
 }
 
 /// Opens the log, creating it if necessary.

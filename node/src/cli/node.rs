@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
+use featuregrid_protocol::mutations;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_server::cluster::gossip::ClusterKeyring;
 use featuregrid_server::cluster::peers::ClusterMembers;
@@ -15,6 +16,7 @@ use featuregrid_server::ingest::backoff::OutagePolicy;
 use featuregrid_server::ingest::embedded::EmbeddedLog;
 use featuregrid_server::ingest::kafka::{KafkaCluster, KafkaLog, check_topics, ensure_topic, wait_for_topics};
 use featuregrid_server::node::{DeadLetterTopicName, Node, NodeSettings};
+use featuregrid_server::object_store::crashing::CrashingStore;
 use featuregrid_server::object_store::open::open;
 use featuregrid_server::object_store::selftest;
 use featuregrid_server::object_store::settings::StoreLocation;
@@ -122,9 +124,8 @@ impl<'c> PreparedNode<'c> {
         if disk > 0 && matches!(store.location, StoreLocation::Bucket { .. }) {
             objects = Arc::new(SnapshotCache::open(objects, &data.parts(), disk)?);
         }
-        #[cfg(feature = "plants")]
-        {
-            objects = Arc::new(featuregrid_server::object_store::crashing::CrashingStore::new(objects));
+        if mutations::AVAILABLE {
+            objects = Arc::new(CrashingStore::new(objects));
         }
         let log: Box<OpenLog> = match &cluster {
             Some(cluster) => KafkaLog::for_plans(cluster, config.group.clone()),

@@ -5,6 +5,7 @@ use featuregrid_actors::shard::Shard;
 use featuregrid_protocol::control::{ControlChange, ControlDecision};
 use featuregrid_protocol::ids::{Incarnation, NodeId};
 use featuregrid_protocol::limits::{RING_CHUNKS_MAX, SUBSCRIPTIONS_MAX};
+use featuregrid_protocol::mutations::{self, Mutation};
 use featuregrid_protocol::position::OffsetVector;
 
 use super::SimWorld;
@@ -95,8 +96,7 @@ impl SimWorld<'_, '_> {
                 ] {
                     self.observer.observe(self.heap.now(), &ObservedFact::Queue { node: node.me, name, length, bound });
                 }
-                #[cfg(feature = "plants")]
-                if featuregrid_protocol::mutations::enabled(featuregrid_protocol::mutations::Mutation::A6StaleMap) {
+                if mutations::enabled(Mutation::A6StaleMap) {
                     let owned = |id| {
                         node.controller
                             .engine

@@ -96,12 +96,12 @@ impl FeedSender {
     ) {
         let tag = self.tag(generation);
         let Some(subscription) = self.subscriptions.get_mut(&generation) else { return };
-        let rows = subscription.coverage.filter(&chunk.rows);
-        #[cfg(feature = "plants")]
-        let rows = match self.stale_map.get(&subscription.subscriber.node) {
-            Some(owned) if mutations::enabled(Mutation::A6StaleMap) => owned.filter(&rows),
-            _ => rows,
-        };
+        let mut rows = subscription.coverage.filter(&chunk.rows);
+        if mutations::enabled(Mutation::A6StaleMap)
+            && let Some(owned) = self.stale_map.get(&subscription.subscriber.node)
+        {
+            rows = owned.filter(&rows);
+        }
         ring::advance_position(&mut subscription.cursor, chunk);
         subscription.outstanding.push_back(chunk.to);
         subscription.last_sent = now;

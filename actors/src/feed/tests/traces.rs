@@ -1,5 +1,6 @@
 //! The traces of protocol A, and B5, with their rules enabled. [`super::world`] checks every applied frame.
 
+use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::range::{RangeId, RangeSet};
 
 use super::fixtures::quarters;
@@ -168,12 +169,8 @@ fn a6_reader_does_not_filter_by_placement() {
     let stays = quarters([0]);
     let moves = quarters([1]);
     follow(&mut world, 0, &quarters([0, 1]));
-    #[cfg(feature = "plants")]
-    {
-        use featuregrid_protocol::ids::NodeId;
-        let owned = [(NodeId(0), quarters([0, 1])), (NodeId(1), quarters([]))].into();
-        world.nodes[0].sender.set_stale_map(&owned);
-    }
+    let owned = [(NodeId(0), quarters([0, 1])), (NodeId(1), quarters([]))].into();
+    world.nodes[0].sender.set_stale_map(&owned);
     quiesce(&mut world);
     world.read(0, 10);
     quiesce(&mut world);

@@ -470,7 +470,6 @@ async fn a_partition_that_joins_later_is_read_from_its_beginning() {
     again.stop().await;
 }
 
-#[cfg(feature = "plants")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stalled_shard_pauses_consumption_and_loses_nothing() {
     let folder = tempfile::tempdir().unwrap();

@@ -79,7 +79,6 @@ impl Node {
         let parts = actor_parts(&settings, &context, ownership_task.ownership());
         let RunningActors { router, readers, supervisor, fatal_error } = parts.clone().start().await?;
         let watch = opened.watch(&parts, readers)?;
-        #[cfg(feature = "plants")]
         super::mutation::stall_a_shard(&router, &parts.observer);
         ownership_task.set_liveness_check(liveness_check(&router, &context.progress, &parts.observer));
         if let Some(cluster_members) = &settings.cluster_members {

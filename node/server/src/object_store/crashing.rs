@@ -1,14 +1,14 @@
 //! A store wrapper with [`crash`] points: during a part upload, before and after the manifest write, and before a range
-//! is released. Only in builds with the mutation feature.
+//! is released. Only builds with mutations use it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::task::Poll;
 
 use featuregrid_actors::ports::{ObjectKey, PutOutcome, StoreReply, StoreRequest};
-use featuregrid_protocol::codec;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::{codec, mutations};
 use parking_lot::Mutex;
 
 use super::meter::StoreUsage;
@@ -92,7 +92,9 @@ impl ObjectStore for CrashingStore {
 }
 
 pub(crate) fn before_rights_check(request: &StoreRequest) {
-    if matches!(request, StoreRequest::Put { key: ObjectKey::Manifest(_), body, .. } if is_release(body)) {
+    if mutations::AVAILABLE
+        && matches!(request, StoreRequest::Put { key: ObjectKey::Manifest(_), body, .. } if is_release(body))
+    {
         crash::at(CrashPoint::BeforeRelease);
     }
 }

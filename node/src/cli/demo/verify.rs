@@ -50,7 +50,6 @@ pub(super) async fn run(arguments: &DemoArguments, resources: DemoResources) -> 
 /// The result of verifying a node that has ingested the whole log.
 pub(super) struct DemoVerification {
     /// The reference implementation, loaded with the whole log.
-    #[cfg_attr(not(feature = "plants"), expect(dead_code, reason = "only used by --kills"))]
     pub(super) reference: ReferenceModel,
     pub(super) comparison: verify::ValueComparison,
     state: NodeStatus,

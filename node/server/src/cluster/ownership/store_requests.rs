@@ -10,6 +10,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 use super::{PublishedState, TaskInput};
+use crate::object_store::crashing;
 use crate::object_store::object::ObjectStore;
 
 /// Concurrent requests for small objects: enough to claim all ranges of a large node within a second without
@@ -59,8 +60,7 @@ impl StoreRequests {
         );
         // The semaphores are never closed.
         let _permit = if is_large { &self.large } else { &self.small }.acquire().await;
-        #[cfg(feature = "plants")]
-        crate::object_store::crashing::before_rights_check(&request);
+        crashing::before_rights_check(&request);
         // The request may have waited for its permit, or the process may have been frozen since the engine's check.
         if let StoreRequest::Put { key: key @ (ObjectKey::Part(..) | ObjectKey::Manifest(_)), .. }
         | StoreRequest::Delete { key, .. } = &request

@@ -14,6 +14,7 @@ use thiserror::Error;
 
 use super::ReplicaContext;
 use crate::cluster::ownership::{SnapshotLoadError, StoredSnapshot};
+use crate::crash::{self, CrashPoint};
 
 /// Why ranges were not restored. Their snapshots are unchanged.
 #[derive(Debug, Error)]
@@ -82,8 +83,7 @@ impl ReplicaContext {
         self.router.recovery().count(bytes);
         // Reads with `max_staleness` may accept the snapshot.
         self.ingest.visible.changed.notify_waiters();
-        #[cfg(feature = "plants")]
-        crate::crash::at(crate::crash::CrashPoint::InRecovery);
+        crash::at(CrashPoint::InRecovery);
         Ok(())
     }
 }

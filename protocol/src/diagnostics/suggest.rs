@@ -42,24 +42,8 @@ pub fn closest<'k>(given: &str, known: impl IntoIterator<Item = &'k str>) -> Opt
 
 /// Case-insensitive edit distance: insertions, deletions, substitutions and adjacent transpositions.
 fn distance(left: &str, right: &str) -> usize {
-    let characters =
-        |text: &str| -> Vec<char> { text.chars().take(COMPARED_CHARS_MAX).flat_map(char::to_lowercase).collect() };
-    let left = characters(left);
-    let right = characters(right);
-    let mut rows = [Vec::new(), (0..=right.len()).collect::<Vec<usize>>()];
-    for (at, character) in left.iter().enumerate() {
-        let mut row = vec![at + 1];
-        for (to, other) in right.iter().enumerate() {
-            let mut cost = (rows[1][to] + usize::from(character != other)).min(rows[1][to + 1] + 1).min(row[to] + 1);
-            if at > 0 && to > 0 && *character == right[to - 1] && left[at - 1] == *other {
-                cost = cost.min(rows[0][to - 1] + 1);
-            }
-            row.push(cost);
-        }
-        rows.swap(0, 1);
-        rows[1] = row;
-    }
-    rows[1][right.len()]
+    let folded = |text: &str| text.chars().take(COMPARED_CHARS_MAX).flat_map(char::to_lowercase).collect::<String>();
+    strsim::osa_distance(&folded(left), &folded(right))
 }
 
 #[cfg(test)]

@@ -1,16 +1,16 @@
 //! Compiles YAML definitions to a checked [`Plan`], and reports errors with line and column.
 //!
-//! The stages are `yaml` (a tree with locations), `draft` (syntax checks, using `shape`) and `compile` (names, types,
+//! The stages are `document` (a YAML tree), `draft` (syntax checks, using `shape`) and `compile` (names, types,
 //! columns, ladders). Each continues after an error where possible, so that one run reports all errors. `change`
 //! compares two plans, and `running` checks a change for a running cluster.
 
 mod change;
 mod compile;
+mod document;
 mod draft;
 mod running;
 mod shape;
 mod warnings;
-mod yaml;
 
 pub use self::change::{ChangeEffect, ChangeKind, PlanChange, changes};
 pub use self::running::{ChangeRefusal, compile_change};
@@ -54,7 +54,7 @@ pub fn compile_at_level(
         errors.add(TextLocation::START, message);
         return Err(errors.finish(file, &source));
     }
-    let plan = yaml::parse(text, &mut errors).ok().and_then(|root| {
+    let plan = document::parse(text, &mut errors).and_then(|root| {
         let draft = draft::read(&root, &source, &mut errors);
         compile::plan(&draft, previous, index, &mut errors)
     });

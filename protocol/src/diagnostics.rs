@@ -2,6 +2,6 @@
 //! suggestions for misspelt names ([`suggest`]).
 
 pub mod errors;
-pub(crate) mod location;
+pub mod location;
 mod lookalikes;
 pub mod suggest;

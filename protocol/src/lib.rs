@@ -60,3 +60,4 @@ pub mod value;
 pub mod varint;
 #[cfg(feature = "wire")]
 pub mod wire;
+pub mod yaml;

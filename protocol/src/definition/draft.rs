@@ -9,7 +9,6 @@ mod view;
 mod window;
 
 use super::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, reject};
-use super::yaml::{YamlNode, YamlValue};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText, TextLocation};
 use crate::expression::{self, ExpressionText, SyntaxTree};
@@ -20,6 +19,7 @@ use crate::plan::{
     Window, WindowShift,
 };
 use crate::time::Span;
+use crate::yaml::{YamlNode, YamlValue};
 
 /// The whole file.
 #[derive(Debug, Default)]

@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use super::{draft, yaml};
+use super::{document, draft};
 use crate::diagnostics::errors::{DefinitionErrors, ErrorCollector};
 use crate::diagnostics::location::SourceText;
 use crate::format_level::FormatLevel;
@@ -27,7 +27,7 @@ pub fn compile_change(text: &str, file: &str, active: &Plan, level: FormatLevel)
     // A plan has no locations, so the new sources are looked up in the draft.
     let mut errors = ErrorCollector::default();
     let source_text = SourceText::new(text);
-    let draft = yaml::parse(text, &mut errors).ok().map(|root| draft::read(&root, &source_text, &mut errors));
+    let draft = document::parse(text, &mut errors).map(|root| draft::read(&root, &source_text, &mut errors));
     let names = draft.and_then(|draft| draft.sources).into_iter().flatten().map(|source| source.name);
     for name in names.filter(|name| active.source_id(&name.value).is_none()) {
         let advice = "stop all nodes, then start them with this file";

@@ -1,10 +1,10 @@
 //! Typed access to the YAML tree, with syntax checks: sections with known keys, names, durations and paths.
 
-use super::yaml::{YamlNode, YamlScalar, YamlValue};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, TextLocation, YamlStyle};
 use crate::limits;
 use crate::time::Span;
+use crate::yaml::{YamlNode, YamlScalar, YamlValue};
 
 /// Keywords and reserved words of CEL, which are not allowed as names.
 pub(super) const RESERVED: [&str; 21] = [

@@ -1,10 +1,10 @@
-//! Locations in a definitions file, including those of the characters inside a YAML scalar.
+//! Locations in a YAML file, including those of the characters inside a scalar.
 
 /// A 1-based line and column. The column counts characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct TextLocation {
-    pub(crate) line: usize,
-    pub(crate) column: usize,
+pub struct TextLocation {
+    pub line: usize,
+    pub column: usize,
 }
 
 impl TextLocation {
@@ -12,17 +12,17 @@ impl TextLocation {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LocatedValue<T> {
-    pub(crate) at: TextLocation,
-    pub(crate) value: T,
+pub struct LocatedValue<T> {
+    pub at: TextLocation,
+    pub value: T,
 }
 
 /// A name or other text.
-pub(crate) type LocatedText = LocatedValue<String>;
+pub type LocatedText = LocatedValue<String>;
 
 /// The YAML style of a scalar, which determines where its text starts and how it is escaped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum YamlStyle {
+pub enum YamlStyle {
     /// Without quotes.
     Plain,
     SingleQuoted,

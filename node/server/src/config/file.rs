@@ -2,7 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use saphyr_parser::{Event, Marker, Parser, ScalarStyle};
+use featuregrid_protocol::diagnostics::location::{LocatedText, LocatedValue, TextLocation, YamlStyle};
+use featuregrid_protocol::yaml::{YamlFile, YamlNode, YamlProblem, YamlValue};
+
+/// Sections, their keys, and the keys of a table such as `kafka.settings`.
+const DEPTH_MAX: usize = 3;
+const TOO_DEEP: &str = "this is nested too deep; a configuration consists of sections with keys";
+const NO_LISTS: &str = "lists are not supported; separate several values by commas";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ConfigEntry {
@@ -10,105 +16,67 @@ pub(super) struct ConfigEntry {
     pub(super) name: String,
     /// `None` is `~`.
     pub(super) value: Option<String>,
-    /// From 1: of the key.
-    pub(super) line: usize,
-    /// From 1, in characters: of the key.
-    pub(super) column: usize,
+    /// The location of the key.
+    pub(super) at: TextLocation,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct ConfigSyntaxError {
-    pub(super) line: usize,
-    pub(super) column: usize,
-    pub(super) why: String,
-}
-
-/// A key whose value has not come yet.
-struct PendingKey {
-    name: String,
-    line: usize,
-    column: usize,
-}
-
-/// Reads `section: { key: value }`, in order of the file.
-pub(super) fn parse(text: &str) -> Result<Vec<ConfigEntry>, ConfigSyntaxError> {
-    let mut parser = Parser::new_from_str(text);
+/// Reads `section: { key: value }`, in order of the file. The error is the first one in the file.
+pub(super) fn parse(text: &str) -> Result<Vec<ConfigEntry>, LocatedText> {
+    let file = YamlFile::parse(text);
     let mut entries = Vec::new();
     let mut seen = BTreeSet::new();
-    // The keys whose maps are open, and the key that waits for its value.
-    let mut path: Vec<PendingKey> = Vec::new();
-    let mut depth: usize = 0;
-    let mut key: Option<PendingKey> = None;
-    while let Some(event) = parser.next_event() {
-        let (event, span) = event.map_err(|error| {
-            let why = format!("this is not valid YAML: {}; check indentation and quotes up to here", error.info());
-            at(error.marker(), why)
-        })?;
-        let refused = |why: &str| Err(at(&span.start, why.to_owned()));
-        match event {
-            Event::Scalar(_, _, anchor, tag) if anchor != 0 || tag.is_some() => {
-                return refused("anchors and tags are not supported; write the value out");
+    let wrong_shape = file.documents.iter().try_for_each(|root| collect(root, &[], &mut seen, &mut entries)).err();
+    let problems = file.problems.iter().filter_map(|problem| refusal(problem, &entries));
+    problems.chain(wrong_shape).min_by_key(|error| error.at).map_or(Ok(entries), Err)
+}
+
+/// Adds the entries of a node, to which the keys of `path` lead.
+fn collect(
+    node: &YamlNode,
+    path: &[&LocatedText],
+    seen: &mut BTreeSet<String>,
+    entries: &mut Vec<ConfigEntry>,
+) -> Result<(), LocatedText> {
+    let refused = |why: &str| Err(LocatedText { at: node.at, value: why.to_owned() });
+    match (&node.value, path.last()) {
+        (YamlValue::List(_), _) => refused(NO_LISTS),
+        (YamlValue::Map(_), _) if path.len() == DEPTH_MAX => refused(TOO_DEEP),
+        (YamlValue::Map(map), _) => {
+            map.iter().try_for_each(|(key, node)| collect(node, &[path, &[key]].concat(), seen, entries))
+        }
+        // A file of nothing but comments is one empty scalar.
+        (YamlValue::Scalar(scalar), None) if scalar.text.is_empty() => Ok(()),
+        (YamlValue::Scalar(_), None) => refused(
+            "a configuration consists of sections with keys; write, for example, `node:`, and below it `  ranges: 256`",
+        ),
+        (YamlValue::Scalar(scalar), Some(key)) => {
+            let name = path.iter().map(|key| key.value.as_str()).collect::<Vec<_>>().join(".");
+            if !seen.insert(name.clone()) {
+                return Err(LocatedText { at: key.at, value: format!("`{name}` is set twice; remove one") });
             }
-            Event::Scalar(text, style, ..) => match key.take() {
-                None if depth == 0 => {
-                    // A file of nothing but comments is one empty scalar.
-                    if !text.is_empty() {
-                        return refused(
-                            "a configuration consists of sections with keys; write, for example, `node:`, and below it `  ranges: 256`",
-                        );
-                    }
-                }
-                None => {
-                    key = Some(PendingKey {
-                        name: text.into_owned(),
-                        line: line(&span.start),
-                        column: span.start.col() + 1,
-                    })
-                }
-                Some(own) => {
-                    let name = joined(&path, &own.name);
-                    if !seen.insert(name.clone()) {
-                        let why = format!("`{name}` is set twice; remove one");
-                        return Err(ConfigSyntaxError { line: own.line, column: own.column, why });
-                    }
-                    let is_null = style == ScalarStyle::Plain && matches!(&*text, "" | "~" | "null");
-                    let value = (!is_null).then(|| text.into_owned());
-                    entries.push(ConfigEntry { name, value, line: own.line, column: own.column });
-                }
-            },
-            Event::MappingStart(..) => {
-                depth += 1;
-                match key.take() {
-                    Some(own) if depth <= 3 => path.push(own),
-                    None if depth == 1 => {}
-                    _ => return refused("this is nested too deep; a configuration consists of sections with keys"),
-                }
-            }
-            Event::MappingEnd => {
-                depth -= 1;
-                path.pop();
-            }
-            Event::SequenceStart(..) => return refused("lists are not supported; separate several values by commas"),
-            Event::Alias(_) => return refused("aliases are not supported; write the value out"),
-            Event::DocumentStart(_) if !entries.is_empty() => {
-                return refused("a second YAML document begins here, but a configuration has only one; remove `---`");
-            }
-            _ => {}
+            let is_null = scalar.style == YamlStyle::Plain && matches!(scalar.text.as_str(), "" | "~" | "null");
+            entries.push(ConfigEntry { name, value: (!is_null).then(|| scalar.text.clone()), at: key.at });
+            Ok(())
         }
     }
-    Ok(entries)
 }
 
-fn joined(path: &[PendingKey], key: &str) -> String {
-    path.iter().map(|key| key.name.as_str()).chain([key]).collect::<Vec<_>>().join(".")
-}
-
-fn line(marker: &Marker) -> usize {
-    marker.line().max(1)
-}
-
-fn at(marker: &Marker, why: String) -> ConfigSyntaxError {
-    ConfigSyntaxError { line: line(marker), column: marker.col() + 1, why }
+/// The error for a problem. Anchors and tags of maps and documents without entries have no effect, and are accepted.
+fn refusal(problem: &LocatedValue<YamlProblem>, entries: &[ConfigEntry]) -> Option<LocatedText> {
+    let why: &str = match &problem.value {
+        YamlProblem::Syntax(why) => &format!("this is not valid YAML: {why}; check indentation and quotes up to here"),
+        YamlProblem::Alias => "aliases are not supported; write the value out",
+        YamlProblem::CollectionAsKey { is_list: true } => NO_LISTS,
+        YamlProblem::CollectionAsKey { is_list: false } | YamlProblem::TooDeep => TOO_DEEP,
+        YamlProblem::Anchor { is_on_scalar: true } | YamlProblem::Tag { is_on_scalar: true } => {
+            "anchors and tags are not supported; write the value out"
+        }
+        YamlProblem::FurtherDocument if entries.first().is_some_and(|entry| entry.at < problem.at) => {
+            "a second YAML document begins here, but a configuration has only one; remove `---`"
+        }
+        YamlProblem::Anchor { .. } | YamlProblem::Tag { .. } | YamlProblem::FurtherDocument => return None,
+    };
+    Some(LocatedText { at: problem.at, value: why.to_owned() })
 }
 
 #[cfg(test)]
@@ -119,7 +87,7 @@ mod tests {
     fn entries_have_line_and_column() {
         let entries = parse("# a comment\nnode:\n  ranges: 64\n  data: ~\nkafka: { brokers: 'a:1,b:2' }\n").unwrap();
         let shown: Vec<_> =
-            entries.iter().map(|it| (it.name.as_str(), it.value.as_deref(), it.line, it.column)).collect();
+            entries.iter().map(|it| (it.name.as_str(), it.value.as_deref(), it.at.line, it.at.column)).collect();
         let wanted =
             [("node.ranges", Some("64"), 3, 3), ("node.data", None, 4, 3), ("kafka.brokers", Some("a:1,b:2"), 5, 10)];
         assert_eq!(shown, wanted);
@@ -143,7 +111,7 @@ mod tests {
             ("node:\n ranges: 1\n   data: 2\n", 3),
             ("a: { b: { c: { d: 1 } } }\n", 1),
         ] {
-            assert_eq!(parse(text).map_err(|wrong| wrong.line), Err(line), "{text}");
+            assert_eq!(parse(text).map_err(|wrong| wrong.at.line), Err(line), "{text}");
         }
     }
 }

@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use featuregrid_protocol::diagnostics::location::{LocatedText, TextLocation};
+
 use super::ConfigError;
 use super::catalogue::sinks::CONNECTION_KEYS;
 use super::catalogue::{SettingSpec, VARIABLE_PREFIX, advice, settings};
@@ -160,14 +162,11 @@ impl SettingsMerger {
             |line: usize| text.lines().nth(line - 1).map_or_else(String::new, |it| format!("\n  {line} | {it}"));
         let entries = match file::parse(text) {
             Ok(entries) => entries,
-            Err(wrong) => {
-                let line = wrong.line;
-                let column = wrong.column;
-                let why = wrong.why;
+            Err(LocatedText { at: TextLocation { line, column }, value: why }) => {
                 return self.errors.push(format!("{name}:{line}:{column}: {why}{}", display(line)));
             }
         };
-        for ConfigEntry { name: key, value, line, column } in entries {
+        for ConfigEntry { name: key, value, at: TextLocation { line, column } } in entries {
             let place = format!("{name}:{line}:{column}: ");
             if let Some(kafka) = key.strip_prefix(KAFKA).and_then(|rest| rest.strip_prefix('.')) {
                 self.put_kafka(kafka, value, origin(line), &place);

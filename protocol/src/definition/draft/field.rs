@@ -3,7 +3,6 @@
 use super::source::kind;
 use super::{DeclaredType, FieldDraft, FieldOrigin, expression};
 use crate::definition::shape::{SectionKeys, YamlSection, path, reject};
-use crate::definition::yaml::{YamlNode, YamlValue};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText, YamlStyle};
 use crate::format_level::FormatLevel;
@@ -13,6 +12,7 @@ use crate::plan::{
     ZoneName,
 };
 use crate::time::{Timestamp, civil, zone};
+use crate::yaml::{YamlNode, YamlValue};
 
 pub(super) const FIELD: SectionKeys = SectionKeys {
     known: &["path", "type", "expr", "from", "zone", "pattern", "encoding", "on_error"],

@@ -2,12 +2,12 @@
 
 use super::{FieldOrigin, SourceDraft};
 use crate::definition::shape::{SectionKeys, YamlSection, reject};
-use crate::definition::yaml::{YamlNode, YamlValue};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue};
 use crate::format_level::FormatLevel;
 use crate::plan::{BinaryFormat, PathStep, RecordFormat, RecordPart};
 use crate::schema::{ParsedSchema, SchemaDocument, SchemaId, SchemaKind};
+use crate::yaml::{YamlNode, YamlValue};
 
 pub(super) const CSV: SectionKeys = SectionKeys { known: &["columns", "delimiter"], unsupported: &[] };
 pub(super) const AVRO: SectionKeys = SectionKeys { known: &["schema", "schemas"], unsupported: &[] };

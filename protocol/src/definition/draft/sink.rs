@@ -11,13 +11,13 @@ pub(super) use self::model::MODEL;
 pub(in crate::definition) use self::model::ModelDraft;
 use super::{expression, words};
 use crate::definition::shape::{SectionKeys, YamlSection, reject};
-use crate::definition::yaml::YamlNode;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
 use crate::expression::SyntaxTree;
 use crate::limits::{self, EVALUATION_TIME_STEP};
 use crate::plan::sink::{SinkDestination, SinkTrigger};
 use crate::time::Span;
+use crate::yaml::YamlNode;
 
 pub(super) const SINK: SectionKeys = SectionKeys {
     known: &[

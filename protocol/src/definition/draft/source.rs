@@ -3,7 +3,6 @@
 use super::field::{self, one_of};
 use super::{FieldDraft, SourceDraft, format};
 use crate::definition::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, duration, reject};
-use crate::definition::yaml::{YamlNode, YamlValue};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
 use crate::format_level::FormatLevel;
@@ -11,6 +10,7 @@ use crate::limits;
 use crate::number::{NumericDomain, SCALE_MAX, WIDE_DIGITS};
 use crate::plan::{FieldKind, LatePolicy, LatenessClock, PathStep, ReadingVersion, UndatedPolicy};
 use crate::time::Span;
+use crate::yaml::{YamlNode, YamlValue};
 
 pub(super) const SOURCE: SectionKeys = SectionKeys {
     known: &[

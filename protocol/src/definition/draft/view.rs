@@ -4,13 +4,13 @@ use super::source::kind;
 use super::window::{self, HopSetting, WindowOptions};
 use super::{DerivedDraft, FeatureDraft, RequestValueDraft, ViewDraft, expression};
 use crate::definition::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, nonzero_duration, reject};
-use crate::definition::yaml::{YamlNode, YamlValue};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
 use crate::expression::SyntaxTree;
 use crate::limits;
 use crate::plan::{FieldKind, Operator, OperatorArgument};
 use crate::time::Span;
+use crate::yaml::{YamlNode, YamlValue};
 
 pub(super) const VIEW: SectionKeys = SectionKeys {
     known: &["entity", "source", "where", "max_age", "ttl", "features", "request", "derived"],

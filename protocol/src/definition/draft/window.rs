@@ -19,12 +19,12 @@ pub(super) use self::entry::TUMBLING;
 use self::entry::{EntryWindows, WindowEntry};
 use super::NamedWindow;
 use crate::definition::shape::{YamlSection, duration, nonzero_duration, reject};
-use crate::definition::yaml::{YamlNode, YamlValue};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::limits;
 use crate::plan::{ExponentialDecay, Window, WindowShift};
 use crate::time::Span;
+use crate::yaml::{YamlNode, YamlValue};
 
 const HALF_LIFE: &str = "a half-life";
 

@@ -3,12 +3,12 @@
 use super::options::NO_ADDRESS;
 use crate::definition::draft::words;
 use crate::definition::shape::{SectionKeys, YamlSection};
-use crate::definition::yaml::YamlNode;
 use crate::diagnostics::errors::ErrorCollector;
 use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::limits::SERVICE_ENTRIES_MAX;
 use crate::plan::sink::{ModelErrorPolicy, ModelPlan, ModelProtocol, TensorType};
 use crate::time::Span;
+use crate::yaml::YamlNode;
 
 pub(in crate::definition) const MODEL: SectionKeys = SectionKeys {
     known: &[

@@ -2,13 +2,13 @@
 
 use super::{HopSetting, WindowOptions};
 use crate::definition::shape::{SectionKeys, YamlSection, duration, nonzero_duration, reject};
-use crate::definition::yaml::{YamlNode, YamlValue};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::diagnostics::suggest;
 use crate::limits;
 use crate::plan::{CalendarUnit, CalendarWindow, LadderLevel, SessionWindow, Window, default_hop};
 use crate::time::{Span, zone};
+use crate::yaml::{YamlNode, YamlValue};
 
 pub(in super::super) const ROLLING: SectionKeys = SectionKeys { known: &["rolling", "hop"], unsupported: &[] };
 pub(in super::super) const TUMBLING: SectionKeys = SectionKeys { known: &["tumbling", "which"], unsupported: &[] };

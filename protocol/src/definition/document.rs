@@ -1,0 +1,82 @@
+//! The YAML of a definitions file: one document without anchors, aliases, tags and duplicate keys.
+
+use std::collections::BTreeMap;
+
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::diagnostics::location::{LocatedText, TextLocation};
+use crate::limits;
+use crate::yaml::{YamlFile, YamlNode, YamlProblem, YamlValue};
+
+/// The root of the document, or `None` after an error that leaves nothing to check.
+pub(super) fn parse(text: &str, errors: &mut ErrorCollector) -> Option<YamlNode> {
+    let file = YamlFile::parse(text);
+    let problem = file.problems.first();
+    let mut root = file.documents.into_iter().next();
+    if let Some(root) = &mut root {
+        remove_duplicates(root, problem.map(|problem| problem.at), errors);
+    }
+    if let Some(problem) = problem {
+        errors.add(problem.at, message(&problem.value));
+        return None;
+    }
+    if root.is_none() {
+        errors.add(TextLocation::START, "the file is empty; begin with `project: NAME`");
+    }
+    root
+}
+
+fn message(problem: &YamlProblem) -> String {
+    let refused = |what: &str| format!("{what} is not allowed in definitions; write the value out");
+    match problem {
+        YamlProblem::Syntax(why) => {
+            format!("this is not valid YAML: {why}; check indentation, quotes and brackets up to here")
+        }
+        YamlProblem::Alias => refused("an alias"),
+        YamlProblem::Anchor { .. } => refused("an anchor"),
+        YamlProblem::Tag { .. } => refused("a tag"),
+        YamlProblem::TooDeep => {
+            format!("this is nested more than {} levels deep, the limit", limits::DEFINITIONS_DEPTH_MAX)
+        }
+        YamlProblem::CollectionAsKey { .. } => "a key must be a name; lists and maps belong after the `:`".to_owned(),
+        YamlProblem::FurtherDocument => {
+            "a second YAML document begins here, but a definitions file has only one; remove `---`".to_owned()
+        }
+    }
+}
+
+/// Keeps the first entry of each key and reports the others, as far as they begin before `end`.
+fn remove_duplicates(node: &mut YamlNode, end: Option<TextLocation>, errors: &mut ErrorCollector) {
+    match &mut node.value {
+        YamlValue::Scalar(_) => {}
+        YamlValue::List(nodes) => nodes.iter_mut().for_each(|node| remove_duplicates(node, end, errors)),
+        YamlValue::Map(entries) => {
+            let mut seen: BTreeMap<String, TextLocation> = BTreeMap::new();
+            let all = std::mem::take(entries).into_iter();
+            for (key, mut value) in all.take_while(|(_, value)| end.is_none_or(|end| value.at < end)) {
+                remove_duplicates(&mut value, end, errors);
+                if entries.last_mut().is_some_and(|(_, before)| complete_decimal_type(before, &key)) {
+                    continue;
+                }
+                if let Some(first) = seen.get(&key.value) {
+                    let name = quoted(&key.value);
+                    errors.add(key.at, format!("{name} is defined twice, first in line {}; remove one", first.line));
+                } else {
+                    seen.insert(key.value.clone(), key.at);
+                    entries.push((key, value));
+                }
+            }
+        }
+    }
+}
+
+/// Inside braces YAML splits `decimal(38, 2)` at the comma, and takes `2)` for the next key. Joins the two again, so
+/// that no type needs quotes.
+fn complete_decimal_type(before: &mut YamlNode, key: &LocatedText) -> bool {
+    let YamlValue::Scalar(scalar) = &mut before.value else { return false };
+    let halves = [scalar.text.strip_prefix("decimal("), key.value.strip_suffix(')')];
+    let is_split = halves.iter().all(|half| half.is_some_and(|digits| digits.trim().parse::<u8>().is_ok()));
+    if is_split {
+        scalar.text = format!("{}, {}", scalar.text, key.value);
+    }
+    is_split
+}

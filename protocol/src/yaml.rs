@@ -1,0 +1,159 @@
+//! Parses YAML to a tree with locations, for definitions and settings.
+//!
+//! The tree is built from parser events, so that nothing is expanded and nesting is bounded. What is not plain data is
+//! listed as a [`YamlProblem`]; each reader of the tree has its own messages for these.
+
+use saphyr_parser::{Event, Marker, Parser, ScalarStyle};
+
+use crate::diagnostics::location::{LocatedText, LocatedValue, TextLocation, YamlStyle};
+use crate::limits;
+
+#[derive(Debug, Default)]
+pub struct YamlFile {
+    /// The root of each document. If a problem ended parsing, the last one holds what came before it.
+    pub documents: Vec<YamlNode>,
+    /// In the order in which they were found.
+    pub problems: Vec<LocatedValue<YamlProblem>>,
+    /// The lists and maps that are not complete yet, each map with the key that waits for its value.
+    open: Vec<(YamlNode, Option<LocatedText>)>,
+}
+
+#[derive(Clone, Debug)]
+pub struct YamlNode {
+    pub at: TextLocation,
+    pub value: YamlValue,
+}
+
+#[derive(Clone, Debug)]
+pub enum YamlValue {
+    Scalar(YamlScalar),
+    /// `[a, b]` or lines with dashes.
+    List(Vec<YamlNode>),
+    /// `key: value`, in order of the file. A key may occur several times.
+    Map(Vec<(LocatedText, YamlNode)>),
+}
+
+/// The unescaped text of a scalar and its style.
+#[derive(Clone, Debug)]
+pub struct YamlScalar {
+    pub text: String,
+    pub style: YamlStyle,
+    /// The location just after it.
+    pub end: TextLocation,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum YamlProblem {
+    /// The parser's message. Parsing ends.
+    Syntax(String),
+    /// Parsing ends.
+    Alias,
+    /// More than [`limits::DEFINITIONS_DEPTH_MAX`] levels. Parsing ends.
+    TooDeep,
+    /// A list or a map in the place of a key. Parsing ends.
+    CollectionAsKey {
+        is_list: bool,
+    },
+    Anchor {
+        is_on_scalar: bool,
+    },
+    Tag {
+        is_on_scalar: bool,
+    },
+    /// A document begins that is not the first.
+    FurtherDocument,
+}
+
+impl YamlFile {
+    #[must_use]
+    pub fn parse(text: &str) -> Self {
+        let mut file = Self::default();
+        let ended = file.read_events(text);
+        file.problems.extend(ended.err());
+        while let Some((node, _)) = file.open.pop() {
+            let added = file.add(node);
+            file.problems.extend(added.err());
+        }
+        file
+    }
+
+    fn read_events(&mut self, text: &str) -> Result<(), LocatedValue<YamlProblem>> {
+        let mut parser = Parser::new_from_str(text);
+        while let Some(event) = parser.next_event() {
+            let (event, span) =
+                event.map_err(|error| YamlProblem::Syntax(error.info().to_owned()).at(mark(*error.marker())))?;
+            let at = mark(span.start);
+            self.problems.extend(anchor_or_tag(&event).map(|problem| problem.at(at)));
+            match event {
+                Event::DocumentStart(_) if !self.documents.is_empty() => {
+                    self.problems.push(YamlProblem::FurtherDocument.at(at))
+                }
+                Event::Alias(_) => return Err(YamlProblem::Alias.at(at)),
+                Event::Scalar(text, style, ..) => {
+                    let scalar = YamlScalar { text: text.into_owned(), style: style_of(style), end: mark(span.end) };
+                    self.add(YamlNode { at, value: YamlValue::Scalar(scalar) })?;
+                }
+                Event::SequenceStart(..) => self.open.push((YamlNode { at, value: YamlValue::List(Vec::new()) }, None)),
+                Event::MappingStart(..) => self.open.push((YamlNode { at, value: YamlValue::Map(Vec::new()) }, None)),
+                Event::SequenceEnd | Event::MappingEnd => self.open.pop().map_or(Ok(()), |(node, _)| self.add(node))?,
+                _ => {}
+            }
+            if self.open.len() > limits::DEFINITIONS_DEPTH_MAX {
+                return Err(YamlProblem::TooDeep.at(at));
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a node to the innermost open collection. In a map, it is a key or the value of the waiting key.
+    fn add(&mut self, node: YamlNode) -> Result<(), LocatedValue<YamlProblem>> {
+        match self.open.last_mut().map(|(parent, key)| (&mut parent.value, key)) {
+            Some((YamlValue::List(nodes), _)) => nodes.push(node),
+            Some((YamlValue::Map(entries), key)) => match key.take() {
+                Some(key) => entries.push((key, node)),
+                None => *key = Some(as_key(node)?),
+            },
+            _ => self.documents.push(node),
+        }
+        Ok(())
+    }
+}
+
+impl YamlProblem {
+    fn at(self, at: TextLocation) -> LocatedValue<Self> {
+        LocatedValue { at, value: self }
+    }
+}
+
+fn as_key(YamlNode { at, value }: YamlNode) -> Result<LocatedText, LocatedValue<YamlProblem>> {
+    match value {
+        YamlValue::Scalar(scalar) => Ok(LocatedText { at, value: scalar.text }),
+        other => Err(YamlProblem::CollectionAsKey { is_list: matches!(other, YamlValue::List(_)) }.at(at)),
+    }
+}
+
+fn anchor_or_tag(event: &Event<'_>) -> Option<YamlProblem> {
+    let (Event::Scalar(_, _, anchor, tag) | Event::SequenceStart(anchor, tag) | Event::MappingStart(anchor, tag)) =
+        event
+    else {
+        return None;
+    };
+    let is_on_scalar = matches!(event, Event::Scalar(..));
+    if *anchor != 0 {
+        return Some(YamlProblem::Anchor { is_on_scalar });
+    }
+    tag.is_some().then_some(YamlProblem::Tag { is_on_scalar })
+}
+
+fn mark(marker: Marker) -> TextLocation {
+    TextLocation { line: marker.line().max(1), column: marker.col() + 1 }
+}
+
+fn style_of(style: ScalarStyle) -> YamlStyle {
+    match style {
+        ScalarStyle::Plain => YamlStyle::Plain,
+        ScalarStyle::SingleQuoted => YamlStyle::SingleQuoted,
+        ScalarStyle::DoubleQuoted => YamlStyle::DoubleQuoted,
+        ScalarStyle::Literal | ScalarStyle::Folded => YamlStyle::Block,
+    }
+}

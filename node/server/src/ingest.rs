@@ -28,6 +28,7 @@ mod schema_wait;
 pub mod context;
 pub mod topics;
 mod transactions;
+mod waits;
 pub mod watch;
 pub mod worker;
 

@@ -32,7 +32,7 @@ use super::pause::{PauseReason, PauseState};
 use super::rejection::dead_letter;
 use super::replay::ActiveReplays;
 use super::retrying_consumer::RetryingConsumer;
-use super::schema_wait::SchemaWait;
+use super::waits::PartitionWaits;
 use super::{LogEvent, POLL_RECORDS_MAX};
 use crate::clock;
 use crate::telemetry::input_problems::ProblemSampler;
@@ -40,8 +40,6 @@ use crate::telemetry::obstacles::ObstacleCause;
 use crate::telemetry::watchdog::WatchedLoop;
 use crate::telemetry::{BackpressureCause, PartitionMeter, PipelineStage, PollTally};
 
-/// Chunks of a partition that may wait for dead letters to be written: a few commits' worth at full speed.
-const WAITING_CHUNKS_MAX: usize = 64;
 /// Poll timeout. Ticks and commands are handled between polls.
 const POLL_WAIT: Duration = Duration::from_millis(20);
 /// Poll timeout in a cluster, for the feed messages that do not end a poll: acknowledgements, and all on an embedded log.
@@ -98,12 +96,9 @@ struct PartitionState {
     has_warned_of_undated: bool,
     /// Decoded chunks in order. Each is released once its dead letters are written.
     decoded: VecDeque<(DecodedChunk, DeadLetterTicket)>,
-    /// The partition is not fetched until these dead letters are written; the time is that of the last metrics update.
-    held_for: Option<(DeadLetterTicket, MonotonicTime)>,
-    schema_wait: SchemaWait,
-    /// Frames that wait for a sink, and whether the partition is not fetched because of them.
+    /// Frames that wait for a sink.
     paced: HeldFrames,
-    is_paced: bool,
+    waits: PartitionWaits,
     halted: bool,
 }
 
@@ -267,7 +262,7 @@ impl IngestWorker {
         let from: Vec<_> = self
             .feeds
             .iter()
-            .filter(|(partition, state)| selected(partition) && !state.halted && !state.is_held())
+            .filter(|(partition, state)| selected(partition) && !state.halted && !state.waits.is_waiting())
             .filter_map(|(partition, state)| Some((*partition, state.feed.next()?)))
             .collect();
         self.consumer.assign(from);
@@ -287,7 +282,7 @@ impl IngestWorker {
     fn update_schema_waits(&mut self) {
         for (partition, state) in &mut self.feeds {
             let decoder = state.feed.decoder().filter(|_| !state.halted);
-            self.needs_assignment |= state.schema_wait.update(&self.context, *partition, decoder);
+            self.needs_assignment |= state.waits.update_schema(&self.context, *partition, decoder);
         }
     }
 
@@ -418,19 +413,7 @@ impl IngestWorker {
         let Some(writer) = &self.context.dead_letters else { return };
         let mut patience = if writer.is_failing() { Duration::ZERO } else { DEAD_LETTER_WAIT };
         for state in self.feeds.values_mut() {
-            let was_held = state.held_for.is_some();
-            let awaited = state.held_for.or_else(|| {
-                let (_, ticket) = state.decoded.iter().find(|(_, ticket)| !writer.is_written(*ticket))?;
-                (state.decoded.len() >= WAITING_CHUNKS_MAX || writer.is_full()).then(|| (*ticket, clock::monotonic()))
-            });
-            let Some((ticket, since)) = awaited else { continue };
-            let begin = Instant::now();
-            let is_written = writer.wait(ticket, if was_held { Duration::ZERO } else { patience });
-            patience = patience.saturating_sub(begin.elapsed());
-            let now = clock::monotonic();
-            self.context.metrics.record_backpressure(BackpressureCause::DeadLetters, now - since);
-            state.held_for = (!is_written).then_some((ticket, now));
-            self.needs_assignment |= state.held_for.is_some() != was_held;
+            self.needs_assignment |= state.waits.update_dead_letters(&self.context, &state.decoded, &mut patience);
         }
     }
 
@@ -456,13 +439,11 @@ impl IngestWorker {
         }
     }
 
-    /// Applies the frames that sinks allow. Fetching resumes only when none is left, because a pause discards what was
-    /// fetched.
+    /// Applies the frames that sinks allow.
     fn release_paced(&mut self, partition: PartitionId) {
         while let Some(state) = self.feeds.get_mut(&partition) {
             let Some((frame, ranges)) = self.context.sinks.next(&mut state.paced) else {
-                let is_paced = state.paced.is_full() || state.is_paced && !state.paced.is_empty();
-                self.needs_assignment |= std::mem::replace(&mut state.is_paced, is_paced) != is_paced;
+                self.needs_assignment |= state.waits.update_sink(&state.paced);
                 return;
             };
             self.dispatch(&frame, &ranges);
@@ -593,17 +574,10 @@ impl PartitionState {
             sampler: ProblemSampler::default(),
             has_warned_of_undated: false,
             decoded: VecDeque::new(),
-            held_for: None,
-            schema_wait: SchemaWait::default(),
             paced: HeldFrames::default(),
-            is_paced: false,
+            waits: PartitionWaits::default(),
             halted: context.progress.halted(partition).is_some(),
         }
-    }
-
-    /// Whether the partition is left out of the assignment for now. It continues at the decoder's offset.
-    fn is_held(&self) -> bool {
-        self.held_for.is_some() || self.schema_wait.is_waiting() || self.is_paced
     }
 
     /// Starts counting at the decoder's offset. Workers without a dead-letter writer only replay records, and count

@@ -1,0 +1,74 @@
+//! Why a partition waits: for its dead letters to be written, for a schema, or for a sink.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::decode::DecodedChunk;
+use featuregrid_actors::feed::PartitionDecoder;
+use featuregrid_actors::ports::MonotonicTime;
+use featuregrid_actors::sinks::HeldFrames;
+use featuregrid_protocol::ids::PartitionId;
+
+use super::context::IngestContext;
+use super::dead_letters::writer::DeadLetterTicket;
+use super::schema_wait::SchemaWait;
+use crate::clock;
+use crate::telemetry::BackpressureCause;
+
+/// Chunks of a partition that may wait for dead letters to be written: a few commits' worth at full speed.
+const WAITING_CHUNKS_MAX: usize = 64;
+
+/// The reasons for which a partition is not fetched; several can hold at the same time. Afterwards it continues at the
+/// decoder's offset. Each update returns whether the consumer must be assigned again.
+#[derive(Default)]
+pub(super) struct PartitionWaits {
+    /// The awaited dead letters, and the time up to which the wait was added to the metrics.
+    dead_letters: Option<(DeadLetterTicket, MonotonicTime)>,
+    schema: SchemaWait,
+    sink: bool,
+}
+
+impl PartitionWaits {
+    pub(super) fn is_waiting(&self) -> bool {
+        self.dead_letters.is_some() || self.schema.is_waiting() || self.sink
+    }
+
+    /// Bounds the `decoded` chunks that wait for the writer of dead letters. Before a wait begins, this blocks for at most
+    /// `patience`, and subtracts the time from it.
+    pub(super) fn update_dead_letters(
+        &mut self,
+        context: &IngestContext,
+        decoded: &VecDeque<(DecodedChunk, DeadLetterTicket)>,
+        patience: &mut Duration,
+    ) -> bool {
+        let Some(writer) = &context.dead_letters else { return false };
+        let was_waiting = self.dead_letters.is_some();
+        let awaited = self.dead_letters.or_else(|| {
+            let (_, ticket) = decoded.iter().find(|(_, ticket)| !writer.is_written(*ticket))?;
+            (decoded.len() >= WAITING_CHUNKS_MAX || writer.is_full()).then(|| (*ticket, clock::monotonic()))
+        });
+        let Some((ticket, since)) = awaited else { return false };
+        let begin = Instant::now();
+        let is_written = writer.wait(ticket, if was_waiting { Duration::ZERO } else { *patience });
+        *patience = patience.saturating_sub(begin.elapsed());
+        let now = clock::monotonic();
+        context.metrics.record_backpressure(BackpressureCause::DeadLetters, now - since);
+        self.dead_letters = (!is_written).then_some((ticket, now));
+        self.dead_letters.is_some() != was_waiting
+    }
+
+    pub(super) fn update_schema(
+        &mut self,
+        context: &IngestContext,
+        partition: PartitionId,
+        decoder: Option<&mut PartitionDecoder>,
+    ) -> bool {
+        self.schema.update(context, partition, decoder)
+    }
+
+    /// The wait ends only when no frame is left, because a pause discards what was fetched.
+    pub(super) fn update_sink(&mut self, held: &HeldFrames) -> bool {
+        let is_waiting = held.is_full() || self.sink && !held.is_empty();
+        std::mem::replace(&mut self.sink, is_waiting) != is_waiting
+    }
+}

@@ -11,9 +11,9 @@ pub mod session;
 pub mod verify;
 pub mod workload;
 
+use featuregrid_base::log::{EventLog, LogError, NewRecord};
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::position::OffsetVector;
-use featuregrid_server::ingest::{EventLog, LogError, NewRecord};
 use featuregrid_simulations::workload::GeneratedRecord;
 
 /// Records per append: one commit of the embedded log or one producer batch.

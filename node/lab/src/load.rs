@@ -16,11 +16,11 @@ use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use featuregrid_base::clock;
+use featuregrid_base::log::EventLog;
+use featuregrid_base::log::backoff::OutagePolicy;
 use featuregrid_protocol::client::ClientTimeouts;
 use featuregrid_protocol::time::Span;
-use featuregrid_server::clock;
-use featuregrid_server::ingest::EventLog;
-use featuregrid_server::ingest::backoff::OutagePolicy;
 use featuregrid_server::tls::NodeDialer;
 use serde::Serialize;
 

@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, bail, ensure};
 use featuregrid_actors::ownership::control::ActivationHistory;
+use featuregrid_kafka::{KafkaCluster, read_topic};
 use featuregrid_protocol::plan::RecordFormat;
 use featuregrid_protocol::plan::sink::{ConditionStage, KafkaDestination, SinkDestination, SinkTrigger};
 use featuregrid_protocol::wire::v1;
-use featuregrid_server::ingest::kafka::{KafkaCluster, read_topic};
 use serde::Serialize;
 
 use self::message::SentMessage;

@@ -14,6 +14,9 @@ mod values;
 
 use std::path::{Path, PathBuf};
 
+use featuregrid_kafka::{GroupName, KafkaSettings};
+use featuregrid_object_store::prices::PriceList;
+use featuregrid_object_store::settings::{S3Encryption, S3Options, StoreLocation, StoreSettings};
 use featuregrid_protocol::time::Span;
 use thiserror::Error;
 
@@ -27,9 +30,6 @@ use crate::cluster::gossip::{ClusterKeyring, GossipProfile};
 use crate::cluster::peers::ClusterSettings;
 use crate::disk::OBJECTS;
 use crate::history::HistorySettings;
-use crate::ingest::kafka::{GroupName, KafkaSettings};
-use crate::object_store::prices::PriceList;
-use crate::object_store::settings::{S3Encryption, S3Options, StoreLocation, StoreSettings};
 use crate::schemas::RegistrySettings;
 use crate::sinks::SinkSettings;
 use crate::tls::{TlsIdentity, TlsSettings};

@@ -12,8 +12,6 @@
 //! [`eviction`] stores the evicted entities.
 
 pub mod eviction;
-#[cfg(test)]
-pub(crate) mod sim_disk;
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
@@ -49,7 +47,7 @@ impl WorkFolder {
         if let Some(path) = named {
             return Ok(Self { path: path.to_owned(), is_temporary: false });
         }
-        let name = format!("featuregrid-{}", crate::object_store::local::hex(&crate::entropy::bytes()));
+        let name = format!("featuregrid-{}", featuregrid_object_store::local::hex(&featuregrid_base::entropy::bytes()));
         let path = std::env::temp_dir().join(name);
         std::fs::create_dir(&path)?;
         Ok(Self { path, is_temporary: true })

@@ -17,6 +17,7 @@ mod raw_columns;
 #[cfg(test)]
 mod tests;
 
+use featuregrid_base::log::LogError;
 use featuregrid_protocol::codec::CodecError;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use parquet::errors::ParquetError;
@@ -26,7 +27,6 @@ pub use self::chain::HistoryChain;
 pub use self::file_builder::{EncodedHistoryFile, HistoryFileBuilder};
 pub use self::reader::HistoryReader;
 pub use self::writer::{HistoryContext, HistorySettings, HistoryStats, HistoryWriter};
-use crate::ingest::LogError;
 
 /// A failure to read or write a history file. Existing files are unchanged.
 #[derive(Debug, Error)]

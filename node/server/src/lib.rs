@@ -1,6 +1,7 @@
 //! The featuregrid server: the I/O around the decisions of `featuregrid_actors`.
 //!
-//! Each folder imports only those below it.
+//! Kafka is in `featuregrid_kafka`, object stores are in `featuregrid_object_store`, and both share `featuregrid_base`
+//! with this crate. Each folder imports only those below it.
 //!
 //! | folder | content |
 //! |---|---|
@@ -10,38 +11,30 @@
 //! | [`training`], [`history`] | training sets; the event history that they read |
 //! | [`sinks`] | sends records to Kafka, HTTP, Redis and Parquet, and asks models |
 //! | [`cluster`] | gossip, peers, ownership, replicas, snapshots |
-//! | [`ingest`] | Kafka and the embedded log, partition readers, dead letters, start offsets |
+//! | [`ingest`] | the embedded log, partition readers, dead letters, start offsets |
 //! | [`schemas`] | schemas of Avro and Protobuf records: cache, object store, registry |
 //! | [`routing`] | finds the shard or the node for each key of a read |
 //! | [`state`] | plans and progress, shared between tasks |
 //! | `input` | rows of JSON, CSV and Parquet files |
-//! | [`object_store`], [`disk`] | S3 or a folder; the data folder |
+//! | [`disk`] | the data folder |
 //! | [`telemetry`], [`tls`], [`convert`] | metrics, logs and traces; certificates; values as JSON and protobuf |
 
-mod background;
-pub mod clock;
 pub mod cluster;
 pub mod config;
 pub mod convert;
-pub mod crash;
 pub mod disk;
-pub mod entropy;
 pub mod files;
 pub mod history;
-pub mod http_client;
 pub mod ingest;
 mod input;
 pub mod listening;
 pub mod machine;
 pub mod node;
-pub mod object_store;
 pub mod routing;
 pub mod schemas;
 pub mod serve;
 pub mod sinks;
 pub mod state;
 pub mod telemetry;
-#[cfg(test)]
-mod testing;
 pub mod tls;
 pub mod training;

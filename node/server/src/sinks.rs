@@ -15,6 +15,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::sinks::{SinkBatch, SinkEngine, SinkError, SinkEvaluator, SinkStatus, SinkTicket};
+use featuregrid_base::{clock, entropy};
+use featuregrid_kafka::KafkaCluster;
+use featuregrid_object_store::object::ObjectStore;
 use featuregrid_protocol::ids::Nonce;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -24,11 +27,8 @@ pub use self::reads::ServedViews;
 pub use self::task::SinkTask;
 use crate::cluster::peers::{ClusterMembers, SinkQuery};
 use crate::ingest::context::IngestContext;
-use crate::ingest::kafka::KafkaCluster;
-use crate::object_store::object::ObjectStore;
 use crate::routing::ReadRouter;
 use crate::schemas::RegistryClient;
-use crate::{clock, entropy};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SinkSettings {

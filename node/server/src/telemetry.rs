@@ -10,7 +10,7 @@
 //! be looked up are sampled at scrape time.
 //!
 //! Parts: [`names`] declares the metrics, [`metrics`] holds their values, [`logs`]
-//! sets up logging, [`traces`] exports spans, [`obstacles`] lists what the node waits for.
+//! sets up logging, [`traces`] exports spans.
 
 mod clients;
 pub mod feature_status;
@@ -21,7 +21,6 @@ pub mod logs;
 pub mod metrics;
 pub mod names;
 pub mod input_problems;
-pub mod obstacles;
 pub mod sinks;
 pub mod traceparent;
 pub mod traces;

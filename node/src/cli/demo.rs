@@ -18,16 +18,16 @@ use std::time::Duration;
 
 use anyhow::bail;
 use clap::ValueEnum;
+use featuregrid_base::log::EventLog;
+use featuregrid_kafka::{KafkaLog, SourceTopics, create_topic};
 use featuregrid_lab::demo::workload::SimulatedWorkload;
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::open::open as open_store;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::mutations;
 use featuregrid_server::disk::{DataDir, WorkFolder};
-use featuregrid_server::ingest::EventLog;
 use featuregrid_server::ingest::embedded::{EmbeddedLog, PARTITIONS};
-use featuregrid_server::ingest::kafka::{KafkaLog, SourceTopics, create_topic};
 use featuregrid_server::node::{Node, NodeSettings};
-use featuregrid_server::object_store::object::ObjectStore;
-use featuregrid_server::object_store::open::open as open_store;
 
 use super::output::OutputFormat;
 use super::store::StoreArguments;

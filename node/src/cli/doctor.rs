@@ -4,16 +4,16 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use featuregrid_base::log::backoff::OutagePolicy;
+use featuregrid_kafka::{KafkaCluster, check_topics, missing_topics};
+use featuregrid_object_store::open::open;
+use featuregrid_object_store::selftest;
+use featuregrid_object_store::settings::StoreLocation;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Span;
 use featuregrid_server::cluster::peers::ClusterSettings;
 use featuregrid_server::config::NodeConfig;
 use featuregrid_server::files;
-use featuregrid_server::ingest::backoff::OutagePolicy;
-use featuregrid_server::ingest::kafka::{KafkaCluster, check_topics, missing_topics};
-use featuregrid_server::object_store::open::open;
-use featuregrid_server::object_store::selftest;
-use featuregrid_server::object_store::settings::StoreLocation;
 use featuregrid_server::tls::TlsContext;
 use rustix::process::{Resource, getrlimit};
 use serde_json::json;

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use clap::ValueEnum;
+use featuregrid_base::clock;
+use featuregrid_base::log::EventLog;
+use featuregrid_kafka::{KafkaCluster, KafkaLog, KafkaSettings, SourceTopics, create_topic};
 use featuregrid_lab::demo::producer::{ProducerPace, WorkloadProducer};
 use featuregrid_lab::demo::workload::{GeneratorSettings, SimulatedWorkload, UNLIMITED_RECORDS};
-use featuregrid_server::clock;
-use featuregrid_server::ingest::EventLog;
-use featuregrid_server::ingest::kafka::{KafkaCluster, KafkaLog, KafkaSettings, SourceTopics, create_topic};
 use serde_json::json;
 
 use super::output::{OutputFormat, say};

@@ -9,8 +9,8 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::Subcommand;
-use featuregrid_server::object_store::open::open;
-use featuregrid_server::object_store::selftest::{RoundTally, SelftestSettings, run};
+use featuregrid_object_store::open::open;
+use featuregrid_object_store::selftest::{RoundTally, SelftestSettings, run};
 use serde_json::json;
 
 use super::ReportFormat;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
+use featuregrid_base::clock;
+use featuregrid_base::log::backoff::OutagePolicy;
 use featuregrid_lab::processes::exit_with_parent;
-use featuregrid_server::clock;
 use featuregrid_server::config::{EffectiveSettings, FlagGroup, ListenAddress, NodeConfig};
-use featuregrid_server::ingest::backoff::OutagePolicy;
 use featuregrid_server::node::Node;
 use featuregrid_server::node::offset_commit::commit_durable_offsets;
 use featuregrid_server::serve::monitoring::MonitoringServer;

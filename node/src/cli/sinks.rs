@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, ensure};
 use clap::Subcommand;
+use featuregrid_kafka::KafkaCluster;
+use featuregrid_kafka::settings::KafkaSettings;
 use featuregrid_lab::load::definitions;
 use featuregrid_lab::sink_check;
 use featuregrid_protocol::wire::v1::{self, sinks_client::SinksClient};
-use featuregrid_server::ingest::kafka::KafkaCluster;
-use featuregrid_server::ingest::kafka::settings::KafkaSettings;
 use tonic::transport::Channel;
 
 use super::output::{self, OutputFormat, say, table};

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use clap::Subcommand;
+use featuregrid_base::log::backoff::OutagePolicy;
 use featuregrid_protocol::wire::v1::GetDigestRequest;
 use featuregrid_server::config::FlagValue;
 use featuregrid_server::disk::WorkFolder;
-use featuregrid_server::ingest::backoff::OutagePolicy;
 use featuregrid_server::node::digest::digest;
 use serde_json::json;
 

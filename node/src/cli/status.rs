@@ -6,11 +6,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::bail;
+use featuregrid_base::obstacles;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{
     DurabilityStatus, GetStatusRequest, GetStatusResponse, HistoryStatus, Obstacle, RecoveryStatus, StoreStatus,
 };
-use featuregrid_server::telemetry::obstacles;
 use serde_json::json;
 
 use super::client;

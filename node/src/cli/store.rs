@@ -1,8 +1,8 @@
 //! The object store flags, shared by all commands that open a store.
 
 use anyhow::Context;
+use featuregrid_object_store::settings::StoreSettings;
 use featuregrid_server::config::{FlagGroup, FlagValue, NodeConfig};
-use featuregrid_server::object_store::settings::StoreSettings;
 
 use super::node::effective;
 use super::setting_flags::{HasFlagGroup, SettingFlags};

@@ -1,8 +1,8 @@
 //! Faults of Kafka: only a changed log halts a partition, and everything else passes when its cause does.
 
+use featuregrid_base::log::{EventLog, LogConsumer, LogError, LogEvent, NewRecord};
+use featuregrid_kafka::{KafkaLog, SourceTopics};
 use featuregrid_protocol::ids::PartitionId;
-use featuregrid_server::ingest::kafka::{KafkaLog, SourceTopics};
-use featuregrid_server::ingest::{EventLog, LogConsumer, LogError, LogEvent, NewRecord};
 use rdkafka::mocking::MockCluster;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 

@@ -1,8 +1,8 @@
 //! What ends the wait of a poll. Each wait is so long that a test fails if only the timeout ends it.
 
+use featuregrid_base::log::{EventLog, LogConsumer, LogEvent, NewRecord};
+use featuregrid_kafka::{KafkaLog, SourceTopics};
 use featuregrid_protocol::ids::PartitionId;
-use featuregrid_server::ingest::kafka::{KafkaLog, SourceTopics};
-use featuregrid_server::ingest::{EventLog, LogConsumer, LogEvent, NewRecord};
 use rdkafka::mocking::MockCluster;
 
 use super::*;

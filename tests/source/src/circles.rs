@@ -1,7 +1,8 @@
 //! Folders of a crate do not import each other in a circle.
 //!
 //! The top-level modules of a crate have no circle at all. Further down, files of one folder may depend on each other,
-//! since they are one concept, but its subfolders may not. Tests may import anything.
+//! since they are one concept, but its subfolders may not. A crate in `SINGLE_CONCEPTS` counts as such a folder.
+//! Tests may import anything.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +11,8 @@ use syn::visit::{self, Visit};
 
 use crate::assert_none;
 use crate::files::{SourceFile, rust_files};
+
+const SINGLE_CONCEPTS: [&str; 2] = ["node/kafka", "node/object-store"];
 
 /// The folder of a crate, followed by a module path in it.
 type ModulePath = Vec<String>;
@@ -74,7 +77,8 @@ fn import_graph(files: impl Iterator<Item = SourceFile>) -> ImportGraph {
             let Some(depth) = module.iter().zip(&target).position(|(own, other)| own != other) else { continue };
             let from = &module[..=depth];
             let to = &target[..=depth];
-            if depth == 1 || (folders.contains(from) && folders.contains(to)) {
+            let is_top_level = depth == 1 && !SINGLE_CONCEPTS.contains(&module[0].as_str());
+            if is_top_level || (folders.contains(from) && folders.contains(to)) {
                 graph.entry(from.to_vec()).or_default().insert(to.to_vec());
             }
         }

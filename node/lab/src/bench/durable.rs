@@ -11,16 +11,16 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
+use featuregrid_base::clock;
+use featuregrid_object_store::meter::UsageCounts;
+use featuregrid_object_store::open::open;
+use featuregrid_object_store::settings::StoreSettings;
 use featuregrid_protocol::key;
 use featuregrid_protocol::limits::LEASE_SUCCESSOR;
 use featuregrid_protocol::time::Span;
-use featuregrid_server::clock;
 use featuregrid_server::disk::{DataDir, WorkFolder};
 use featuregrid_server::ingest::embedded::EmbeddedLog;
 use featuregrid_server::node::{Node, NodeSettings};
-use featuregrid_server::object_store::meter::UsageCounts;
-use featuregrid_server::object_store::open::open;
-use featuregrid_server::object_store::settings::StoreSettings;
 use featuregrid_server::routing::{EntityLookup, RoutedRead};
 use featuregrid_server::serve::GrpcServer;
 use featuregrid_server::telemetry::PipelineStage;
@@ -205,7 +205,7 @@ impl LargeNode {
         eprintln!("reads: p99 {:.2} ms while snapshots are taken, {:.2} ms while none is", during.p99_ms, quiet.p99_ms);
         let stall =
             |percent| node.metrics.stage(PipelineStage::Snapshot).percentile(percent).map(|edge| edge.0 as f64 / 1e3);
-        let prices = plan.store.prices.unwrap_or(featuregrid_server::object_store::prices::PriceList::UsEast1);
+        let prices = plan.store.prices.unwrap_or(featuregrid_object_store::prices::PriceList::UsEast1);
         let report = json!({
             "entities": entities,
             "load_events_per_s": reached.round(),

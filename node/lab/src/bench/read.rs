@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use featuregrid_base::clock;
+use featuregrid_base::log::{EventLog, OpenLog};
 use featuregrid_protocol::time::Span;
-use featuregrid_server::clock;
 use featuregrid_server::disk::{DataDir, WorkFolder};
-use featuregrid_server::ingest::{EventLog, OpenLog};
 use featuregrid_server::machine::cores;
 use featuregrid_server::node::{Node, NodeSettings};
 use featuregrid_server::serve::GrpcServer;

@@ -13,8 +13,8 @@ pub mod latency;
 pub(super) mod load;
 pub(crate) mod pace;
 
+use featuregrid_base::clock;
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_server::clock;
 
 /// The current time in whole milliseconds, for event generators.
 pub(super) fn now() -> Timestamp {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use featuregrid_server::crash::CrashPoint;
+use featuregrid_base::crash::CrashPoint;
 use featuregrid_simulations::random::RandomStream;
 
 /// Few enough ranges that a small machine snapshots all of them every second.

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use featuregrid_base::clock;
+use featuregrid_base::log::backoff::RetryBackoff;
+use featuregrid_base::log::{EventLog, LogError};
 use featuregrid_protocol::position::OffsetVector;
-use featuregrid_server::clock;
-use featuregrid_server::ingest::backoff::RetryBackoff;
-use featuregrid_server::ingest::{EventLog, LogError};
 use featuregrid_simulations::workload::{GeneratedRecord, RecordGenerator};
 
 use super::{APPEND_RECORDS, append};

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use featuregrid_base::log::EventLog;
 use featuregrid_oracle::{ReferenceAsOf, ReferenceModel};
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::key;
@@ -17,7 +18,6 @@ use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
 use featuregrid_protocol::wire::v1::{EntityKey, FeatureColumn, GetFeaturesRequest};
 use featuregrid_server::convert::encode;
 use featuregrid_server::disk::{DataDir, WorkFolder};
-use featuregrid_server::ingest::EventLog;
 use featuregrid_server::ingest::embedded::EmbeddedLog;
 use featuregrid_server::node::{Node, NodeSettings};
 use featuregrid_server::serve::GrpcServer;

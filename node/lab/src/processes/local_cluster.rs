@@ -9,12 +9,12 @@ use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use featuregrid_object_store::local::LocalStore;
+use featuregrid_object_store::object::ObjectStore as _;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::{DrainRequest, GetMembersRequest, GetRangesRequest, Member, Range};
 use featuregrid_server::cluster::gossip::ClusterKeyring;
 use featuregrid_server::config::FlagValue;
-use featuregrid_server::object_store::local::LocalStore;
-use featuregrid_server::object_store::object::ObjectStore as _;
 use featuregrid_server::tls::{NodeDialer, TlsContext, TlsSettings};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tokio::process::Child;

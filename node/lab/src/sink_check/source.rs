@@ -9,13 +9,13 @@ use featuregrid_actors::decode::trigger::parse_input;
 use featuregrid_actors::feed::PartitionDecoder;
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::sinks::SinkEvaluator;
+use featuregrid_kafka::{KafkaCluster, read_topic};
 use featuregrid_oracle::{ReferenceModel, ReferenceRecord};
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::sink::{ConditionStage, SinkPlan};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::sinks::SinkRecord;
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_server::ingest::kafka::{KafkaCluster, read_topic};
 
 /// Number of the partition, offset and row.
 pub(super) type EventPlace = (u32, Offset, u64);

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
+use featuregrid_base::log::{EventLog, LogError, NewRecord, OpenLog};
 use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
 use featuregrid_protocol::key;
 use featuregrid_protocol::position::OffsetVector;
@@ -14,7 +15,6 @@ use featuregrid_server::cluster::ownership::{ApplyError, RequestedChange};
 use featuregrid_server::disk::DataDir;
 use featuregrid_server::ingest::dead_letters::file::DeadLetterFile;
 use featuregrid_server::ingest::embedded::EmbeddedLog;
-use featuregrid_server::ingest::{EventLog, LogError, NewRecord, OpenLog};
 use featuregrid_server::node::digest::{NodeDigest, digest};
 use featuregrid_server::node::status::status;
 use featuregrid_server::node::*;
@@ -315,13 +315,10 @@ async fn partitions_halt_when_retention_deleted_their_start() {
         fn partitions(&self) -> Result<Vec<PartitionId>, LogError> {
             self.0.partitions()
         }
-        fn bounds(&self, partition: PartitionId) -> Result<featuregrid_server::ingest::PartitionBounds, LogError> {
-            self.0.bounds(partition).map(|bounds| featuregrid_server::ingest::PartitionBounds { earliest: 5, ..bounds })
+        fn bounds(&self, partition: PartitionId) -> Result<featuregrid_base::log::PartitionBounds, LogError> {
+            self.0.bounds(partition).map(|bounds| featuregrid_base::log::PartitionBounds { earliest: 5, ..bounds })
         }
-        fn open(
-            &self,
-            from: &[(PartitionId, u64)],
-        ) -> Result<Box<dyn featuregrid_server::ingest::LogConsumer>, LogError> {
+        fn open(&self, from: &[(PartitionId, u64)]) -> Result<Box<dyn featuregrid_base::log::LogConsumer>, LogError> {
             self.0.open(from)
         }
         fn append(&self, records: &[NewRecord]) -> Result<Vec<featuregrid_protocol::row::Position>, LogError> {
@@ -369,11 +366,11 @@ impl EventLog for GrowingLog {
         partitions.truncate(self.shown.load(Ordering::Relaxed));
         Ok(partitions)
     }
-    fn bounds(&self, partition: PartitionId) -> Result<featuregrid_server::ingest::PartitionBounds, LogError> {
+    fn bounds(&self, partition: PartitionId) -> Result<featuregrid_base::log::PartitionBounds, LogError> {
         let earliest = if partition.number() < 2 { 0 } else { self.cut.load(Ordering::Relaxed) };
-        self.log.bounds(partition).map(|bounds| featuregrid_server::ingest::PartitionBounds { earliest, ..bounds })
+        self.log.bounds(partition).map(|bounds| featuregrid_base::log::PartitionBounds { earliest, ..bounds })
     }
-    fn open(&self, from: &[(PartitionId, u64)]) -> Result<Box<dyn featuregrid_server::ingest::LogConsumer>, LogError> {
+    fn open(&self, from: &[(PartitionId, u64)]) -> Result<Box<dyn featuregrid_base::log::LogConsumer>, LogError> {
         self.log.open(from)
     }
     fn append(&self, records: &[NewRecord]) -> Result<Vec<featuregrid_protocol::row::Position>, LogError> {
@@ -510,7 +507,7 @@ struct PanickingLog {
     polls: Arc<AtomicU64>,
 }
 
-struct PanickingConsumer(Box<dyn featuregrid_server::ingest::LogConsumer>, Arc<AtomicU64>);
+struct PanickingConsumer(Box<dyn featuregrid_base::log::LogConsumer>, Arc<AtomicU64>);
 
 impl EventLog for PanickingLog {
     fn name(&self, partition: PartitionId) -> &str {
@@ -522,10 +519,10 @@ impl EventLog for PanickingLog {
     fn partitions(&self) -> Result<Vec<PartitionId>, LogError> {
         self.log.partitions()
     }
-    fn bounds(&self, partition: PartitionId) -> Result<featuregrid_server::ingest::PartitionBounds, LogError> {
+    fn bounds(&self, partition: PartitionId) -> Result<featuregrid_base::log::PartitionBounds, LogError> {
         self.log.bounds(partition)
     }
-    fn open(&self, from: &[(PartitionId, u64)]) -> Result<Box<dyn featuregrid_server::ingest::LogConsumer>, LogError> {
+    fn open(&self, from: &[(PartitionId, u64)]) -> Result<Box<dyn featuregrid_base::log::LogConsumer>, LogError> {
         Ok(Box::new(PanickingConsumer(self.log.open(from)?, Arc::clone(&self.polls))))
     }
     fn append(&self, records: &[NewRecord]) -> Result<Vec<featuregrid_protocol::row::Position>, LogError> {
@@ -533,14 +530,14 @@ impl EventLog for PanickingLog {
     }
 }
 
-impl featuregrid_server::ingest::LogConsumer for PanickingConsumer {
+impl featuregrid_base::log::LogConsumer for PanickingConsumer {
     fn assign(&mut self, from: &[(PartitionId, u64)]) -> Result<(), LogError> {
         self.0.assign(from)
     }
     fn poll(
         &mut self,
         wait: Duration,
-        sink: &mut dyn FnMut(featuregrid_server::ingest::LogEvent<'_>),
+        sink: &mut dyn FnMut(featuregrid_base::log::LogEvent<'_>),
     ) -> Result<(), LogError> {
         let poll = self.1.fetch_add(1, Ordering::Relaxed);
         self.0.poll(wait, sink)?;

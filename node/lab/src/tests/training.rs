@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::training::TrainingMode;
+use featuregrid_object_store::settings::{StoreLocation, StoreSettings};
 use featuregrid_protocol::definition;
 use featuregrid_protocol::history::HistoryLink;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
@@ -11,7 +12,6 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_server::history::{HistoryChain, HistoryFileBuilder, HistoryReader};
-use featuregrid_server::object_store::settings::{StoreLocation, StoreSettings};
 use featuregrid_server::training::compare::compare;
 use featuregrid_server::training::events::EventInput;
 use featuregrid_server::training::results::TrainingResults;

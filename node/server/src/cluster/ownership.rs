@@ -27,6 +27,8 @@ use featuregrid_actors::ownership::placement::Placement;
 use featuregrid_actors::ownership::{CommitError, EncodedSnapshot, LeaseLoss, OwnershipMessage, TransferError};
 use featuregrid_actors::ports::StoreReply;
 use featuregrid_actors::replicas::{ReplicaCommand, ReplicaEvent};
+use featuregrid_base::log::LogError;
+use featuregrid_object_store::object::ObjectStore;
 use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Incarnation, NodeId};
@@ -44,9 +46,7 @@ use self::pending_apply::PendingApply;
 pub use self::pending_apply::{AppliedDefinitions, ApplyError, RequestedChange};
 pub use self::start_file::LastStart;
 use self::store_requests::StoreRequests;
-use crate::ingest::LogError;
 use crate::ingest::barrier::ReaderBarrier;
-use crate::object_store::object::ObjectStore;
 use crate::state::plans::PlanRegistry;
 use crate::state::replicas::PublishedReplicas;
 

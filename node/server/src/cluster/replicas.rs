@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use featuregrid_actors::ownership::EncodedSnapshot;
 use featuregrid_actors::replicas::{ReplicaCommand, ReplicaEvent};
+use featuregrid_base::background;
 use featuregrid_protocol::position::{OffsetVector, offsets};
 use featuregrid_protocol::range::RangeId;
 use futures_util::FutureExt as _;
@@ -26,7 +27,6 @@ use tokio::task::{JoinHandle, JoinSet};
 
 pub use self::pacing::InstallPacer;
 use super::ownership::OwnershipHandle;
-use crate::background;
 use crate::ingest::context::{IngestContext, ReaderCommand};
 use crate::ingest::reader::ReaderChannels;
 use crate::routing::ReadRouter;

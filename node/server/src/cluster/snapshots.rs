@@ -21,6 +21,7 @@ use featuregrid_actors::ownership::{CommitError, EncodedSnapshot};
 use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_actors::snapshot::compaction::next_delta_start;
 use featuregrid_actors::snapshot::scheduler::SnapshotScheduler;
+use featuregrid_base::{background, clock};
 use featuregrid_protocol::limits::{BLOCK_BYTES, ID_BYTES_MAX, PART_BYTES_MAX, SNAPSHOT_RECORDS};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
@@ -31,7 +32,6 @@ use tokio::task::JoinSet;
 use self::pending_uploads::PendingUploads;
 use super::ownership::{OwnershipHandle, SnapshotCommitError};
 use crate::routing::ReadRouter;
-use crate::{background, clock};
 
 /// Scheduling interval, well below the shortest snapshot interval.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use featuregrid_kafka::KafkaSettings;
 use featuregrid_protocol::diagnostics::location::{LocatedText, TextLocation};
 
 use super::ConfigError;
@@ -13,7 +14,6 @@ use super::catalogue::sinks::CONNECTION_KEYS;
 use super::catalogue::{SettingSpec, VARIABLE_PREFIX, advice, settings};
 use super::file::{self, ConfigEntry};
 use super::values::SettingKind;
-use crate::ingest::kafka::KafkaSettings;
 
 /// Several settings under one name.
 const KAFKA: &str = "kafka.settings";

@@ -1,7 +1,8 @@
 //! Converts the sections `sinks` and `connections`.
 
+use featuregrid_kafka::settings::KafkaSettings;
+
 use super::{ConfigError, EffectiveSettings, size};
-use crate::ingest::kafka::settings::KafkaSettings;
 use crate::sinks::SinkSettings;
 use crate::sinks::connection::{ConnectionSettings, SCHEMES};
 

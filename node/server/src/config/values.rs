@@ -1,9 +1,8 @@
 //! The kinds of values that settings have, and their validation.
 
+use featuregrid_kafka::{HIDDEN, KafkaSettings};
+use featuregrid_object_store::settings::StoreLocation;
 use featuregrid_protocol::time::Span;
-
-use crate::ingest::kafka::{HIDDEN, KafkaSettings};
-use crate::object_store::settings::StoreLocation;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SettingKind {

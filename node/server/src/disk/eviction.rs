@@ -10,9 +10,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use featuregrid_actors::shard::EvictionStore;
+use featuregrid_base::clock;
 use redb::{Builder, Database, ReadableDatabase as _, StorageBackend, TableDefinition};
 
-use crate::clock;
 use crate::telemetry::{NodeMetrics, PipelineStage};
 
 const RECORDS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("records");
@@ -41,7 +41,9 @@ struct EvictionFile {
 impl EvictionFolder {
     /// Creates an empty eviction file.
     pub fn open(&self, metrics: Arc<NodeMetrics>) -> io::Result<Box<dyn EvictionStore>> {
-        let path = self.path.join(format!("passive-{}", crate::object_store::local::hex(&crate::entropy::bytes())));
+        let path = self
+            .path
+            .join(format!("passive-{}", featuregrid_object_store::local::hex(&featuregrid_base::entropy::bytes())));
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
         // Unlink it now, so that the space is freed however the process exits.
         std::fs::remove_file(&path)?;
@@ -135,14 +137,14 @@ impl StorageBackend for Unsynced {
 
 #[cfg(test)]
 mod tests {
+    use featuregrid_fixtures::sim_disk::{DiskFault, SimDisk};
     use featuregrid_protocol::definition;
     use featuregrid_protocol::ids::ControlIndex;
 
     use super::*;
-    use crate::disk::sim_disk::{DiskFault, SimDisk};
 
     fn metrics() -> Arc<NodeMetrics> {
-        let text = crate::testing::DEFINITIONS;
+        let text = featuregrid_fixtures::DEFINITIONS;
         Arc::new(NodeMetrics::new(&definition::compile(text, "fraud.yaml", None, ControlIndex(0)).unwrap()))
     }
 

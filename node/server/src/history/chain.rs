@@ -10,6 +10,9 @@ use bytes::Bytes;
 use featuregrid_actors::ports::{
     ObjectEtag, ObjectKey, PutCondition, PutOutcome, RequestIdAllocator, StoreReply, StoreRequest,
 };
+use featuregrid_base::entropy;
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::read::try_get;
 use featuregrid_protocol::codec::{self, CodecError};
 use featuregrid_protocol::history::{HistoryBookmark, HistoryFileMetadata, HistoryLink, METADATA_KEY};
 use featuregrid_protocol::ids::{Offset, PartitionId};
@@ -17,9 +20,6 @@ use parquet::file::metadata::ParquetMetaDataReader;
 
 use super::EventHistoryError;
 use super::file_builder::EncodedHistoryFile;
-use crate::entropy;
-use crate::object_store::object::ObjectStore;
-use crate::object_store::read::try_get;
 
 #[derive(Debug)]
 pub struct HistoryChain {

@@ -1,6 +1,9 @@
 //! Computes and stores how far the event history is complete.
 
 use featuregrid_actors::ports::{ObjectKey, PutCondition, PutOutcome, RequestIdAllocator, StoreReply, StoreRequest};
+use featuregrid_base::{clock, entropy};
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::read::try_get;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::history::{HistoryCoverage, SourceCoverage};
 use featuregrid_protocol::ids::SourceId;
@@ -8,10 +11,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 
 use super::EventHistoryError;
-use crate::object_store::object::ObjectStore;
-use crate::object_store::read::try_get;
 use crate::state::progress::IngestProgress;
-use crate::{clock, entropy};
 
 /// Conflicts with other nodes after which the write is left to the next interval.
 const ATTEMPTS_MAX: usize = 3;
@@ -65,12 +65,12 @@ pub(super) async fn publish(store: &dyn ObjectStore, coverage: &HistoryCoverage)
 mod tests {
     use featuregrid_actors::decode::LogEndSample;
     use featuregrid_actors::ports::MonotonicTime;
+    use featuregrid_object_store::memory::MemoryStore;
     use featuregrid_protocol::ids::PartitionId;
     use featuregrid_protocol::time::{Span, Timestamp};
 
     use super::*;
     use crate::history::tests::plan;
-    use crate::object_store::memory::MemoryStore;
 
     #[test]
     fn time_is_that_of_the_newest_covered_sample() {

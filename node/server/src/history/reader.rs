@@ -5,6 +5,10 @@ use std::sync::Arc;
 use anyhow::{Context, bail};
 use bytes::Bytes;
 use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::open::open;
+use featuregrid_object_store::read::{try_get, try_list};
+use featuregrid_object_store::settings::StoreSettings;
 use featuregrid_protocol::codec::{self, StoredRecord};
 use featuregrid_protocol::control::ControlEntry;
 use featuregrid_protocol::history::{HistoryCoverage, HistoryFileMetadata, HistoryFileName};
@@ -12,10 +16,6 @@ use featuregrid_protocol::ids::ControlIndex;
 use tokio::runtime::{Builder, Runtime};
 
 use super::chain::contents;
-use crate::object_store::object::ObjectStore;
-use crate::object_store::open::open;
-use crate::object_store::read::{try_get, try_list};
-use crate::object_store::settings::StoreSettings;
 
 /// Attempts per store request. A training set needs thousands of requests, so some will fail.
 const ATTEMPTS_MAX: usize = 5;

@@ -11,6 +11,8 @@ use arrow_array::types::{Int64Type, TimestampMicrosecondType};
 use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::ports::objects::InMemoryObjects;
 use featuregrid_actors::ports::{GetOutcome, MonotonicTime, ObjectKey, PutOutcome, StoreReply, StoreRequest};
+use featuregrid_fixtures::TestRng;
+use featuregrid_object_store::object::{BoxFuture, ObjectStore};
 use featuregrid_protocol::definition;
 use featuregrid_protocol::history::{HistoryFileMetadata, HistoryFileName, HistoryLink, UtcDay};
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
@@ -21,8 +23,6 @@ use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 
 use super::chain::contents;
 use super::{EventHistoryError, HistoryChain, HistoryFileBuilder};
-use crate::object_store::object::{BoxFuture, ObjectStore};
-use crate::testing::TestRng;
 
 const DEFINITIONS: &str = "project: p
 entities:
@@ -238,7 +238,7 @@ fn run(seed: u64) -> (Arc<Log>, InMemoryObjects, u64) {
     let store = Arc::new(FaultyStore(Mutex::new(state)));
     let plan = plan();
     let mut new_writer = || {
-        let random = TestRng::new(writer_seeds.next());
+        let random = TestRng::new(writer_seeds.number());
         Box::pin(run_writer(Arc::clone(&store), Arc::clone(&log), Arc::clone(&plan), random))
             as Pin<Box<dyn Future<Output = ()>>>
     };
@@ -354,7 +354,7 @@ fn columns_are_typed_and_the_payload_is_whole() {
 
 #[tokio::test]
 async fn foreign_file_is_reported_as_damaged() {
-    let store: Arc<dyn ObjectStore> = Arc::new(crate::object_store::memory::MemoryStore::default());
+    let store: Arc<dyn ObjectStore> = Arc::new(featuregrid_object_store::memory::MemoryStore::default());
     let begin = HistoryLink { next: 3, max: Timestamp::MIN, logged: Timestamp(0), applied: Timestamp::MIN };
     let mut chain = HistoryChain::begin(Arc::clone(&store), "payments", PARTITION, begin).await.unwrap();
     let key = ObjectKey::History(begin.file("payments", PARTITION));

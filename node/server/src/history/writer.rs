@@ -12,6 +12,10 @@ use std::time::{Duration, Instant};
 use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::history::VisibilityTracker;
 use featuregrid_actors::ports::{ObjectKey, ObjectPrefix, RequestIdAllocator, StoreRequest};
+use featuregrid_base::log::{EventLog, LogEvent, PartitionBounds};
+use featuregrid_base::{clock, entropy};
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::read::try_list;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::history::{HistoryLink, UtcDay};
 use featuregrid_protocol::ids::{Offset, PartitionId};
@@ -26,13 +30,9 @@ use super::chain::HistoryChain;
 use super::file_builder::HistoryFileBuilder;
 use super::{EncodedHistoryFile, EventHistoryError, coverage};
 use crate::cluster::ownership::OwnershipHandle;
-use crate::ingest::{EventLog, LogEvent, PartitionBounds};
-use crate::object_store::object::ObjectStore;
-use crate::object_store::read::try_list;
 use crate::schemas::OfflineSchemas;
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
-use crate::{clock, entropy};
 
 /// How often visible offsets are sampled. This is the precision of `applied_at`.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);

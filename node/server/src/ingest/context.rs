@@ -7,13 +7,13 @@ use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::host::ShardHandle;
 use featuregrid_actors::ownership::placement::PlacementCandidate;
 use featuregrid_actors::shard::ShardAssignment;
+use featuregrid_base::log::EventLog;
 use featuregrid_protocol::ids::{Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::position::RangePositions;
 use featuregrid_protocol::range::RangeSet;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
-use super::EventLog;
 use super::barrier::ReaderBarrier;
 use super::dead_letters::writer::DeadLetterWriter;
 use super::sink_gate::SinkGate;

@@ -9,12 +9,11 @@ pub mod writer;
 use std::borrow::Cow;
 
 use featuregrid_actors::decode::{DeadReason, RecordHeaders};
+use featuregrid_base::log::{LogError, NewRecord, RecordHeader};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::time::Timestamp;
 use thiserror::Error;
-
-use crate::ingest::{LogError, NewRecord, RecordHeader};
 
 /// Dead letters cannot be written or read. The records are still in the log; their partitions must not advance past
 /// them.

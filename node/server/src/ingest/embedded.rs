@@ -12,13 +12,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use featuregrid_actors::decode::{RawRecord, RecordHeaders};
+use featuregrid_base::log::{
+    EventLog, LogConsumer, LogError, LogEvent, NewRecord, OpenLog, POLL_RECORDS_MAX, PartitionBounds,
+};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::row::Position;
 use parking_lot::{Condvar, Mutex};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
-
-use super::{EventLog, LogConsumer, LogError, LogEvent, NewRecord, OpenLog, POLL_RECORDS_MAX, PartitionBounds};
 
 /// Partitions of a new log: as many as the reference workload, and enough readers for a small machine.
 pub const PARTITIONS: u32 = 4;
@@ -165,7 +166,7 @@ fn genesis(database: &Database) -> Result<(TopicId, u32), redb::Error> {
     let shape = {
         let mut meta = transaction.open_table(META)?;
         if meta.get("version")?.is_none() {
-            meta.insert("topic", crate::entropy::bytes().as_slice())?;
+            meta.insert("topic", featuregrid_base::entropy::bytes().as_slice())?;
             meta.insert("partitions", PARTITIONS.to_le_bytes().as_slice())?;
             meta.insert("version", VERSION.to_le_bytes().as_slice())?;
         }

@@ -7,16 +7,16 @@ use std::time::{Duration, Instant};
 use featuregrid_actors::decode::LogEndSample;
 use featuregrid_actors::ports::write::{ConditionalWrite, WriteVerdict};
 use featuregrid_actors::ports::{MonotonicTime, ObjectEtag, ObjectKey, PutCondition, RequestIdAllocator};
+use featuregrid_base::{clock, entropy};
+use featuregrid_object_store::drive_write::drive_write;
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::read::{StoreTimeoutError, get};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::log_ends::LogEnds;
 use featuregrid_protocol::time::{Span, Timestamp};
 use tokio::task::JoinHandle;
 
-use crate::object_store::drive_write::drive_write;
-use crate::object_store::object::ObjectStore;
-use crate::object_store::read::{StoreTimeoutError, get};
 use crate::state::progress::IngestProgress;
-use crate::{clock, entropy};
 
 /// Write interval. The age of restored state is overestimated by at most this much.
 const WRITE_INTERVAL: Duration = Duration::from_secs(60);
@@ -92,11 +92,11 @@ async fn run(store: Arc<dyn ObjectStore>, progress: Arc<IngestProgress>) {
 
 #[cfg(test)]
 mod tests {
+    use featuregrid_object_store::memory::MemoryStore;
     use featuregrid_protocol::ids::{PartitionId, SourceId};
     use featuregrid_protocol::position::OffsetVector;
 
     use super::*;
-    use crate::object_store::memory::MemoryStore;
 
     #[tokio::test]
     async fn next_incarnation_knows_the_age_of_restored_state() {

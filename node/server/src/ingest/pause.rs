@@ -6,8 +6,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
+
 use crate::state::progress::IngestProgress;
-use crate::telemetry::obstacles::{ObstacleCause, ObstacleReporter};
 
 /// A shard that accepts no frame for this long is overloaded: a frame takes less than a millisecond, and at most one
 /// per permit is queued.

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use featuregrid_actors::feed::{FeedMessage, ToReader};
 use featuregrid_actors::host::ShardHandle;
+use featuregrid_base::log::{EventLog, LogError};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::position::{OffsetVector, PartitionPositions, RangePositions};
 use featuregrid_protocol::range::RangeSet;
@@ -19,7 +20,6 @@ use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr};
 
 use super::context::{IngestContext, ReaderCommand};
 use super::worker::{Inbox, IngestWorker};
-use super::{EventLog, LogError};
 use crate::routing::ReadRouter;
 
 /// Room in a thread's command queue for restarts and partitions. Each range has at most two further commands in it.

@@ -1,10 +1,10 @@
 //! Builds the dead letter for a rejected record.
 
 use featuregrid_actors::decode::{RawRecord, RecordOutcome};
+use featuregrid_base::log::RecordHeader;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::LatePolicy;
 
-use super::RecordHeader;
 use super::dead_letters::DeadLetter;
 
 /// Bytes of a key, and of all headers, that a dead letter keeps; larger ones are left in the log.

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use featuregrid_actors::decode::DecodedChunk;
 use featuregrid_actors::feed::{PartitionDecoder, ReplayId};
+use featuregrid_base::log::{LogError, LogEvent};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::position::PartitionPosition;
 
 use super::context::IngestContext;
 use super::retrying_consumer::RetryingConsumer;
 use super::schema_wait::SchemaWait;
-use super::{LogError, LogEvent};
 
 struct Replay {
     consumer: RetryingConsumer,

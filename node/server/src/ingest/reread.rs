@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::DecodedChunk;
 use featuregrid_actors::feed::PartitionDecoder;
+use featuregrid_base::log::LogError;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::sinks::LogCursor;
 use parking_lot::Mutex;
 
-use super::LogError;
 use super::context::IngestContext;
 use super::retrying_consumer::RetryingConsumer;
 

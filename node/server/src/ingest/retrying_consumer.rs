@@ -3,11 +3,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use featuregrid_base::log::backoff::RetryBackoff;
+use featuregrid_base::log::{EventLog, LogConsumer, LogError, LogEvent};
+use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_protocol::ids::{Offset, PartitionId};
-
-use super::backoff::RetryBackoff;
-use super::{EventLog, LogConsumer, LogError, LogEvent};
-use crate::telemetry::obstacles::{ObstacleCause, ObstacleReporter};
 
 /// No call waits longer than a poll: a reader that blocks costs the node its lease.
 pub(super) struct RetryingConsumer {

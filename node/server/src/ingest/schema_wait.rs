@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::feed::PartitionDecoder;
 use featuregrid_actors::schemas::{LookupDelay, NeededSchema};
+use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_protocol::ids::PartitionId;
 
 use super::context::IngestContext;
-use crate::telemetry::obstacles::{ObstacleCause, ObstacleReporter};
 
 /// A lookup that has not failed yet is an obstacle after this time.
 const REPORT_AFTER: Duration = Duration::from_secs(1);

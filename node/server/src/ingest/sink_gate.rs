@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::sinks::{HeldFrames, SinkFeed, TriggerChunk};
+use featuregrid_base::clock;
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::position::RangePositions;
 use featuregrid_protocol::range::RangeSet;
 use parking_lot::Mutex;
-
-use crate::clock;
 
 #[derive(Clone, Debug, Default)]
 pub struct SinkGate {

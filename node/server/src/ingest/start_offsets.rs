@@ -4,11 +4,10 @@
 use std::sync::Arc;
 
 use featuregrid_actors::ports::ObjectKey;
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::write_once::{WriteOnceError, get_or_create};
 use featuregrid_protocol::control::PartitionStart;
 use featuregrid_protocol::ids::{Offset, PartitionId};
-
-use crate::object_store::object::ObjectStore;
-use crate::object_store::write_once::{WriteOnceError, get_or_create};
 
 #[derive(Clone, Debug)]
 pub struct StartOffsets(Arc<dyn ObjectStore>);
@@ -28,8 +27,9 @@ impl StartOffsets {
 
 #[cfg(test)]
 mod tests {
+    use featuregrid_object_store::local::LocalStore;
+
     use super::*;
-    use crate::object_store::local::LocalStore;
 
     #[tokio::test]
     async fn first_recorded_start_offset_wins() {

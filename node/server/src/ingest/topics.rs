@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::ports::ObjectKey;
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::write_once::{WriteOnceError, get_or_create};
 use featuregrid_protocol::ids::TopicId;
 use featuregrid_protocol::topics::KnownTopic;
-
-use crate::object_store::object::ObjectStore;
-use crate::object_store::write_once::{WriteOnceError, get_or_create};
 
 /// The recorded topic ids, with a local cache.
 #[derive(Debug)]
@@ -40,8 +39,9 @@ impl KnownTopics {
 
 #[cfg(test)]
 mod tests {
+    use featuregrid_object_store::local::LocalStore;
+
     use super::*;
-    use crate::object_store::local::LocalStore;
 
     #[tokio::test]
     async fn the_first_identity_of_a_name_is_kept() {

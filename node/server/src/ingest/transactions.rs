@@ -5,9 +5,9 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use featuregrid_base::log::EventLog;
 use featuregrid_protocol::position::OffsetVector;
 
-use super::EventLog;
 use crate::state::progress::IngestProgress;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);

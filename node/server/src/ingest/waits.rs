@@ -7,12 +7,12 @@ use featuregrid_actors::decode::DecodedChunk;
 use featuregrid_actors::feed::PartitionDecoder;
 use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_actors::sinks::HeldFrames;
+use featuregrid_base::clock;
 use featuregrid_protocol::ids::PartitionId;
 
 use super::context::IngestContext;
 use super::dead_letters::writer::DeadLetterTicket;
 use super::schema_wait::SchemaWait;
-use crate::clock;
 use crate::telemetry::BackpressureCause;
 
 /// Chunks of a partition that may wait for dead letters to be written: a few commits' worth at full speed.
@@ -33,8 +33,8 @@ impl PartitionWaits {
         self.dead_letters.is_some() || self.schema.is_waiting() || self.sink
     }
 
-    /// Bounds the `decoded` chunks that wait for the writer of dead letters. Before a wait begins, this blocks for at most
-    /// `patience`, and subtracts the time from it.
+    /// Bounds the `decoded` chunks that wait for the writer of dead letters. Before a wait begins, this blocks for at
+    /// most `patience`, and subtracts the time from it.
     pub(super) fn update_dead_letters(
         &mut self,
         context: &IngestContext,

@@ -10,19 +10,20 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::LogEndSample;
+use featuregrid_base::clock;
+use featuregrid_base::log::backoff::RetryBackoff;
+use featuregrid_base::log::{EventLog, LogError, TopicIdentity};
+use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
+use featuregrid_object_store::write_once::WriteOnceError;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::limits::{LOG_POLL_INTERVAL_MAX, LOG_POLL_INTERVAL_MIN, LOG_POLL_INTERVAL_PER_PARTITION};
 
-use super::backoff::RetryBackoff;
 use super::context::ReaderCommand;
 use super::reader::ReaderChannels;
 use super::start_offsets::StartOffsets;
 use super::topics::KnownTopics;
-use super::{EventLog, LogError, TopicIdentity, transactions};
-use crate::clock;
-use crate::object_store::write_once::WriteOnceError;
+use super::transactions;
 use crate::state::progress::IngestProgress;
-use crate::telemetry::obstacles::{ObstacleCause, ObstacleReporter};
 
 #[derive(Debug, thiserror::Error)]
 enum WatchError {
@@ -188,10 +189,10 @@ impl Drop for TopicWatcherHandle {
 
 #[cfg(test)]
 mod tests {
+    use featuregrid_object_store::local::LocalStore;
     use featuregrid_protocol::ids::{SourceId, TopicId};
 
     use super::*;
-    use crate::object_store::local::LocalStore;
 
     #[tokio::test]
     async fn recreated_topic_halts_only_its_partitions() {

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use featuregrid_actors::host::{ApplyHook, ShardHandle, SliceHook};
+use featuregrid_base::clock;
 use featuregrid_protocol::frame::Frame;
 
-use crate::clock;
 use crate::cluster::ownership::LivenessCheck;
 use crate::routing::ReadRouter;
 use crate::state::progress::IngestProgress;

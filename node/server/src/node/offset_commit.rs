@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use featuregrid_base::log::backoff::{OutagePolicy, RetryBackoff};
+use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_protocol::position::OffsetVector;
 
 use super::Node;
-use crate::ingest::backoff::{OutagePolicy, RetryBackoff};
-use crate::telemetry::obstacles::{ObstacleCause, ObstacleReporter};
 
 /// Minimum interval between commits; monitoring tools poll every few seconds.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(2);

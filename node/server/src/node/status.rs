@@ -1,13 +1,13 @@
 //! Collects a node's status: its state, its ingest progress, and whether its record accounting balances.
 
+use featuregrid_base::clock;
+use featuregrid_object_store::meter::StoreUsage;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition};
 
 use super::Node;
-use crate::clock;
 use crate::cluster::snapshots::SnapshotStats;
 use crate::history::{self, HistoryWriter};
-use crate::object_store::meter::StoreUsage;
 use crate::state::rebuild::RebuildStats;
 
 /// The accounting of one view: rows = applied + duplicate + rejected.

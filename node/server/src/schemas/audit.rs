@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
+use featuregrid_object_store::read::list;
 use featuregrid_protocol::limits::SCHEMAS_CACHED_MAX;
 use featuregrid_protocol::schema::SchemaId;
 use tokio::task::JoinHandle;
 
 use super::offline::read_stored;
 use super::{RegistryClient, SchemaCatalog};
-use crate::object_store::read::list;
 
 const INTERVAL: Duration = Duration::from_secs(3600);
 /// The first delay after a failure. It doubles up to the interval.

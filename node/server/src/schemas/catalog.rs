@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::ports::RequestIdAllocator;
 use featuregrid_actors::schemas::{LookupDelay, LookupRequest, NeededSchema, SchemaLookup};
+use featuregrid_base::{clock, entropy};
+use featuregrid_object_store::object::ObjectStore;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::limits::SCHEMAS_CACHED_MAX;
 use featuregrid_protocol::schema::{ParsedSchema, SchemaId};
@@ -13,8 +15,6 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use super::{RegistryClient, SchemaCensus};
-use crate::object_store::object::ObjectStore;
-use crate::{clock, entropy};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A lookup ends when its schema has not been requested for this long.

@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use anyhow::{Context, anyhow};
 use featuregrid_actors::ports::ObjectKey;
+use featuregrid_base::background;
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::read::get;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::limits::SCHEMAS_CACHED_MAX;
 use featuregrid_protocol::schema::{KnownSchema, ParsedSchema, SchemaId};
 
 use super::RegistryClient;
-use crate::background;
-use crate::object_store::object::ObjectStore;
-use crate::object_store::read::get;
 
 #[derive(Debug)]
 pub struct OfflineSchemas {

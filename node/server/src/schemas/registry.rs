@@ -8,14 +8,13 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use featuregrid_actors::schemas::RegistryAnswer;
+use featuregrid_base::http_client::HttpClient;
 use featuregrid_protocol::limits::{OBJECT_BYTES_MAX, SCHEMA_REFERENCES_MAX};
 use featuregrid_protocol::schema::{KnownSchema, SchemaDocument, SchemaId, SchemaKind};
 use hyper::header::AUTHORIZATION;
 use hyper::{Request, StatusCode};
 use serde_json::Value;
 use url::Url;
-
-use crate::http_client::HttpClient;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Confluent's error code. A plain 404 may come from a proxy or a wrong path.

@@ -3,6 +3,10 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
+use featuregrid_base::log::LogError;
+use featuregrid_base::log::backoff::OutagePolicy;
+use featuregrid_base::{clock, obstacles};
+use featuregrid_object_store::meter::ANSWERS;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::limits::PENDING_UPLOAD_BYTES_MAX;
@@ -16,20 +20,15 @@ use tonic::{Request, Response, Status};
 use super::reexamine::DeadLetterExaminer;
 use super::service::{deadline, event_micros, read_status};
 use super::{actor, apply, members, upgrade};
-use crate::clock;
 use crate::cluster::snapshots::SnapshotStats;
 use crate::convert::encode;
 use crate::history;
-use crate::ingest::LogError;
-use crate::ingest::backoff::OutagePolicy;
 use crate::ingest::dead_letters::{DeadLetter, DeadLetterError};
 use crate::node::Node;
 use crate::node::digest::digest;
 use crate::node::status::{RecoveryStatus, StoreStatus, status};
 use crate::routing::ReadError;
 use crate::schemas::OfflineSchemas;
-use crate::telemetry::names::ANSWERS;
-use crate::telemetry::obstacles;
 
 /// The number of dead letters buffered for a slow client.
 const STREAM_BUFFER: usize = 16;

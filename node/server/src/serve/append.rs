@@ -4,15 +4,14 @@
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
+use featuregrid_base::log::{EventLog, LogError, NewRecord};
+use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_protocol::row::Position;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio::time::timeout_at;
 use tonic::Status;
-
-use crate::ingest::{EventLog, LogError, NewRecord};
-use crate::telemetry::obstacles::{ObstacleCause, ObstacleReporter};
 
 /// An append occupies a blocking thread, also after its deadline. Half of tokio's 512 remain for the object store.
 static APPENDS: Semaphore = Semaphore::const_new(256);

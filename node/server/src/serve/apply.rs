@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use featuregrid_actors::ownership::control::PlanActivation;
+use featuregrid_base::clock;
 use featuregrid_protocol::definition::{self, ChangeRefusal};
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::{CoverageStart, Plan};
@@ -12,7 +13,6 @@ use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
 use super::service::event_micros;
-use crate::clock;
 use crate::cluster::ownership::{AppliedDefinitions, ApplyError, RequestedChange};
 use crate::node::Node;
 

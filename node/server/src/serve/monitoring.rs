@@ -15,6 +15,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use featuregrid_base::obstacles;
 use thiserror::Error;
 use tokio::sync::Mutex;
 
@@ -22,7 +23,7 @@ use self::sample::sample;
 use crate::listening::{BoundPort, RunningServer, ShutdownSignal};
 use crate::node::Node;
 use crate::telemetry::metrics::encode_obstacles;
-use crate::telemetry::{obstacles, watchdog};
+use crate::telemetry::watchdog;
 
 /// How long a scrape waits for shards and brokers before it returns the previous values. Prometheus times out after 10
 /// s.

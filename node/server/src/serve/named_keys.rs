@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use featuregrid_actors::window::AsOf;
+use featuregrid_base::clock;
 use featuregrid_protocol::limits::{KEY_PART_BYTES_MAX, READ_ENTITIES_MAX};
 use featuregrid_protocol::plan::{Plan, ServiceResult, ViewPlan};
 use featuregrid_protocol::time::Timestamp;
@@ -15,7 +16,6 @@ use super::groups::{ViewGroup, group_by_join_keys};
 use super::requested::RequestedResults;
 use super::response::response;
 use super::service::{route, sent};
-use crate::clock;
 use crate::convert::encode;
 use crate::node::Node;
 use crate::routing::{EntityLookup, ReadAnswers, RoutedRead};

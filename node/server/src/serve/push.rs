@@ -8,6 +8,8 @@ use std::time::Instant;
 use featuregrid_actors::decode::{DeadReason, RawRecord, RecordDecoder, RecordHeaders, RecordOutcome};
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
+use featuregrid_base::clock;
+use featuregrid_base::log::NewRecord;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::key;
@@ -22,9 +24,7 @@ use super::append::append;
 use super::requested::RequestedResults;
 use super::response::response;
 use super::service::{read_status, sent};
-use crate::clock;
 use crate::convert::encode;
-use crate::ingest::NewRecord;
 use crate::node::Node;
 use crate::routing::{EntityLookup, ReadError, RoutedRead};
 

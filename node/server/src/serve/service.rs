@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
+use featuregrid_base::clock;
 use featuregrid_protocol::limits::{KEY_PART_BYTES_MAX, READ_ENTITIES_MAX};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::request::{self, TypedRequestColumns};
@@ -18,7 +19,6 @@ use tracing::{Instrument as _, field};
 use super::requested::RequestedResults;
 use super::response::response;
 use super::{members, named_keys, push};
-use crate::clock;
 use crate::convert::encode;
 use crate::node::Node;
 use crate::routing::{EntityLookup, RETRY_INTERVAL, ReadAnswers, ReadError, RoutedRead};

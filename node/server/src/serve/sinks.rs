@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use featuregrid_actors::sinks::SinkEvaluator;
 use featuregrid_actors::sinks::encode::json;
+use featuregrid_base::clock;
 use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
 use featuregrid_protocol::sinks::SinkFailure;
 use featuregrid_protocol::value::Value;
@@ -16,7 +17,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::service::read_status;
-use crate::clock;
 use crate::cluster::peers::SinkQuery;
 use crate::node::Node;
 

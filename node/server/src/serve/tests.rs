@@ -6,6 +6,7 @@ mod on_demand;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use featuregrid_base::log::{EventLog as _, NewRecord};
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::value::Value;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
@@ -20,7 +21,6 @@ use tonic::{Code, Request};
 use super::*;
 use crate::disk::DataDir;
 use crate::ingest::embedded::EmbeddedLog;
-use crate::ingest::{EventLog as _, NewRecord};
 use crate::node::NodeSettings;
 
 pub(super) static DEFINITIONS: LazyLock<String> = LazyLock::new(|| {

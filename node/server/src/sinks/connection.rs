@@ -5,9 +5,9 @@ use std::path::PathBuf;
 
 use anyhow::{Context, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
+use featuregrid_kafka::settings::KafkaSettings;
 
 use super::SinkSettings;
-use crate::ingest::kafka::settings::KafkaSettings;
 
 pub const SCHEMES: [&str; 5] = ["http", "https", "redis", "rediss", "kafka"];
 

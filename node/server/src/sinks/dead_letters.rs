@@ -6,6 +6,8 @@ use anyhow::{Context, ensure};
 use featuregrid_actors::ports::{DeleteOutcome, ObjectKey, ObjectPrefix, RequestIdAllocator, StoreReply, StoreRequest};
 use featuregrid_actors::sinks::encode::json;
 use featuregrid_actors::sinks::{SinkEvaluator, TriggerOutcome};
+use featuregrid_base::{clock, entropy};
+use featuregrid_object_store::{read, write_once};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::sinks::{DeadLetterContent, SinkDeadLetter, SinkDeadLetters, SinkRecord};
 use featuregrid_protocol::wire::v1;
@@ -13,8 +15,6 @@ use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use tokio::sync::oneshot;
 
 use super::{NodeSinks, duration};
-use crate::object_store::{read, write_once};
-use crate::{clock, entropy};
 
 /// Each has up to 2 MiB.
 const OBJECTS_AT_A_TIME: usize = 4;

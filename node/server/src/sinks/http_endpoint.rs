@@ -4,6 +4,7 @@ use anyhow::Context;
 use bytes::Bytes;
 use featuregrid_actors::sinks::SinkError;
 use featuregrid_actors::sinks::encode::revision;
+use featuregrid_base::http_client::{HttpClient, HttpError};
 use featuregrid_protocol::limits::SINK_RECORD_BYTES_MAX;
 use featuregrid_protocol::sinks::SinkRecord;
 use featuregrid_protocol::time::Span;
@@ -11,7 +12,6 @@ use hyper::{Request, StatusCode, Uri};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::{SinkSettings, duration, excerpt, unavailable};
-use crate::http_client::{HttpClient, HttpError};
 
 pub(super) struct HttpEndpoint {
     client: HttpClient,

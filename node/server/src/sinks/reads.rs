@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::sinks::{SinkEngine, SinkEvaluator, TriggerOutcome};
+use featuregrid_base::{clock, entropy};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::plan::sink::{ConditionStage, SinkPlan};
 use featuregrid_protocol::sinks::SinkRecord;
@@ -11,7 +12,6 @@ use parking_lot::Mutex;
 
 use super::NodeSinks;
 use crate::routing::ReadAnswers;
-use crate::{clock, entropy};
 
 /// The views of a read that have the same keys, with one key and one list of answers per row.
 pub struct ServedViews<'a> {

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::sinks::{SinkCommand, SinkEnvironment, SinkReply, SourcePartition};
+use featuregrid_base::clock;
+use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::plan::sink::SinkPlan;
 use featuregrid_protocol::time::Timestamp;
@@ -15,10 +17,8 @@ use tokio::task::{JoinHandle, JoinSet};
 use super::destination::DestinationClient;
 use super::model::ModelClient;
 use super::{NodeSinks, evaluation};
-use crate::clock;
 use crate::ingest::context::IngestContext;
 use crate::ingest::reread::LogRereader;
-use crate::telemetry::obstacles::{ObstacleCause, ObstacleReporter};
 
 const TICK: Duration = Duration::from_millis(10);
 const REPORT_EVERY: Duration = Duration::from_secs(2);

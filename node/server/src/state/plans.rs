@@ -83,7 +83,7 @@ mod tests {
 
     #[tokio::test]
     async fn waiter_receives_activated_definitions() {
-        let text = crate::testing::DEFINITIONS;
+        let text = featuregrid_fixtures::DEFINITIONS;
         let plan = |index| Arc::new(definition::compile(text, "fraud.yaml", None, ControlIndex(index)).unwrap());
         let plans = Arc::new(PlanRegistry::new(plan(0), text));
         let before = plans.history();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use featuregrid_actors::decode::{LogEndHistory, LogEndSample};
+use featuregrid_base::clock;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::time::Span;
@@ -12,7 +13,6 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 use super::rebuild::RebuildProgress;
-use crate::clock;
 
 #[derive(Debug, Default)]
 pub struct IngestProgress {

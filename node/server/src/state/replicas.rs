@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use featuregrid_actors::replicas::ReplicaView;
+use featuregrid_base::clock;
 use tokio::sync::watch;
-
-use crate::clock;
 
 #[derive(Clone, Debug, Default)]
 pub struct PublishedReplicas(watch::Sender<Arc<ReplicaView>>);

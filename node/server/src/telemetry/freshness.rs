@@ -6,10 +6,10 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use featuregrid_base::clock;
 use featuregrid_protocol::row::RowBatch;
 use featuregrid_protocol::time::Span;
 
-use crate::clock;
 use crate::telemetry::AtomicHistogram;
 
 /// Older events are backlog and are not counted.

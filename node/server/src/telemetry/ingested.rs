@@ -139,7 +139,7 @@ mod tests {
     #[test]
     fn reading_again_adds_nothing() {
         let plan = featuregrid_protocol::definition::compile(
-            crate::testing::DEFINITIONS,
+            featuregrid_fixtures::DEFINITIONS,
             "w1.yaml",
             None,
             featuregrid_protocol::ids::ControlIndex(0),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use featuregrid_actors::decode::{RawRecord, RecordDecoder, RecordOutcome};
+use featuregrid_base::clock;
 use featuregrid_protocol::ids::{ControlIndex, SourceId};
 use featuregrid_protocol::plan::FieldSlot;
 use featuregrid_protocol::time::Timestamp;
@@ -13,7 +14,6 @@ use prometheus_client::registry::Registry;
 
 use super::metrics::{IntCounter, MetricLabels, family, of};
 use super::names;
-use crate::clock;
 
 /// An explanation may parse its record again, so a flood of dead letters gets the general text of its reason.
 const EXPLANATIONS_PER_SECOND: u32 = 100;

@@ -9,6 +9,13 @@ use tracing_subscriber::fmt::format::FmtSpan;
 /// The default of `FEATUREGRID_LOG`: `info` for featuregrid, `warn` for libraries.
 const FILTER: &str = "warn,featuregrid=info";
 
+/// The targets of log lines are module paths. Filters may name these paths of earlier releases.
+const MOVED_TARGETS: [(&str, &str); 3] = [
+    ("featuregrid_server::ingest::kafka", "featuregrid_kafka"),
+    ("featuregrid_server::object_store", "featuregrid_object_store"),
+    ("featuregrid_server::telemetry::obstacles", "featuregrid_base::obstacles"),
+];
+
 /// How log lines look.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum LogFormat {
@@ -29,7 +36,9 @@ pub enum LogFormat {
 /// With `quiet`, the default filter is `warn`.
 pub fn start(format: LogFormat, quiet: bool) {
     let default_filter = if quiet { "warn" } else { FILTER };
-    let filter = EnvFilter::try_from_env("FEATUREGRID_LOG").unwrap_or_else(|_| EnvFilter::new(default_filter));
+    let configured = std::env::var("FEATUREGRID_LOG").ok();
+    let filter = configured.and_then(|filter| EnvFilter::try_new(with_moved_targets(&filter)).ok());
+    let filter = filter.unwrap_or_else(|| EnvFilter::new(default_filter));
     let on_terminal = std::io::stderr().is_terminal();
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)
@@ -44,5 +53,52 @@ pub fn start(format: LogFormat, quiet: bool) {
     };
     if let Err(error) = done {
         tracing::debug!(%error, "logging is already initialized");
+    }
+}
+
+/// The filter, with a copy for the new path of each directive that selects a moved module.
+fn with_moved_targets(filter: &str) -> String {
+    let directives = filter.split(',').map(|text| text.split_at(text.find(['[', '=']).unwrap_or(text.len())));
+    let mut directives: Vec<_> = directives.filter(|(target, _)| !target.is_empty()).collect();
+    // Of two copies with the same target the later one counts, which must be that of the more specific directive.
+    directives.sort_by_key(|(target, _)| target.len());
+    let mut copies = String::new();
+    for (target, rest) in directives {
+        for (old, new) in MOVED_TARGETS.into_iter().filter(|(_, new)| !new.starts_with(target)) {
+            if let Some(below) = target.strip_prefix(old).or(old.starts_with(target).then_some("")) {
+                copies += &format!("{new}{below}{rest},");
+            }
+        }
+    }
+    copies + filter
+}
+
+#[cfg(test)]
+mod tests {
+    use tracing::{Level, enabled};
+
+    use super::*;
+
+    #[test]
+    fn filters_with_earlier_paths_select_moved_modules() {
+        for (filter, wanted) in [
+            ("warn,featuregrid=debug", [true, true, true]),
+            ("featuregrid_server=debug", [true, true, true]),
+            ("featuregrid_server::ingest::kafka", [true, true, false]),
+            ("featuregrid_server::ingest::kafka::client=debug", [true, false, false]),
+            ("featuregrid_server::ingest=warn,featuregrid_server=debug", [false, false, true]),
+            ("featuregrid_kafka=warn,featuregrid_server=debug", [false, false, true]),
+            ("featuregrid_server::serve=debug,[read]=debug", [false, false, false]),
+        ] {
+            let subscriber = tracing_subscriber::fmt().with_env_filter(with_moved_targets(filter)).finish();
+            let selected = tracing::subscriber::with_default(subscriber, || {
+                [
+                    enabled!(target: "featuregrid_kafka::client::diagnosis", Level::DEBUG),
+                    enabled!(target: "featuregrid_kafka::consumer", Level::DEBUG),
+                    enabled!(target: "featuregrid_object_store::local", Level::DEBUG),
+                ]
+            });
+            assert_eq!(selected, wanted, "{filter}");
+        }
     }
 }

@@ -7,6 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use featuregrid_actors::feed::FeedStatistics;
+use featuregrid_base::clock;
+use featuregrid_base::obstacles::{self, ObstacleCause};
+use featuregrid_object_store::meter::ANSWERS;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::PENDING_UPLOAD_BYTES_MAX;
 use featuregrid_protocol::plan::Plan;
@@ -22,16 +25,14 @@ use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::{Metric, Registry, Unit};
 
 use super::clients::ClientLibrary;
-use super::feature_status;
 use super::feature_status::FeatureStatusMeter;
 use super::histogram::{AtomicHistogram, FRESHNESS_EDGES, READ_EDGES, STAGE_EDGES};
 use super::ingested::{PartitionMeter, SourceMeter};
 use super::input_problems::InputProblems;
-use super::names::{self, ANSWERS, MEMBER_STATES, MetricDescriptor};
-use super::obstacles::{self, ObstacleCause};
+use super::names::{MEMBER_STATES, MetricDescriptor};
 use super::sinks::SinkMeters;
 use super::traces::TracedRecords;
-use crate::clock;
+use super::{feature_status, names};
 
 /// Label names with their values.
 pub(super) type MetricLabels = Vec<(&'static str, String)>;

@@ -483,20 +483,5 @@ pub const ALL: &[&MetricDescriptor] = &[
 /// The values of the label `state` of [`MEMBERS`].
 pub const MEMBER_STATES: [&str; 4] = ["alive", "leaving", "suspect", "down"];
 
-/// The labels of [`STORE_REQUESTS`]: each kind of request with each of its outcomes.
-pub const ANSWERS: [(&str, &str); 11] = [
-    ("get", "found"),
-    ("get", "absent"),
-    ("get", "unavailable"),
-    ("list", "listed"),
-    ("list", "unavailable"),
-    ("put", "done"),
-    ("put", "lost"),
-    ("put", "retry"),
-    ("put", "unknown"),
-    ("delete", "done"),
-    ("delete", "unknown"),
-];
-
 #[cfg(test)]
 mod tests;

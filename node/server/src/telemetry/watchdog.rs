@@ -6,11 +6,10 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 
 use featuregrid_actors::ports::MonotonicTime;
+use featuregrid_base::clock;
+use featuregrid_base::obstacles::{self, ObstacleCause};
 use featuregrid_protocol::time::Span;
 use parking_lot::Mutex;
-
-use super::obstacles::{self, ObstacleCause};
-use crate::clock;
 
 const STALLED_AFTER: Span = Span::seconds(60);
 

@@ -8,6 +8,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use featuregrid_base::clock;
+use featuregrid_base::log::EventLog;
+use featuregrid_kafka::{KafkaLog, SourceTopics};
 use featuregrid_lab::bench::formats::BenchFormat;
 use featuregrid_lab::bench::round;
 use featuregrid_lab::bench::traffic::latency::LatencyPercentiles;
@@ -19,12 +22,9 @@ use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
 use featuregrid_protocol::wire::v1::{EntityKey, GetFeaturesRequest, Range};
-use featuregrid_server::clock;
 use featuregrid_server::config::FlagValue;
 use featuregrid_server::disk::WorkFolder;
-use featuregrid_server::ingest::EventLog;
 use featuregrid_server::ingest::embedded::PARTITIONS;
-use featuregrid_server::ingest::kafka::{KafkaLog, SourceTopics};
 use serde_json::{Value, json};
 
 use super::{ReportFormat, create_filled_topic, print};

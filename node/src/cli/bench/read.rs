@@ -4,12 +4,12 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use featuregrid_base::entropy;
+use featuregrid_base::log::{EventLog, OpenLog};
+use featuregrid_kafka::{KafkaLog, SourceTopics, create_topic};
 use featuregrid_lab::bench::read::{ReadBenchSettings, RedisTarget, read};
 use featuregrid_server::disk::{DataDir, WorkFolder};
-use featuregrid_server::entropy;
 use featuregrid_server::ingest::embedded::{EmbeddedLog, PARTITIONS};
-use featuregrid_server::ingest::kafka::{KafkaLog, SourceTopics, create_topic};
-use featuregrid_server::ingest::{EventLog, OpenLog};
 
 use super::{ReportFormat, print};
 use crate::cli::{INTERRUPTED, shutdown_signal};

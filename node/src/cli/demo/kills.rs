@@ -15,11 +15,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use anyhow::{Context, bail};
+use featuregrid_base::log::EventLog;
 use featuregrid_lab::chaos::kills::{KillSchedule, STEP, records_per_step};
 use featuregrid_lab::demo::append;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_server::disk::DataDir;
-use featuregrid_server::ingest::EventLog;
 use featuregrid_server::serve::GrpcServer;
 use featuregrid_simulations::workload::RecordGenerator;
 use serde_json::{Value, json};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
+use featuregrid_object_store::open::open;
 use featuregrid_server::cluster::snapshots::inventory::{RangeInventory, inventory};
-use featuregrid_server::object_store::open::open;
 use serde_json::json;
 
 use crate::cli::output::{OutputFormat, say, table};

@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
+use featuregrid_object_store::open::open;
 use featuregrid_server::cluster::snapshots::inventory::verify::{SnapshotVerification, verify};
-use featuregrid_server::object_store::open::open;
 use serde_json::json;
 
 use crate::cli::ReportFormat;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use featuregrid_base::log::{EventLog, NewRecord};
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::wire::v1::Token;
-use featuregrid_server::ingest::{EventLog, NewRecord};
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;

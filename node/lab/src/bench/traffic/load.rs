@@ -6,9 +6,9 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow};
+use featuregrid_base::clock;
+use featuregrid_base::log::EventLog;
 use featuregrid_protocol::time::Span;
-use featuregrid_server::clock;
-use featuregrid_server::ingest::EventLog;
 use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 
 use super::now;

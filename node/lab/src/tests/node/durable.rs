@@ -1,7 +1,7 @@
 //! Tests that nodes and shards recover from snapshots without the older records, and that a damaged part is reported.
 use std::path::PathBuf;
 
-use featuregrid_server::ingest::{LogConsumer, PartitionBounds};
+use featuregrid_base::log::{LogConsumer, PartitionBounds};
 
 use super::*;
 

@@ -1,8 +1,8 @@
 //! Tests of the event history: it is complete across restarts, accepts the same events as the state, and records gaps
 //! caused by retention.
+use featuregrid_object_store::settings::{StoreLocation, StoreSettings};
 use featuregrid_protocol::history::HistoryFileMetadata;
 use featuregrid_server::history::{HistoryReader, HistorySettings};
-use featuregrid_server::object_store::settings::{StoreLocation, StoreSettings};
 
 use super::*;
 

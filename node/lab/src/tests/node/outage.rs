@@ -2,11 +2,11 @@
 
 use std::sync::mpsc::{Receiver, sync_channel};
 
+use featuregrid_base::clock;
+use featuregrid_base::log::backoff::OutagePolicy;
+use featuregrid_base::log::{LogConsumer, PartitionBounds};
 use featuregrid_protocol::ids::TopicId;
 use featuregrid_protocol::row::Position;
-use featuregrid_server::clock;
-use featuregrid_server::ingest::backoff::OutagePolicy;
-use featuregrid_server::ingest::{LogConsumer, PartitionBounds};
 use parking_lot::Mutex;
 
 use super::*;

@@ -4,10 +4,9 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use chacha20poly1305::aead::{Aead, KeyInit, Payload};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
+use featuregrid_base::entropy;
 use featuregrid_protocol::ids::Nonce;
 use thiserror::Error;
-
-use crate::entropy;
 
 /// Random, so that no two messages share one even after a restart.
 const NONCE_BYTES: usize = 24;

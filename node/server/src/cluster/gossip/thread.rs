@@ -9,6 +9,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::ownership::placement::MemberLiveness;
+use featuregrid_base::entropy;
 use featuregrid_protocol::ids::Incarnation;
 use foca::{AccumulatingRuntime, Config, Foca, NoCustomBroadcast, PeriodicParams, PostcardCodec, State, Timer};
 use rand::SeedableRng as _;
@@ -16,7 +17,6 @@ use rand::rngs::StdRng;
 
 use super::keyring::SEAL_BYTES;
 use super::{GossipProfile, GossipSettings, MemberId, Seeds};
-use crate::entropy;
 use crate::telemetry::watchdog::WatchedLoop;
 
 /// Below the MTU of common networks.

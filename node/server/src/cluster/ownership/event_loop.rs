@@ -13,6 +13,8 @@ use featuregrid_actors::ownership::engine::OwnershipEngine;
 use featuregrid_actors::ownership::{LeaseLoss, OwnershipEffect, ProgressSource};
 use featuregrid_actors::ports::{MonotonicTime, ObjectKey};
 use featuregrid_actors::replicas::{ControllerEffect, RangeController, ReplicaCommand};
+use featuregrid_base::obstacles::ObstacleCause;
+use featuregrid_base::{clock, entropy};
 use featuregrid_protocol::codec::CodecError;
 use featuregrid_protocol::control::{ActivationPoint, ControlChange};
 use featuregrid_protocol::definition;
@@ -31,9 +33,7 @@ use super::{
 };
 use crate::ingest::barrier::ReaderBarrier;
 use crate::state::plans::PlanRegistry;
-use crate::telemetry::obstacles::ObstacleCause;
 use crate::telemetry::watchdog::WatchedLoop;
-use crate::{clock, entropy};
 
 /// Maximum interval between engine ticks.
 const TICK: Duration = Duration::from_millis(20);

@@ -6,12 +6,12 @@ use std::sync::mpsc::SyncSender;
 use std::time::Duration;
 
 use featuregrid_actors::ports::{ObjectKey, StoreReply, StoreRequest};
+use featuregrid_object_store::crashing;
+use featuregrid_object_store::object::ObjectStore;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 use super::{PublishedState, TaskInput};
-use crate::object_store::crashing;
-use crate::object_store::object::ObjectStore;
 
 /// Concurrent requests for small objects: enough to claim all ranges of a large node within a second without
 /// overloading the store.
@@ -83,13 +83,13 @@ mod tests {
 
     use featuregrid_actors::ports::{PutCondition, PutOutcome, RequestIdAllocator};
     use featuregrid_actors::replicas::ReplicaTable;
+    use featuregrid_base::clock;
+    use featuregrid_object_store::local::LocalStore;
     use featuregrid_protocol::ids::Incarnation;
     use featuregrid_protocol::range::{RangeId, RangeSet};
     use featuregrid_protocol::time::Span;
 
     use super::*;
-    use crate::clock;
-    use crate::object_store::local::LocalStore;
 
     #[tokio::test]
     async fn only_the_lease_is_written_after_it_has_ended() {

@@ -9,12 +9,12 @@ use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
 use featuregrid_actors::host::ShardHandle;
+use featuregrid_base::background;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeSet;
 
 use super::ReplicaContext;
 use super::restore::RestoreError;
-use crate::background;
 use crate::ingest::context::IngestContext;
 use crate::ingest::worker::{Inbox, IngestWorker};
 use crate::state::progress::IngestProgress;

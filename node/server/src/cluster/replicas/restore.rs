@@ -7,6 +7,7 @@ use std::time::Instant;
 use featuregrid_actors::host::{ShardHandle, ShardStopped};
 use featuregrid_actors::replicas::{InstallRequest, RestoreCause};
 use featuregrid_actors::snapshot::RebuildError;
+use featuregrid_base::crash::{self, CrashPoint};
 use featuregrid_protocol::position::{OffsetVector, RangePositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use futures_util::future::try_join_all;
@@ -14,7 +15,6 @@ use thiserror::Error;
 
 use super::ReplicaContext;
 use crate::cluster::ownership::{SnapshotLoadError, StoredSnapshot};
-use crate::crash::{self, CrashPoint};
 
 /// Why ranges were not restored. Their snapshots are unchanged.
 #[derive(Debug, Error)]

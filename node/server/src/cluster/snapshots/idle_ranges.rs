@@ -6,11 +6,11 @@ use std::sync::atomic::Ordering;
 
 use featuregrid_actors::ownership::engine::IdleAdvanceError;
 use featuregrid_actors::snapshot::scheduler::SnapshotScheduler;
+use featuregrid_base::clock;
 use featuregrid_protocol::range::RangeId;
 use parking_lot::Mutex;
 
 use super::{CHECK_INTERVAL, SnapshotContext};
-use crate::clock;
 use crate::cluster::ownership::SnapshotCommitError;
 
 /// Runs until it is aborted.

@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::read::{StoreTimeoutError, get, list};
 use featuregrid_protocol::codec::{self, CodecError, StoredRecord};
 use featuregrid_protocol::ids::Incarnation;
 use featuregrid_protocol::lease::Lease;
@@ -17,9 +19,6 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
 use thiserror::Error;
 use tokio::task::JoinSet;
-
-use crate::object_store::object::ObjectStore;
-use crate::object_store::read::{StoreTimeoutError, get, list};
 
 #[derive(Debug, Error)]
 pub enum InventoryError {

@@ -6,6 +6,7 @@
 
 use std::path::Path;
 
+use featuregrid_base::log::RecordHeader;
 use featuregrid_protocol::codec::{self, CodecError, StoredRecord};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::time::Timestamp;
@@ -13,7 +14,6 @@ use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use serde::{Deserialize, Serialize};
 
 use super::{DeadLetter, DeadLetterError, DeadLetterStore};
-use crate::ingest::RecordHeader;
 
 /// Page cache size. The file is written sequentially and rarely read.
 const CACHE_BYTES: usize = 16 << 20;

@@ -7,15 +7,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use featuregrid_base::clock;
+use featuregrid_base::log::{EventLog, LogError, LogEvent, RecordHeader, RecordRefusal};
+use featuregrid_kafka::{DeadLetterRecord, KafkaCluster, KafkaLog, SourceTopics};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
 use parking_lot::Mutex;
 
 use super::{DeadLetter, DeadLetterError, DeadLetterStore};
-use crate::clock;
-use crate::ingest::kafka::{DeadLetterRecord, KafkaCluster, KafkaLog, SourceTopics};
-use crate::ingest::{EventLog, LogError, LogEvent, RecordHeader, RecordRefusal};
 
 const PREFIX: &str = "__connect.errors.";
 const TOPIC: &str = "topic";

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use featuregrid_base::log::backoff::RetryBackoff;
+use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::{DeadLetter, DeadLetterError, DeadLetterStore};
-use crate::ingest::backoff::RetryBackoff;
-use crate::telemetry::obstacles::{ObstacleCause, ObstacleReporter};
 
 /// Queue capacity, about one second of a topic of bad records. Each partition may exceed it by one poll.
 const WAITING_MAX: usize = 16_384;

@@ -4,10 +4,9 @@
 //! length (u32). Each header is its name, a byte that tells whether it has a value, and the value, both with a length.
 
 use featuregrid_actors::decode::{LazyHeaders, RawRecord};
+use featuregrid_base::log::NewRecord;
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::time::Timestamp;
-
-use crate::ingest::NewRecord;
 
 const HAS_PAYLOAD: u8 = 1;
 const ADMITTED: u8 = 2;

@@ -7,11 +7,11 @@ use std::time::Duration;
 use featuregrid_actors::host::{ShardHandle, ShardStopped};
 use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_actors::shard::FrameShare;
+use featuregrid_base::clock;
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::range::RangeSet;
 
 use super::IngestWorker;
-use crate::clock;
 use crate::ingest::pause::{PAUSE_AFTER, PauseReason, STOP_CHECK_INTERVAL};
 use crate::telemetry::{BackpressureCause, PipelineStage};
 

@@ -3,6 +3,7 @@
 use featuregrid_actors::replicas::ReplicaTable;
 use featuregrid_actors::shard::{ResultSelection, ShardAssignment, ViewReading};
 use featuregrid_actors::window::AsOf;
+use featuregrid_base::clock;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::time::Timestamp;
@@ -10,10 +11,8 @@ use featuregrid_protocol::value::EdgePrecision;
 use tokio::sync::Notify;
 
 use super::*;
-use crate::clock;
 use crate::routing::RouterDependencies;
 use crate::state::plans::PlanRegistry;
-use crate::testing;
 
 /// Nodes by number: 0 answers, 1 is gone, 2 never answers, 3 refuses.
 #[derive(Default)]
@@ -63,7 +62,7 @@ fn reading() -> ViewReading {
 
 /// A router without replicas, and a read of one entity.
 fn router(fake: &Arc<FakeNodes>, timeout: Duration) -> (ReadRouter, RoutedRead) {
-    let plan = Arc::new(testing::plan());
+    let plan = Arc::new(featuregrid_fixtures::plan());
     let read = RoutedRead {
         index: plan.index,
         selections: [ResultSelection::whole(&plan, 0)].into(),
@@ -73,7 +72,7 @@ fn router(fake: &Arc<FakeNodes>, timeout: Duration) -> (ReadRouter, RoutedRead) 
         deadline: Instant::now() + timeout,
     };
     let dependencies = RouterDependencies {
-        plans: Arc::new(PlanRegistry::new(plan, testing::DEFINITIONS)),
+        plans: Arc::new(PlanRegistry::new(plan, featuregrid_fixtures::DEFINITIONS)),
         replicas: Default::default(),
         remote_reads: Some(Arc::clone(fake) as Arc<dyn RemoteReads>),
         progress: Arc::default(),

@@ -1,6 +1,8 @@
 //! Tests of the Feast API with raw HTTP over a socket.
 use std::collections::BTreeMap;
 
+use featuregrid_base::clock;
+use featuregrid_base::log::NewRecord;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::limits::FEAST_BODY_BYTES_MAX;
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -10,8 +12,6 @@ use tokio::net::TcpStream;
 
 use super::super::tests::{DEFINITIONS, node};
 use super::*;
-use crate::clock;
-use crate::ingest::NewRecord;
 
 pub(in crate::serve) struct FeastTestReply {
     status: u16,

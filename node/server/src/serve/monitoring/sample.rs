@@ -5,17 +5,17 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use featuregrid_actors::replicas::ReplicaState;
+use featuregrid_base::clock;
+use featuregrid_base::log::LogError;
+use featuregrid_object_store::snapshot_cache::SnapshotCacheStats;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::position::{PartitionPositions, offsets, t_max};
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use crate::clock;
 use crate::cluster::peers::ClusterMember;
 use crate::cluster::snapshots::SnapshotStats;
-use crate::ingest::LogError;
 use crate::node::Node;
 use crate::node::status::{NodeStatus, status};
-use crate::object_store::snapshot_cache::SnapshotCacheStats;
 use crate::telemetry::metrics::{ROW_OUTCOMES, SampledMetrics, labels, of, raise, seconds};
 use crate::telemetry::names;
 use crate::telemetry::names::MEMBER_STATES;

@@ -3,6 +3,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use featuregrid_base::clock;
+use featuregrid_base::log::{EventLog as _, NewRecord};
+use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
@@ -10,16 +13,13 @@ use featuregrid_protocol::wire::v1::{EntityKey, GetFeaturesRequest, PushRequest}
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::MonitoringServer;
-use crate::clock;
 use crate::disk::DataDir;
 use crate::history::HistorySettings;
 use crate::ingest::embedded::EmbeddedLog;
-use crate::ingest::{EventLog as _, NewRecord};
 use crate::node::status::{NodeStatus, status};
 use crate::node::{Node, NodeSettings};
 use crate::serve::GrpcServer;
 use crate::telemetry::names::{ALL, MetricKind};
-use crate::telemetry::obstacles::{ObstacleCause, ObstacleReporter};
 use crate::telemetry::*;
 
 const DEFINITIONS: &str = "

@@ -117,7 +117,7 @@ async fn feast_request_values_are_entity_columns() {
     let (node, server, mut client, _) = served_with(&folder, &definitions()).await;
     let feast = FeastServer::start(Arc::clone(&node), "127.0.0.1:0").await.unwrap();
     // Feast's API only reads at the current time.
-    let now = crate::clock::wall().to_string();
+    let now = featuregrid_base::clock::wall().to_string();
     let payload = format!("{{\"user_id\":\"u1\",\"amount\":2,\"ts\":{now:?}}}").into_bytes();
     client.push(PushRequest { payload, ..event("12:00:00") }).await.unwrap();
 

@@ -8,6 +8,9 @@ use std::sync::Arc;
 use anyhow::Context;
 use featuregrid_actors::sinks::{DeliveryOutcome, SinkBatch, SinkError};
 use featuregrid_actors::sinks::{SinkTicket, SinkTransaction};
+use featuregrid_base::log::{LogError, RecordRefusal};
+use featuregrid_kafka::sink_producer::{SinkMessage, SinkProducer};
+use featuregrid_kafka::{KafkaCluster, create_if_missing, read_topic};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::plan::sink::{KafkaDestination, SinkDestination, SinkPlan};
@@ -16,9 +19,6 @@ use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use self::format::MessageFormat;
-use crate::ingest::kafka::sink_producer::{SinkMessage, SinkProducer};
-use crate::ingest::kafka::{KafkaCluster, create_if_missing, read_topic};
-use crate::ingest::{LogError, RecordRefusal};
 use crate::sinks::{SinkContext, unavailable};
 
 /// Short segments let compaction keep the topic small: each start of a range reads all of it.

@@ -12,6 +12,8 @@ use featuregrid_actors::ports::write::ConditionalWrite;
 use featuregrid_actors::ports::{ObjectKey, PutCondition, RequestIdAllocator};
 use featuregrid_actors::sinks::encode::{to_float, to_i64, to_text};
 use featuregrid_actors::sinks::{DeliveryOutcome, SinkBatch};
+use featuregrid_base::{background, clock, entropy};
+use featuregrid_object_store::drive_write::drive_write;
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::plan::ResultType;
 use featuregrid_protocol::plan::sink::SinkPlan;
@@ -22,9 +24,7 @@ use parquet::arrow::ArrowWriter;
 use parquet::basic::Compression;
 use parquet::file::properties::WriterProperties;
 
-use crate::object_store::drive_write::drive_write;
 use crate::sinks::{SinkContext, duration};
-use crate::{background, clock, entropy};
 
 pub(super) async fn send(context: &SinkContext, batch: SinkBatch) -> anyhow::Result<Vec<DeliveryOutcome>> {
     let now = clock::wall();

@@ -4,14 +4,13 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
+use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use opentelemetry::{Key, KeyValue, global};
 use opentelemetry_otlp::{SpanExporter, WithTonicConfig as _};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::trace::{SdkTracerProvider, SpanExporter as _};
 use tokio::task::JoinHandle;
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
-
-use crate::telemetry::obstacles::{ObstacleCause, ObstacleReporter};
 
 /// Spans may be rare, so the collector is tested with an empty export.
 const PROBE_INTERVAL: Duration = Duration::from_secs(30);

@@ -114,12 +114,12 @@ impl SharedSchemas {
 #[cfg(test)]
 mod tests {
     use featuregrid_actors::ports::ObjectKey;
+    use featuregrid_object_store::memory::MemoryStore;
+    use featuregrid_object_store::object::ObjectStore;
+    use featuregrid_object_store::write_once::get_or_create;
     use featuregrid_protocol::schema::{KnownSchema, SchemaDocument, SchemaKind};
 
     use super::*;
-    use crate::object_store::memory::MemoryStore;
-    use crate::object_store::object::ObjectStore;
-    use crate::object_store::write_once::get_or_create;
 
     #[test]
     fn failed_schema_is_not_requested_again() {

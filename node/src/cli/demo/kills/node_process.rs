@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use featuregrid_base::crash;
 use featuregrid_lab::chaos::kills::{KillTrigger, RANGES};
 use featuregrid_lab::processes::{NodeLauncher, ReservedPort};
-use featuregrid_server::crash;
 use featuregrid_server::disk::DataDir;
 use tokio::process::Child;
 use tonic::transport::Endpoint;

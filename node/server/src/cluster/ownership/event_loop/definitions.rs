@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::ownership::ProposalOutcome;
+use featuregrid_base::clock;
 use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlEntry};
 use featuregrid_protocol::definition;
 use featuregrid_protocol::format_level::FormatLevel;
@@ -13,7 +14,6 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Span;
 
 use super::OwnershipEventLoop;
-use crate::clock;
 use crate::cluster::ownership::pending_apply::{AppliedDefinitions, ApplyError, PendingApply, RequestedChange};
 use crate::cluster::ownership::start_file::DifferingFile;
 use crate::cluster::ownership::{OwnershipSettings, OwnershipTaskError};

@@ -8,6 +8,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use featuregrid_actors::ports::ObjectKey;
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::read::{StoreTimeoutError, get};
 use featuregrid_protocol::limits::{VERIFY_BYTES, VERIFY_RANGES_MAX};
 use featuregrid_protocol::manifest::{Manifest, SnapshotPart};
 use featuregrid_protocol::position::offsets;
@@ -17,8 +19,6 @@ use featuregrid_protocol::snapshot::{
 };
 
 use super::{InventoryError, each_range, manifest};
-use crate::object_store::object::ObjectStore;
-use crate::object_store::read::{StoreTimeoutError, get};
 
 /// A corrupt or missing part, or a corrupt manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]

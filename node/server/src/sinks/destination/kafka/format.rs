@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use featuregrid_actors::sinks::SinkError;
 use featuregrid_actors::sinks::encode::{avro, headers, json, message_key, protobuf};
+use featuregrid_kafka::sink_producer::SinkMessage;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::plan::sink::{KafkaDestination, SinkFormat, SinkPlan};
 use featuregrid_protocol::sinks::SinkRecord;
 
-use crate::ingest::kafka::sink_producer::SinkMessage;
 use crate::sinks::destination::check_size;
 use crate::sinks::{SinkContext, excerpt, unavailable};
 

@@ -1,14 +1,14 @@
 //! Tests that verification reports exactly the damage that a node would reject, with its location.
 use featuregrid_actors::ports::{PutCondition, RequestIdAllocator, StoreRequest};
+use featuregrid_object_store::memory::MemoryStore;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Nonce, PartitionId, ViewId};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition, PartitionPositions};
 use featuregrid_protocol::snapshot::{PartWriter, read_part};
 
 use super::*;
-use crate::object_store::memory::MemoryStore;
 
 async fn put(store: &MemoryStore, key: ObjectKey, body: &[u8]) {
-    let id = RequestIdAllocator::new(crate::entropy::number(), 0).next_id();
+    let id = RequestIdAllocator::new(featuregrid_base::entropy::number(), 0).next_id();
     store.perform(StoreRequest::Put { id, key, body: body.into(), condition: PutCondition::Absent }).await;
 }
 

@@ -1,0 +1,103 @@
+//! Low-priority threads for background work, so that it does not compete with reads and ingest.
+
+use std::io;
+use std::sync::LazyLock;
+
+use rustix::process::nice;
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::sync::oneshot;
+
+/// A tenth of the scheduling weight of other threads, so the work still progresses on a saturated machine.
+const NICENESS: i32 = 10;
+
+/// One per process, never shut down: it drives connections that other runtimes use too.
+static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
+    // On Linux, niceness is per thread and inherited, so a thread that this pool starts has it already. If a call fails,
+    // the work runs at normal priority.
+    let wanted = nice(0).map(|own| own + NICENESS);
+    let lower_priority = move || {
+        let _ = wanted.and_then(|wanted| nice(wanted - nice(0)?));
+    };
+    Builder::new_multi_thread().thread_name("background").enable_all().on_thread_start(lower_priority).build()
+});
+
+/// The background runtime. Must be called within a tokio runtime, which is the fallback if no threads can be spawned.
+pub fn handle() -> Handle {
+    RUNTIME.as_ref().map_or_else(|_| Handle::current(), |runtime| runtime.handle().clone())
+}
+
+/// Runs blocking work at low priority and returns its result.
+///
+/// # Errors
+/// When the work panicked.
+pub async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
+    handle().spawn_blocking(work).await.map_err(io::Error::other)
+}
+
+/// Like [`run`], but the work and the threads that it starts give way to any other thread at once, and hardly progress
+/// on a saturated machine. It must not hold a lock for which reads wait.
+///
+/// # Errors
+/// When the work panicked, or no thread can be spawned.
+pub async fn run_on_idle_cores<T: Send + 'static>(
+    name: &str,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> io::Result<T> {
+    let (sender, result) = oneshot::channel();
+    // Not a thread of the pool, because it needs privileges to get its priority back.
+    std::thread::Builder::new().name(name.to_owned()).spawn(move || {
+        set_idle_policy();
+        let _ = sender.send(work());
+    })?;
+    result.await.map_err(|_| io::Error::other(format!("the thread `{name}` panicked")))
+}
+
+/// A thread that is only nice keeps its core for a time slice, in which reads wait. If the call fails, or on another
+/// system, the thread keeps the priority of its parent.
+fn set_idle_policy() {
+    #[cfg(target_os = "linux")]
+    #[expect(unsafe_code, reason = "scheduling policies have no safe binding")]
+    // SAFETY: the parameters are integers, for which zero is valid, and outlive the call. 0 is the calling thread.
+    unsafe {
+        let parameters: libc::sched_param = std::mem::zeroed();
+        libc::sched_setscheduler(0, libc::SCHED_IDLE, &raw const parameters);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn idle_work_passes_its_policy_to_its_threads_only() {
+        fn policy() -> i32 {
+            let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
+            // Field 41, counted from the third, which follows the name.
+            stat.rsplit_once(") ").unwrap().1.split(' ').nth(38).unwrap().parse().unwrap()
+        }
+        let own = policy();
+        let both = run_on_idle_cores("idle", || [policy(), std::thread::spawn(policy).join().unwrap()]);
+        assert_eq!(both.await.unwrap(), [libc::SCHED_IDLE; 2]);
+        assert_eq!([policy(), run(policy).await.unwrap()], [own; 2]);
+        assert!(run_on_idle_cores("idle", || panic!("on purpose")).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn work_runs_at_low_priority_and_panics_are_errors() {
+        let own = nice(0).unwrap();
+        assert_eq!(run(|| nice(0).unwrap()).await.unwrap(), own + NICENESS);
+        assert_eq!(nice(0).unwrap(), own);
+        assert!(run(|| panic!("on purpose")).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn nested_work_has_the_same_priority() {
+        // Each level occupies a thread, so the pool starts new ones.
+        fn deepest(levels: u32) -> i32 {
+            let below = levels.checked_sub(1).map(|levels| handle().block_on(run(move || deepest(levels))).unwrap());
+            below.unwrap_or_else(|| nice(0).unwrap())
+        }
+        assert_eq!(run(|| deepest(32)).await.unwrap(), nice(0).unwrap() + NICENESS);
+    }
+}

@@ -1,0 +1,18 @@
+//! What the server shares with its clients of Kafka and of object stores.
+//!
+//! | module | content |
+//! |---|---|
+//! | [`log`] | the interface of the event log, its errors and retries |
+//! | [`obstacles`] | what the process waits for |
+//! | [`http_client`] | bounded calls of HTTP services |
+//! | [`background`] | threads of low priority |
+//! | [`crash`] | crash points for durability tests |
+//! | [`clock`], [`entropy`] | time and random bytes |
+
+pub mod background;
+pub mod clock;
+pub mod crash;
+pub mod entropy;
+pub mod http_client;
+pub mod log;
+pub mod obstacles;

@@ -1,0 +1,167 @@
+//! The interface of the event log, which Kafka and the embedded log implement.
+//!
+//! Offsets are sparse (transaction markers, compaction), so the log reports the end of a partition explicitly. Offsets
+//! are never reset: an offset that the log no longer holds is an error and halts the partition. Every other `error` is
+//! retried ([`backoff`]).
+
+pub mod backoff;
+mod error;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use featuregrid_actors::decode::RawRecord;
+pub use featuregrid_actors::decode::RecordHeader;
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
+use featuregrid_protocol::partitioner;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::row::Position;
+use featuregrid_protocol::time::Timestamp;
+
+pub use self::error::{LogError, RecordRefusal};
+
+/// Maximum records per poll. The worker checks its stop flag and memory budget between polls.
+pub const POLL_RECORDS_MAX: usize = 1024;
+
+/// Which offsets a partition holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PartitionBounds {
+    /// The first retained offset.
+    pub earliest: Offset,
+    /// The offset after the last readable record.
+    pub end: Offset,
+}
+
+#[derive(Debug)]
+pub enum LogEvent<'a> {
+    /// The next record of a partition, borrowed from the client's memory.
+    Record(PartitionId, RawRecord<'a>),
+    /// All records before this offset were delivered.
+    End(PartitionId, Offset),
+}
+
+/// A record to append.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NewRecord {
+    pub source: SourceId,
+    /// Decides the partition, as Kafka's own producers do (murmur2); without a key, the payload does.
+    pub key: Option<Vec<u8>>,
+    /// CreateTime.
+    pub timestamp: Timestamp,
+    /// Whether it bypasses the lateness check, as a replayed dead letter does.
+    pub admit: bool,
+    /// `None` is a tombstone.
+    pub payload: Option<Vec<u8>>,
+    pub headers: Vec<RecordHeader>,
+    /// Takes precedence over the key, if the topic has this partition.
+    pub partition: Option<u32>,
+}
+
+impl NewRecord {
+    /// The number of its partition among `partitions`.
+    #[must_use]
+    pub fn partition(&self, partitions: u32) -> u32 {
+        let decides = self.key.as_deref().or(self.payload.as_deref());
+        let fixed = self.partition.filter(|number| *number < partitions);
+        fixed.unwrap_or_else(|| partitioner::partition(decides.unwrap_or_default(), partitions))
+    }
+}
+
+/// The name, id and size of a source's topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TopicIdentity {
+    pub source: SourceId,
+    pub name: String,
+    /// Changes when the topic is re-created.
+    pub id: TopicId,
+    /// How many partitions it has.
+    pub partitions: usize,
+}
+
+/// The topics of a project's sources, or an embedded substitute.
+pub trait EventLog: Send + Sync {
+    /// The name of a partition's topic or log file.
+    fn name(&self, partition: PartitionId) -> &str;
+    /// The id of a partition's topic; the default id if it is unknown.
+    fn topic(&self, partition: PartitionId) -> TopicId;
+    /// The current ids of all topics, if the log supports ids.
+    ///
+    /// # Errors
+    /// [`LogError::Unavailable`].
+    fn identities(&self) -> Result<Vec<TopicIdentity>, LogError> {
+        Ok(Vec::new())
+    }
+    /// Every partition of every source, ascending.
+    ///
+    /// # Errors
+    /// [`LogError::Unavailable`].
+    fn partitions(&self) -> Result<Vec<PartitionId>, LogError>;
+    /// Which offsets a partition holds.
+    ///
+    /// # Errors
+    /// [`LogError::Unavailable`].
+    fn bounds(&self, partition: PartitionId) -> Result<PartitionBounds, LogError>;
+    /// Where these partitions end now.
+    ///
+    /// # Errors
+    /// [`LogError::Unavailable`].
+    fn ends(&self, partitions: &[PartitionId]) -> Result<OffsetVector, LogError> {
+        let end = |partition: &PartitionId| Ok((*partition, self.bounds(*partition)?.end));
+        partitions.iter().map(end).collect::<Result<_, LogError>>().map(OffsetVector)
+    }
+    /// Like [`Self::ends`], including open transactions and the records after them. Empty if the log has no
+    /// transactions.
+    ///
+    /// # Errors
+    /// [`LogError::Unavailable`].
+    fn uncommitted_ends(&self, _partitions: &[PartitionId]) -> Result<OffsetVector, LogError> {
+        Ok(OffsetVector::default())
+    }
+    /// Publishes the snapshotted offsets for tools that monitor consumer lag. No state depends on them.
+    ///
+    /// # Errors
+    /// [`LogError::Unavailable`].
+    fn commit_durable_offsets(&self, next: &OffsetVector) -> Result<(), LogError> {
+        let _ = next;
+        Ok(())
+    }
+    /// Reads these partitions from these offsets on, each in order of offset.
+    ///
+    /// # Errors
+    /// Any [`LogError`].
+    fn open(&self, from: &[(PartitionId, Offset)]) -> Result<Box<dyn LogConsumer>, LogError>;
+    /// Appends records, waits until all are durable, and returns their positions in input order.
+    ///
+    /// # Errors
+    /// [`LogError::Unavailable`], [`LogError::Unconfirmed`], [`LogError::Refused`].
+    fn append(&self, records: &[NewRecord]) -> Result<Vec<Position>, LogError>;
+}
+
+/// Opens the log of a plan's sources.
+pub type OpenLog = dyn Fn(&Plan) -> Result<Arc<dyn EventLog>, LogError> + Send + Sync;
+
+/// A consumer of some partitions of a log.
+pub trait LogConsumer: Send {
+    /// Replaces the assignment. Partitions already at the given offset are not interrupted.
+    ///
+    /// # Errors
+    /// Any [`LogError`]; the call must be retried.
+    fn assign(&mut self, from: &[(PartitionId, Offset)]) -> Result<(), LogError>;
+    /// Delivers up to [`POLL_RECORDS_MAX`] available records; waits at most `wait` for the first. It may return earlier
+    /// without any: on Kafka, unparking the thread ends the wait.
+    ///
+    /// # Errors
+    /// An error that names a partition halts it; the consumer continues with the other partitions.
+    fn poll(&mut self, wait: Duration, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<(), LogError>;
+    /// Stops or resumes fetching, without losing what was fetched.
+    ///
+    /// # Errors
+    /// [`LogError::Unavailable`].
+    fn pause(&mut self, paused: bool) -> Result<(), LogError>;
+    /// Whether a partition has made no progress since its error. The consumer retries it while it is polled for the
+    /// others.
+    fn is_retrying(&self) -> bool {
+        false
+    }
+}

@@ -1,0 +1,81 @@
+//! Fetches the earliest and end offsets of partitions.
+
+use std::time::{Duration, Instant};
+
+use featuregrid_base::log::{LogError, PartitionBounds};
+use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::position::OffsetVector;
+use rdkafka::consumer::Consumer;
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::topic_partition_list::TopicPartitionList;
+
+use super::client::ConsumerClient;
+use super::{REQUEST_TIMEOUT, SourceTopics};
+
+/// Retry delay during a leader election.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+
+/// Fetches a partition's bounds from its leader; blocks. After topic creation or a broker failure the client's metadata
+/// is stale, so this refreshes it and retries until the request timeout.
+///
+/// # Errors
+/// [`LogError::Unavailable`].
+pub(super) fn bounds(
+    client: &ConsumerClient,
+    topic: &str,
+    partition: PartitionId,
+) -> Result<PartitionBounds, LogError> {
+    let until = Instant::now() + REQUEST_TIMEOUT;
+    loop {
+        let error = match client.fetch_watermarks(topic, partition.number() as i32, REQUEST_TIMEOUT) {
+            Ok((low, high)) => {
+                return Ok(PartitionBounds { earliest: low.max(0) as Offset, end: high.max(0) as Offset });
+            }
+            Err(error) => error,
+        };
+        let is_moving = matches!(
+            error.rdkafka_error_code(),
+            Some(RDKafkaErrorCode::NotLeaderForPartition | RDKafkaErrorCode::LeaderNotAvailable)
+        );
+        if !is_moving || Instant::now() >= until {
+            return Err(client.unavailable(format!("the offsets of {partition} of `{topic}`"), &error));
+        }
+        std::thread::park_timeout(RETRY_DELAY);
+        client
+            .fetch_metadata(Some(topic), REQUEST_TIMEOUT)
+            .map_err(|error| client.unavailable(format!("the leaders of `{topic}`"), &error))?;
+    }
+}
+
+/// Fetches the end offsets of many partitions with one request per leader; blocks.
+///
+/// # Errors
+/// [`LogError::Unavailable`], also while a leader is being chosen.
+pub(super) fn ends(
+    client: &ConsumerClient,
+    topics: &SourceTopics,
+    partitions: &[PartitionId],
+) -> Result<OffsetVector, LogError> {
+    if partitions.is_empty() {
+        return Ok(OffsetVector::default());
+    }
+    let fetch = || -> Result<OffsetVector, KafkaError> {
+        let mut request = TopicPartitionList::with_capacity(partitions.len());
+        for partition in partitions {
+            // Kafka's "latest" marker takes the place of a timestamp.
+            request.add_partition_offset(topics.name(*partition), partition.number() as i32, rdkafka::Offset::End)?;
+        }
+        let found = client.offsets_for_times(request, REQUEST_TIMEOUT)?;
+        let mut ends = OffsetVector::default();
+        for element in found.elements() {
+            element.error()?;
+            let partition = topics.partition(element.topic().as_bytes(), element.partition());
+            let (Some(partition), rdkafka::Offset::Offset(end)) = (partition, element.offset()) else {
+                return Err(KafkaError::OffsetFetch(RDKafkaErrorCode::NoOffset));
+            };
+            ends.0.insert(partition, end.max(0) as Offset);
+        }
+        Ok(ends)
+    };
+    fetch().map_err(|error| client.unavailable(format!("the end offsets of {}", topics.names()), &error))
+}

@@ -1,0 +1,130 @@
+//! The list of live handles, and the thread that serves the event queues of those that are not polled otherwise.
+//!
+//! Soundness: a queue is used only while its handle is borrowed, and texts only before their event is destroyed.
+
+#![expect(unsafe_code, reason = "the safe binding cannot poll an admin client, or tell when a queue is empty")]
+
+use std::collections::BTreeMap;
+use std::ffi::CStr;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+use std::{io, ptr};
+
+use parking_lot::Mutex;
+use rdkafka::error::KafkaError;
+use rdkafka::{ClientContext, bindings as sys};
+
+use super::token_feed::TokenFeed;
+use super::{ClientDiagnosis, ClientHandle, QueueServer};
+
+const VISIT_INTERVAL: Duration = Duration::from_millis(100);
+
+static CLIENTS: Mutex<BTreeMap<u64, LiveClient>> = Mutex::new(BTreeMap::new());
+
+/// One per process; it starts with the first client and never ends.
+static THREAD: LazyLock<io::Result<()>> =
+    LazyLock::new(|| std::thread::Builder::new().name("kafka-events".to_owned()).spawn(run).map(drop));
+
+struct LiveClient {
+    handle: Arc<dyn ClientHandle>,
+    server: QueueServer,
+    tokens: Option<TokenFeed>,
+}
+
+/// An entry of the list, removed on drop.
+pub(super) struct ClientRegistration(u64);
+
+impl ClientRegistration {
+    pub(super) fn new(
+        handle: Arc<dyn ClientHandle>,
+        server: QueueServer,
+        tokens: Option<TokenFeed>,
+    ) -> Result<Self, KafkaError> {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+        THREAD.as_ref().map_err(|error| KafkaError::ClientCreation(format!("cannot start a thread: {error}")))?;
+        let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
+        let mut client = LiveClient { handle, server, tokens };
+        client.visit();
+        CLIENTS.lock().insert(id, client);
+        Ok(Self(id))
+    }
+}
+
+impl Drop for ClientRegistration {
+    fn drop(&mut self) {
+        CLIENTS.lock().remove(&self.0);
+    }
+}
+
+fn run() {
+    loop {
+        std::thread::park_timeout(VISIT_INTERVAL);
+        CLIENTS.lock().values_mut().for_each(LiveClient::visit);
+    }
+}
+
+impl LiveClient {
+    /// Must not block: the list is locked.
+    fn visit(&mut self) {
+        if let Some(tokens) = &mut self.tokens {
+            tokens.update(&*self.handle);
+        }
+        if self.server == QueueServer::Owner {
+            return;
+        }
+        let client = self.handle.base();
+        // SAFETY: the client is valid, and outlives this reference to its queue.
+        let queue = unsafe { sys::rd_kafka_queue_get_main(client.native_ptr()) };
+        // SAFETY: the queue is valid.
+        unsafe { drain_events(queue, client.context(), &mut |_, _| {}) };
+        // SAFETY: taken above, and not used afterwards.
+        unsafe { sys::rd_kafka_queue_destroy(queue) };
+    }
+}
+
+/// Passes all queued events to `diagnosis`, and facility and text of log lines also to `on_line`.
+///
+/// # Safety
+/// `queue` is valid during the call.
+pub(crate) unsafe fn drain_events(
+    queue: *mut sys::rd_kafka_queue_t,
+    diagnosis: &ClientDiagnosis,
+    on_line: &mut dyn FnMut(&str, &str),
+) {
+    // SAFETY: called only with the texts of a live event, which end with a zero.
+    let text = |pointer| unsafe { CStr::from_ptr(pointer) }.to_string_lossy();
+    loop {
+        // SAFETY: as the caller promises.
+        let event = unsafe { sys::rd_kafka_queue_poll(queue, 0) };
+        if event.is_null() {
+            return;
+        }
+        // SAFETY: the event is valid until it is destroyed below.
+        match unsafe { sys::rd_kafka_event_type(event) } {
+            sys::RD_KAFKA_EVENT_LOG => {
+                let mut facility = ptr::null();
+                let mut line = ptr::null();
+                let mut level = 0;
+                // SAFETY: it is a log event, so the call sets all three.
+                unsafe { sys::rd_kafka_event_log(event, &raw mut facility, &raw mut line, &raw mut level) };
+                diagnosis.record_line(level, &text(facility), &text(line));
+                on_line(&text(facility), &text(line));
+            }
+            sys::RD_KAFKA_EVENT_ERROR => {
+                // SAFETY: it is an error event.
+                let code = unsafe { sys::rd_kafka_event_error(event) };
+                // SAFETY: as above.
+                let reason = text(unsafe { sys::rd_kafka_event_error_string(event) });
+                diagnosis.error(KafkaError::Global(code.into()), &reason);
+            }
+            // SAFETY: it is a statistics event.
+            sys::RD_KAFKA_EVENT_STATS => {
+                diagnosis.stats_raw(text(unsafe { sys::rd_kafka_event_stats(event) }).as_bytes())
+            }
+            _ => {}
+        }
+        // SAFETY: the poll returned it, and it is not used afterwards.
+        unsafe { sys::rd_kafka_event_destroy(event) };
+    }
+}

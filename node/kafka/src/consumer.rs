@@ -1,0 +1,243 @@
+//! A Kafka consumer of manually assigned partitions. It tracks the next offsets itself and never uses the client's
+//! position.
+//!
+//! Since Kafka 3.1, a fetch carries the latest topic id known to the client. A record of a re-created topic can
+//! therefore only arrive after the client has seen the new id, which it reports only in its log.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::CStr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::decode::{RawRecord, RecordHeaders};
+use featuregrid_base::log::{LogConsumer, LogError, LogEvent};
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
+use featuregrid_protocol::time::Timestamp;
+use rdkafka::consumer::Consumer;
+use rdkafka::error::KafkaError;
+use rdkafka::topic_partition_list::TopicPartitionList;
+
+use super::batch::{BatchQueue, KafkaMessage, NoMessage, PollHandler};
+use super::bounds::bounds;
+use super::client::{ConsumerClient, not_created};
+use super::cursor::PartitionCursor;
+use super::fetch::PartitionFetch;
+use super::identity::{self, TopicIdChange};
+use super::{KafkaCluster, SourceTopics};
+
+/// After a longer time between polls, the process may have been suspended while a topic was re-created.
+const POLL_GAP_MAX: Duration = Duration::from_secs(1);
+
+pub(super) struct KafkaConsumer {
+    topics: SourceTopics,
+    queue: BatchQueue,
+    client: Arc<ConsumerClient>,
+    fetches: BTreeMap<PartitionId, PartitionFetch>,
+    /// Of earlier assignments, so that a partition that returns is checked against its last record.
+    idle_cursors: BTreeMap<PartitionId, PartitionCursor>,
+    /// The partitions that the client fetches.
+    assigned: BTreeSet<PartitionId>,
+    paused: bool,
+    /// The expected topic ids.
+    identities: BTreeMap<SourceId, TopicId>,
+    polled_at: Instant,
+}
+
+/// Processes the results of one poll.
+struct PollState<'h, 's> {
+    topics: &'h SourceTopics,
+    identities: &'h BTreeMap<SourceId, TopicId>,
+    fetches: &'h mut BTreeMap<PartitionId, PartitionFetch>,
+    polled_at: &'h mut Instant,
+    sink: &'h mut (dyn FnMut(LogEvent<'_>) + 's),
+}
+
+impl KafkaConsumer {
+    pub(super) fn open(
+        cluster: &KafkaCluster,
+        topics: &SourceTopics,
+        identities: BTreeMap<SourceId, TopicId>,
+        from: &[(PartitionId, Offset)],
+    ) -> Result<Self, LogError> {
+        let waker = Arc::default();
+        let client = Arc::new(cluster.reading_client(Arc::clone(&waker)).map_err(not_created)?);
+        let no_queue = || not_created(KafkaError::ClientCreation("the consumer has no queue".to_owned()));
+        let mut consumer = Self {
+            topics: topics.clone(),
+            queue: BatchQueue::new(Arc::clone(&client), waker).ok_or_else(no_queue)?,
+            client,
+            fetches: BTreeMap::new(),
+            idle_cursors: BTreeMap::new(),
+            assigned: BTreeSet::new(),
+            paused: false,
+            identities,
+            polled_at: Instant::now(),
+        };
+        consumer.assign(from)?;
+        Ok(consumer)
+    }
+
+    /// Makes the client fetch exactly the partitions that are ready for it, and none while paused.
+    ///
+    /// librdkafka's own pause resumes at the client's position, which is one too high after a batch that reached the
+    /// end of a partition (2.12). The next record would be lost.
+    fn update_client(&mut self) -> Result<(), LogError> {
+        let ready = self.fetches.iter().filter(|(_, fetch)| fetch.is_fetching() && !self.paused);
+        let ready = ready.map(|(partition, _)| *partition);
+        if ready.clone().eq(self.assigned.iter().copied()) {
+            return Ok(());
+        }
+        let wanted: BTreeSet<PartitionId> = ready.collect();
+        // A failed change may have been applied in part.
+        let changed = self.change_to(&wanted).or_else(|_| self.client.assign(&self.list(wanted.iter())?));
+        changed
+            .map_err(|error| self.client.unavailable(format!("the assignment of {}", self.topics.names()), &error))?;
+        self.assigned = wanted;
+        Ok(())
+    }
+
+    fn change_to(&self, wanted: &BTreeSet<PartitionId>) -> Result<(), KafkaError> {
+        if !self.assigned.is_subset(wanted) {
+            self.client.incremental_unassign(&self.list(self.assigned.difference(wanted))?)?;
+        }
+        if !wanted.is_subset(&self.assigned) {
+            self.client.incremental_assign(&self.list(wanted.difference(&self.assigned))?)?;
+        }
+        Ok(())
+    }
+
+    fn list<'p>(&self, partitions: impl Iterator<Item = &'p PartitionId>) -> Result<TopicPartitionList, KafkaError> {
+        let mut list = TopicPartitionList::new();
+        for partition in partitions {
+            let offset = self.fetches.get(partition).map_or(0, |fetch| fetch.cursor.fetch_offset());
+            let offset = rdkafka::Offset::Offset(offset as i64);
+            list.add_partition_offset(self.topics.name(*partition), partition.number() as i32, offset)?;
+        }
+        Ok(list)
+    }
+
+    /// Unassigns interrupted partitions, which discards their messages, and assigns those that may start again.
+    fn resume_fetches(&mut self) -> Result<(), LogError> {
+        self.update_client()?;
+        for (&partition, fetch) in &mut self.fetches {
+            fetch.resume(|| {
+                let client = Arc::clone(&self.client);
+                let topic = self.topics.name(partition).to_owned();
+                std::thread::Builder::new()
+                    .name("log-bounds".to_owned())
+                    .spawn(move || bounds(&client, &topic, partition))
+            });
+        }
+        self.update_client()
+    }
+}
+
+impl LogConsumer for KafkaConsumer {
+    fn assign(&mut self, from: &[(PartitionId, Offset)]) -> Result<(), LogError> {
+        let wanted: BTreeMap<PartitionId, Offset> = from.iter().copied().collect();
+        self.fetches.retain(|partition, fetch| {
+            let continues = wanted.get(partition) == Some(&fetch.cursor.next());
+            if !continues {
+                self.idle_cursors.insert(*partition, fetch.cursor);
+            }
+            continues
+        });
+        // A partition must be unassigned before it is assigned at another offset.
+        self.update_client()?;
+        for (partition, next) in wanted {
+            self.fetches.entry(partition).or_insert_with(|| {
+                let known = self.idle_cursors.remove(&partition).filter(|cursor| cursor.next() == next);
+                PartitionFetch::new(self.topics.name(partition), partition, known.unwrap_or(PartitionCursor::at(next)))
+            });
+        }
+        self.update_client()
+    }
+
+    fn poll(&mut self, wait: Duration, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<(), LogError> {
+        self.resume_fetches()?;
+        let Self { topics, identities, fetches, polled_at, queue, .. } = self;
+        queue.poll(wait, PollState { topics, identities, fetches, polled_at, sink });
+        self.fetches.values_mut().find_map(|fetch| fetch.error.take()).map_or(Ok(()), Err)
+    }
+
+    fn pause(&mut self, paused: bool) -> Result<(), LogError> {
+        self.paused = paused;
+        self.update_client()
+    }
+
+    fn is_retrying(&self) -> bool {
+        self.fetches.values().any(PartitionFetch::is_retrying)
+    }
+}
+
+impl PollState<'_, '_> {
+    /// Checks the last records of topics without an id, after a time in which they may have been re-created.
+    fn verify_unidentified(&mut self) {
+        for (partition, fetch) in self.fetches.iter_mut() {
+            if !self.identities.contains_key(&partition.source()) {
+                fetch.restart();
+            }
+        }
+    }
+}
+
+impl PollHandler for PollState<'_, '_> {
+    fn on_batch(&mut self) {
+        let previous = std::mem::replace(self.polled_at, Instant::now());
+        if *self.polled_at - previous > POLL_GAP_MAX {
+            self.verify_unidentified();
+        }
+    }
+
+    fn on_log_line(&mut self, facility: &str, text: &str) {
+        // A connection was lost, or the number of partitions changed, as it does when a topic is deleted.
+        if matches!(facility, "FAIL" | "PARTCNT") {
+            self.verify_unidentified();
+        }
+        let Some(TopicIdChange { topic, is }) = identity::parse_id_change(text) else { return };
+        let Some(source) = self.topics.source(topic) else { return };
+        let Some(was) = self.identities.get(&source).filter(|was| **was != is) else { return };
+        for (partition, fetch) in self.fetches.iter_mut().filter(|(partition, _)| partition.source() == source) {
+            fetch.halt(LogError::recreated(topic, *partition, *was, is));
+        }
+    }
+
+    fn on_message(&mut self, topic: &CStr, number: i32, found: Result<KafkaMessage<'_>, NoMessage<'_>>) {
+        let Some(partition) = self.topics.partition(topic.to_bytes(), number) else {
+            // These concern the consumer group, which reading does not need.
+            tracing::debug!(error = ?found.err(), "librdkafka");
+            return;
+        };
+        let Some(fetch) = self.fetches.get_mut(&partition).filter(|fetch| fetch.is_fetching()) else { return };
+        match found {
+            Ok(message) if (message.offset as Offset) < fetch.cursor.next() => {
+                if let Err(change) = fetch.cursor.check_repeated(message.fingerprint()) {
+                    fetch.on_change(change);
+                }
+            }
+            Ok(message) => {
+                fetch.cursor.advance_to(message.offset as Offset + 1);
+                if message.ends_run {
+                    fetch.cursor.set_last(message.fingerprint());
+                    fetch.mark_progress();
+                }
+                (self.sink)(LogEvent::Record(partition, record(&message)));
+            }
+            Err(NoMessage::End(end)) => {
+                fetch.cursor.advance_to(end.max(0) as Offset);
+                fetch.mark_progress();
+                (self.sink)(LogEvent::End(partition, fetch.cursor.next()));
+            }
+            Err(NoMessage::Error(code, reason)) => fetch.on_error(code, &reason.to_string_lossy()),
+        }
+    }
+}
+
+/// A message as a record; payload bytes stay where librdkafka has them.
+fn record<'m>(message: &'m KafkaMessage<'_>) -> RawRecord<'m> {
+    // A producer may leave the timestamp out. The wall clock cannot replace it, because replays must agree.
+    let log_timestamp = message.timestamp.map_or(Timestamp::MAX, |ms| Timestamp(ms.saturating_mul(1000)));
+    let KafkaMessage { offset, payload, admit, key, .. } = *message;
+    let headers = RecordHeaders::new(&message.headers);
+    RawRecord { offset: offset as Offset, log_timestamp, admit, payload, key, headers }
+}

@@ -1,0 +1,168 @@
+//! The fetching of one partition: what each error of the client means for it, and when it starts again.
+
+use std::thread::JoinHandle;
+use std::time::Instant;
+
+use featuregrid_base::log::backoff::RetryBackoff;
+use featuregrid_base::log::{LogError, PartitionBounds};
+use featuregrid_protocol::ids::{Offset, PartitionId};
+use rdkafka::error::RDKafkaErrorCode as Code;
+
+use super::client::help_for;
+use super::cursor::{LogChange, PartitionCursor};
+
+/// A request on a thread of its own, because a poll must not wait for the brokers.
+pub(super) type BoundsRequest = JoinHandle<Result<PartitionBounds, LogError>>;
+
+enum Phase {
+    Fetching,
+    /// A new fetch starts at this time.
+    Delayed(Instant),
+    OutOfRange(Option<BoundsRequest>),
+    Halted,
+}
+
+pub(super) struct PartitionFetch {
+    topic: String,
+    partition: PartitionId,
+    pub(super) cursor: PartitionCursor,
+    phase: Phase,
+    /// Set from an error until the next progress.
+    backoff: Option<RetryBackoff>,
+    /// The error that the consumer has yet to return.
+    pub(super) error: Option<LogError>,
+}
+
+impl PartitionFetch {
+    pub(super) fn new(topic: &str, partition: PartitionId, cursor: PartitionCursor) -> Self {
+        Self { topic: topic.to_owned(), partition, cursor, phase: Phase::Fetching, backoff: None, error: None }
+    }
+
+    /// Whether the messages of the client are valid. If not, the partition must be unassigned before [`Self::resume`].
+    pub(super) fn is_fetching(&self) -> bool {
+        matches!(self.phase, Phase::Fetching)
+    }
+
+    pub(super) fn is_retrying(&self) -> bool {
+        self.backoff.is_some()
+    }
+
+    pub(super) fn mark_progress(&mut self) {
+        self.backoff = None;
+    }
+
+    /// Discards what was fetched, and fetches again from the last record.
+    pub(super) fn restart(&mut self) {
+        if self.is_fetching() {
+            self.phase = Phase::Delayed(Instant::now());
+        }
+    }
+
+    pub(super) fn on_error(&mut self, code: Code, reason: &str) {
+        match (code, truncation_offset(reason)) {
+            (Code::AutoOffsetReset, Some(end)) => self.conclude(self.cursor.check_truncation(end)),
+            (Code::AutoOffsetReset, None) => self.phase = Phase::OutOfRange(None),
+            // Every error needs a new fetch. After a wrong CRC the client would continue with the next batch, and after
+            // other errors nothing would show that a quiet partition has recovered.
+            _ => self.fail(self.unavailable(code, reason)),
+        }
+    }
+
+    /// Takes the next step towards a new fetch, if it is due.
+    pub(super) fn resume(&mut self, request_bounds: impl FnOnce() -> std::io::Result<BoundsRequest>) {
+        match &mut self.phase {
+            Phase::Delayed(until) if *until <= Instant::now() => self.phase = Phase::Fetching,
+            Phase::OutOfRange(None) => match request_bounds() {
+                Ok(request) => self.phase = Phase::OutOfRange(Some(request)),
+                Err(error) => self.fail(self.unavailable(Code::Fail, &error.to_string())),
+            },
+            Phase::OutOfRange(request) => {
+                match request.take_if(|request| request.is_finished()).map(JoinHandle::join) {
+                    Some(Ok(Ok(bounds))) => {
+                        let checked = self.cursor.check_bounds(bounds);
+                        self.conclude(checked);
+                    }
+                    Some(Ok(Err(error))) => self.fail(error),
+                    Some(Err(panic)) => std::panic::resume_unwind(panic),
+                    None => {}
+                }
+            }
+            Phase::Fetching | Phase::Delayed(_) | Phase::Halted => {}
+        }
+    }
+
+    fn conclude(&mut self, checked: Result<(), LogChange>) {
+        match checked {
+            Err(change) => self.on_change(change),
+            Ok(()) if self.is_retrying() => {
+                self.fail(self.unavailable(Code::OffsetOutOfRange, "the offset is out of range"))
+            }
+            Ok(()) => self.delay(),
+        }
+    }
+
+    pub(super) fn on_change(&mut self, change: LogChange) {
+        let topic = self.topic.clone();
+        let partition = self.partition;
+        let wanted = self.cursor.next();
+        self.halt(match change {
+            LogChange::Expired { earliest } => LogError::Retention { topic, partition, wanted, earliest },
+            LogChange::Truncated { end } => LogError::Truncated { topic, partition, wanted, end },
+            LogChange::Replaced { offset } => LogError::Replaced { topic, partition, offset },
+        });
+    }
+
+    pub(super) fn halt(&mut self, error: LogError) {
+        self.phase = Phase::Halted;
+        self.backoff = None;
+        self.error = Some(error);
+    }
+
+    fn fail(&mut self, error: LogError) {
+        self.error = Some(error);
+        self.delay();
+    }
+
+    fn delay(&mut self) {
+        self.phase = Phase::Delayed(Instant::now() + self.backoff.get_or_insert_default().next_delay());
+    }
+
+    fn unavailable(&self, code: Code, reason: &str) -> LogError {
+        let what = format!("offset {} in {} of `{}`", self.cursor.next(), self.partition, self.topic);
+        LogError::Unavailable { what, why: reason.to_owned(), help: help_for(code) }
+    }
+}
+
+/// Where the client found the log cut (KIP-320); it has this only in the text. With another wording, the last record
+/// still reveals the truncation.
+fn truncation_offset(reason: &str) -> Option<Offset> {
+    let (_, rest) = reason.split_once("log truncation detected at ")?;
+    let (_, rest) = rest.split_once("broker end offset is ")?;
+    rest.split(' ').next()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn after(code: Code, reason: &str) -> PartitionFetch {
+        let mut fetch = PartitionFetch::new("t", PartitionId(0), PartitionCursor::at(100));
+        fetch.on_error(code, reason);
+        fetch
+    }
+
+    #[test]
+    fn reported_truncation_halts_without_a_look_at_the_bounds() {
+        let reason =
+            "Partition log truncation detected at offset 100 (leader epoch 0): broker end offset is 50 (offset";
+        let error = after(Code::AutoOffsetReset, reason).error;
+        assert!(matches!(error, Some(LogError::Truncated { wanted: 100, end: 50, .. })), "{error:?}");
+    }
+
+    #[test]
+    fn messages_after_a_damaged_batch_are_discarded() {
+        let fetch = after(Code::BadMessage, "failed CRC32C check");
+        assert!(!fetch.is_fetching() && fetch.is_retrying());
+        assert_eq!(fetch.error.unwrap().halted(), None);
+    }
+}

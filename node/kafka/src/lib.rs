@@ -1,0 +1,250 @@
+//! The event log on Kafka, through librdkafka: manual partition assignment, committed records only, no offset reset. It
+//! joins no consumer group and commits offsets only for lag monitoring.
+//!
+//! Connections: `cluster`, `settings`, `client`. Reading: `consumer`, `fetch`, `cursor`, `batch`, `waker`. Writing:
+//! `append`, `producer`. Offsets: `bounds`, `group`. Topics: `topic`, `identity`, `native`. Startup checks:
+//! `topic_config`, `advice`, `append_time`. For sinks: `sink_producer`, `whole_topic`.
+
+mod advice;
+mod append;
+mod append_time;
+mod batch;
+mod bounds;
+mod client;
+mod cluster;
+mod cursor;
+mod fetch;
+mod topic_config;
+mod group;
+mod identity;
+mod native;
+mod producer;
+mod consumer;
+pub mod settings;
+mod sign_in;
+pub mod sink_producer;
+mod whole_topic;
+mod topic;
+mod waker;
+
+use std::collections::BTreeMap;
+use std::ffi::CStr;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use featuregrid_base::log::{EventLog, LogConsumer, LogError, NewRecord, OpenLog, PartitionBounds, TopicIdentity};
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
+use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::row::Position;
+use parking_lot::Mutex;
+use rdkafka::consumer::Consumer;
+
+pub use self::append::DeadLetterRecord;
+pub use self::append_time::AppendTimeError;
+use self::client::{ConsumerClient, not_created};
+pub use self::cluster::KafkaCluster;
+use self::consumer::KafkaConsumer;
+use self::group::ConsumerGroup;
+pub use self::group::GroupName;
+use self::native::DescribedTopic;
+use self::producer::KafkaProducer;
+pub use self::settings::HIDDEN;
+pub use self::settings::{KafkaSettings, KafkaSettingsError};
+pub use self::topic::create_if_missing;
+pub use self::topic::{create_topic, ensure_topic, missing_topics, wait_for_topics};
+pub use self::topic_config::check_topics;
+pub use self::whole_topic::read_topic;
+
+/// Timeout of broker requests; long enough for a broker restart.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// How long appends cache the partition list, and so how long a new partition may wait for its first record. Kafka's
+/// own producers default to five minutes.
+const PARTITIONS_AGE_MAX: Duration = Duration::from_secs(2);
+
+/// A header that lets a replayed dead letter pass the lateness check.
+pub const ADMIT_HEADER: &str = "featuregrid-admit";
+const ADMIT_HEADER_C: &CStr = c"featuregrid-admit";
+
+/// The topics of a project's sources.
+pub struct KafkaLog {
+    cluster: KafkaCluster,
+    topics: SourceTopics,
+    client: ConsumerClient,
+    /// Made when it is first needed.
+    watermark_client: OnceLock<ConsumerClient>,
+    /// The first id seen for each topic.
+    identities: Mutex<BTreeMap<SourceId, TopicId>>,
+    /// The latest partition lists, with the time they were fetched.
+    partitions: Mutex<BTreeMap<SourceId, (Instant, Vec<PartitionId>)>>,
+    producer: KafkaProducer,
+    /// The consumer group to which snapshotted offsets are committed.
+    group: Option<ConsumerGroup>,
+}
+
+/// The topic of each source. No two sources share a topic.
+#[derive(Clone, Debug)]
+pub struct SourceTopics(Arc<[(SourceId, String)]>);
+
+impl SourceTopics {
+    #[must_use]
+    pub fn of(plan: &Plan) -> Self {
+        let source = |(at, source): (usize, &SourcePlan)| (SourceId(at as u16), source.topic.clone());
+        Self(plan.sources.iter().enumerate().map(source).collect())
+    }
+
+    /// The one topic of the first source.
+    #[must_use]
+    pub fn one(topic: &str) -> Self {
+        Self(Arc::new([(SourceId(0), topic.to_owned())]))
+    }
+
+    fn name(&self, partition: PartitionId) -> &str {
+        let found = self.0.iter().find(|(source, _)| *source == partition.source());
+        found.map_or("(no topic)", |(_, name)| name)
+    }
+
+    fn partition(&self, topic: &[u8], number: i32) -> Option<PartitionId> {
+        let (source, _) = self.0.iter().find(|(_, name)| name.as_bytes() == topic)?;
+        PartitionId::of(*source, u32::try_from(number).ok()?)
+    }
+
+    fn source(&self, topic: &str) -> Option<SourceId> {
+        self.0.iter().find(|(_, name)| name == topic).map(|(source, _)| *source)
+    }
+
+    fn names(&self) -> String {
+        self.0.iter().map(|(_, name)| name.as_str()).collect::<Vec<_>>().join(", ")
+    }
+}
+
+impl KafkaLog {
+    /// Creates the client. Unreachable brokers are detected only by the first request.
+    ///
+    /// # Errors
+    /// [`LogError::Unavailable`] if the settings are refused.
+    pub fn new(cluster: impl Into<KafkaCluster>, topics: SourceTopics) -> Result<Self, LogError> {
+        let cluster = cluster.into();
+        let client = cluster.metadata_client().map_err(not_created)?;
+        Ok(Self {
+            cluster,
+            topics,
+            client,
+            identities: Mutex::default(),
+            partitions: Mutex::default(),
+            watermark_client: OnceLock::new(),
+            producer: KafkaProducer::default(),
+            group: None,
+        })
+    }
+
+    fn partitions_of(&self, source: SourceId, name: &str) -> Result<Vec<PartitionId>, LogError> {
+        let Some(layout) = topic::describe_topic(&self.client, &self.cluster, name)? else {
+            return Err(LogError::Unavailable {
+                what: format!("topic `{name}` at {}", self.cluster.brokers()),
+                why: "the topic does not exist".to_owned(),
+                help: "create it, or correct its name",
+            });
+        };
+        Ok(self.cache_partitions(source, layout.partitions))
+    }
+
+    fn cache_partitions(&self, source: SourceId, count: u32) -> Vec<PartitionId> {
+        let partitions: Vec<_> = (0..count).filter_map(|number| PartitionId::of(source, number)).collect();
+        self.partitions.lock().insert(source, (Instant::now(), partitions.clone()));
+        partitions
+    }
+
+    /// The partitions of a topic, cached: a recent list is good enough to place a record.
+    fn recent_partitions_of(&self, source: SourceId, name: &str) -> Result<Vec<PartitionId>, LogError> {
+        let known = self.partitions.lock().get(&source).cloned();
+        match known.filter(|(fetched_at, _)| fetched_at.elapsed() < PARTITIONS_AGE_MAX) {
+            Some((_, partitions)) => Ok(partitions),
+            None => self.partitions_of(source, name),
+        }
+    }
+
+    fn watermark_client(&self) -> Result<&ConsumerClient, LogError> {
+        if let Some(client) = self.watermark_client.get() {
+            return Ok(client);
+        }
+        let made = self.cluster.watermark_client().map_err(not_created)?;
+        Ok(self.watermark_client.get_or_init(|| made))
+    }
+
+    /// Returns a function that opens the topics of any plan and commits snapshotted offsets to `group`.
+    #[must_use]
+    pub fn for_plans(cluster: impl Into<KafkaCluster>, group: GroupName) -> Box<OpenLog> {
+        let cluster = cluster.into();
+        Box::new(move |plan| {
+            let group = ConsumerGroup::of(&group, &plan.project);
+            let cluster = cluster.with_group(group.as_ref().map(|group| group.name.as_str()));
+            Ok(Arc::new(Self { group, ..Self::new(cluster, SourceTopics::of(plan))? }))
+        })
+    }
+}
+
+impl EventLog for KafkaLog {
+    fn name(&self, partition: PartitionId) -> &str {
+        self.topics.name(partition)
+    }
+
+    fn topic(&self, partition: PartitionId) -> TopicId {
+        let identities = self.identities.lock();
+        identities.get(&partition.source()).copied().unwrap_or_default()
+    }
+
+    fn identities(&self) -> Result<Vec<TopicIdentity>, LogError> {
+        let names: Vec<&str> = self.topics.0.iter().map(|(_, name)| name.as_str()).collect();
+        let what = || format!("the topic ids of {} at {}", self.topics.names(), self.cluster.brokers());
+        let found = native::describe_topics(self.client.client(), &names, REQUEST_TIMEOUT)
+            .map_err(|error| self.client.unavailable(what(), &error))?;
+        let mut known = self.identities.lock();
+        let mut identities = Vec::new();
+        for (source, name) in self.topics.0.iter() {
+            // Consumers detect a deleted topic. Brokers before 2.8 have no topic ids.
+            let reported = found.get(name).copied().flatten().filter(|topic| topic.id != TopicId::default());
+            if let Some(DescribedTopic { id, partitions }) = reported {
+                known.entry(*source).or_insert(id);
+                self.cache_partitions(*source, partitions as u32);
+                identities.push(TopicIdentity { source: *source, name: name.clone(), id, partitions });
+            }
+        }
+        Ok(identities)
+    }
+
+    fn partitions(&self) -> Result<Vec<PartitionId>, LogError> {
+        let mut partitions = Vec::new();
+        for (source, name) in self.topics.0.iter() {
+            partitions.extend(self.partitions_of(*source, name)?);
+        }
+        partitions.sort_unstable();
+        Ok(partitions)
+    }
+
+    fn bounds(&self, partition: PartitionId) -> Result<PartitionBounds, LogError> {
+        bounds::bounds(&self.client, self.topics.name(partition), partition)
+    }
+
+    fn ends(&self, partitions: &[PartitionId]) -> Result<OffsetVector, LogError> {
+        bounds::ends(&self.client, &self.topics, partitions)
+    }
+
+    fn uncommitted_ends(&self, partitions: &[PartitionId]) -> Result<OffsetVector, LogError> {
+        bounds::ends(self.watermark_client()?, &self.topics, partitions)
+    }
+
+    fn commit_durable_offsets(&self, next: &OffsetVector) -> Result<(), LogError> {
+        self.group.as_ref().map_or(Ok(()), |group| group.commit(&self.cluster, &self.topics, next))
+    }
+
+    fn open(&self, from: &[(PartitionId, Offset)]) -> Result<Box<dyn LogConsumer>, LogError> {
+        let identities = self.identities.lock().clone();
+        Ok(Box::new(KafkaConsumer::open(&self.cluster, &self.topics, identities, from)?))
+    }
+
+    fn append(&self, records: &[NewRecord]) -> Result<Vec<Position>, LogError> {
+        self.append_records(records)
+    }
+}

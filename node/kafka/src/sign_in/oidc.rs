@@ -1,0 +1,95 @@
+//! Asks an OAuth 2.0 issuer for a token, with a client secret (RFC 6749) or a signed assertion (RFC 7523).
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, bail, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use bytes::Bytes;
+use featuregrid_base::clock;
+use featuregrid_base::http_client::HttpClient;
+use featuregrid_protocol::time::Span;
+use hyper::{Request, Uri, header};
+use serde_json::Value;
+use url::form_urlencoded::Serializer;
+
+use super::method::required;
+use super::{BearerToken, FETCH_TIMEOUT, KafkaSettings, token};
+
+const CLIENT_CREDENTIALS: &str = "client_credentials";
+const JWT_BEARER: &str = "urn:ietf:params:oauth:grant-type:jwt-bearer";
+const REPLY_BYTES_MAX: usize = 1 << 20;
+
+pub(super) struct OidcIssuer {
+    client: HttpClient,
+    url: Uri,
+    form: Vec<(&'static str, String)>,
+    credential: ClientCredential,
+}
+
+enum ClientCredential {
+    /// The header `Authorization`.
+    Basic(String),
+    /// The file is read for each request, because the platform rotates it.
+    Assertion { field: &'static str, file: PathBuf },
+}
+
+impl OidcIssuer {
+    pub(super) fn of(settings: &KafkaSettings) -> anyhow::Result<Self> {
+        let url = required(settings, "sasl.oauthbearer.token.endpoint.url")?.parse::<Uri>().ok();
+        let url = url.filter(|url| matches!(url.scheme_str(), Some("http" | "https")));
+        let url = url.context("sasl.oauthbearer.token.endpoint.url is no URL; write https://HOST/PATH")?;
+        let grant = settings.get("sasl.oauthbearer.grant.type").unwrap_or(CLIENT_CREDENTIALS);
+        let mut form = vec![("grant_type", grant)];
+        form.extend(settings.get("sasl.oauthbearer.scope").map(|scope| ("scope", scope)));
+        let client_id = required(settings, "sasl.oauthbearer.client.id");
+        let credential = match (grant, required(settings, "sasl.oauthbearer.assertion.file")) {
+            (JWT_BEARER, file) => ClientCredential::Assertion { field: "assertion", file: file?.into() },
+            (CLIENT_CREDENTIALS, Ok(file)) => {
+                form.push(("client_id", client_id?));
+                form.push(("client_assertion_type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"));
+                ClientCredential::Assertion { field: "client_assertion", file: file.into() }
+            }
+            (CLIENT_CREDENTIALS, Err(_)) => {
+                // Not percent-encoded, as in librdkafka and by default in Kafka's Java client.
+                let pair = format!("{}:{}", client_id?, required(settings, "sasl.oauthbearer.client.secret")?);
+                ClientCredential::Basic(format!("Basic {}", BASE64_STANDARD.encode(pair)))
+            }
+            _ => bail!("sasl.oauthbearer.grant.type must be {CLIENT_CREDENTIALS} or {JWT_BEARER}"),
+        };
+        let authorities = settings.get("https.ca.location").filter(|path| *path != "probe").map(Path::new);
+        let client = HttpClient::new(authorities).context("https.ca.location")?;
+        let form = form.into_iter().map(|(name, value)| (name, value.to_owned())).collect();
+        Ok(Self { client, url, form, credential })
+    }
+
+    pub(super) async fn fetch(&self) -> anyhow::Result<BearerToken> {
+        self.exchange().await.with_context(|| format!("issuer {}", self.url.host().unwrap_or_default()))
+    }
+
+    async fn exchange(&self) -> anyhow::Result<BearerToken> {
+        let sent_at = clock::wall();
+        let reply = self.client.send(self.request()?, FETCH_TIMEOUT, REPLY_BYTES_MAX).await?;
+        let body: Value = serde_json::from_slice(reply.body()).unwrap_or_default();
+        let reason: Vec<_> = ["error", "error_description"].iter().filter_map(|name| body[name].as_str()).collect();
+        ensure!(reply.status().is_success(), "{} {:.300}", reply.status(), reason.join(": "));
+        let value = body["access_token"].as_str().context("the answer has no access_token")?;
+        // Some issuers write the number as text.
+        let seconds = body["expires_in"].to_string().trim_matches('"').parse::<u32>().ok();
+        BearerToken::new(value.to_owned(), seconds.map(|seconds| sent_at + Span::seconds(seconds.into())))
+    }
+
+    fn request(&self) -> anyhow::Result<Request<Bytes>> {
+        let mut request = Request::post(&self.url)
+            .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
+            .header(header::ACCEPT, "application/json");
+        let mut form = Serializer::new(String::new());
+        form.extend_pairs(&self.form);
+        match &self.credential {
+            ClientCredential::Basic(value) => request = request.header(header::AUTHORIZATION, value),
+            ClientCredential::Assertion { field, file } => {
+                form.append_pair(field, &token::read(file)?);
+            }
+        }
+        Ok(request.body(form.finish().into())?)
+    }
+}

@@ -1,0 +1,134 @@
+//! Creates topics and finds missing ones.
+
+use std::time::{Duration, Instant};
+
+use featuregrid_base::log::LogError;
+use featuregrid_base::log::backoff::OutagePolicy;
+use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
+use rdkafka::admin::{AdminOptions, NewTopic, TopicReplication};
+use rdkafka::consumer::Consumer;
+use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
+
+use super::client::{ConsumerClient, not_created};
+use super::{KafkaCluster, REQUEST_TIMEOUT};
+
+const TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long a new topic may take to be known everywhere.
+const APPEAR_MAX: Duration = Duration::from_secs(60);
+
+/// Creates a topic with broker defaults and unlimited retention, and waits until its partitions have leaders. Returns
+/// `false` if it already exists.
+///
+/// # Errors
+/// The brokers reject the request or are unreachable.
+pub async fn create_topic(cluster: impl Into<KafkaCluster>, topic: &str, partitions: u32) -> Result<bool, LogError> {
+    ensure_topic(cluster.into(), topic.to_owned(), partitions, OutagePolicy::Fail).await
+}
+
+/// Like [`create_topic`], with a choice of what an error leads to.
+pub async fn ensure_topic(
+    cluster: KafkaCluster,
+    topic: String,
+    partitions: u32,
+    policy: OutagePolicy,
+) -> Result<bool, LogError> {
+    policy.spawn_request(move || create_if_missing(&cluster, &topic, partitions, &[("retention.ms", "-1")])).await
+}
+
+/// Blocks.
+pub fn create_if_missing(
+    cluster: &KafkaCluster,
+    topic: &str,
+    partitions: u32,
+    config: &[(&str, &str)],
+) -> Result<bool, LogError> {
+    // Kafka checks the right to create a topic before it looks whether the topic exists.
+    let client = cluster.metadata_client().map_err(not_created)?;
+    if describe_topic(&client, cluster, topic)?.is_some() {
+        return Ok(false);
+    }
+    let what = format!("the creation of topic `{topic}` at {}", cluster.brokers());
+    let admin = cluster.admin_client().map_err(not_created)?;
+    let new =
+        NewTopic { config: config.to_vec(), ..NewTopic::new(topic, partitions as i32, TopicReplication::Fixed(-1)) };
+    let options = AdminOptions::new().operation_timeout(Some(Duration::from_secs(30)));
+    let results = tokio::runtime::Handle::current().block_on(admin.create_topics([&new], &options));
+    match results.map_err(|error| admin.unavailable(what.clone(), &error))?.pop() {
+        Some(Err((_, Code::TopicAlreadyExists))) => return Ok(false),
+        Some(Err((_, code))) => {
+            let help = "create the topic, or allow this user to create it";
+            return Err(LogError::Unavailable { what, why: code.to_string(), help });
+        }
+        Some(Ok(_)) | None => {}
+    }
+    // Metadata takes a moment to propagate from the controller.
+    let deadline = Instant::now() + APPEAR_MAX;
+    let is_ready = |found: TopicLayout| found.has_leaders && found.partitions >= partitions;
+    while !describe_topic(&client, cluster, topic).is_ok_and(|found| found.is_some_and(is_ready)) {
+        if Instant::now() >= deadline {
+            return Err(client.unavailable(what, &KafkaError::MetadataFetch(Code::LeaderNotAvailable)));
+        }
+        std::thread::park_timeout(Duration::from_millis(20));
+    }
+    Ok(true)
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct TopicLayout {
+    /// At least one.
+    pub(super) partitions: u32,
+    has_leaders: bool,
+}
+
+/// `None` if the topic does not exist yet; blocks.
+pub(super) fn describe_topic(
+    client: &ConsumerClient,
+    cluster: &KafkaCluster,
+    topic: &str,
+) -> Result<Option<TopicLayout>, LogError> {
+    let failed = |error| client.unavailable(format!("topic `{topic}` at {}", cluster.brokers()), &error);
+    let metadata = client.fetch_metadata(Some(topic), REQUEST_TIMEOUT).map_err(failed)?;
+    let Some(found) = metadata.topics().first() else { return Ok(None) };
+    match found.error().map(Code::from) {
+        None | Some(Code::UnknownTopicOrPartition | Code::LeaderNotAvailable) => {}
+        Some(code) => return Err(failed(KafkaError::MetadataFetch(code))),
+    }
+    let partitions = found.partitions().len() as u32;
+    let has_leaders = found.partitions().iter().all(|partition| partition.leader() >= 0);
+    Ok((partitions > 0).then_some(TopicLayout { partitions, has_leaders }))
+}
+
+/// The topics that do not exist or have a partition without a leader; blocks.
+///
+/// # Errors
+/// The brokers are unreachable, or do not allow this user to describe a topic.
+pub fn missing_topics(cluster: &KafkaCluster, topics: &[String]) -> Result<Vec<String>, LogError> {
+    let client = cluster.metadata_client().map_err(not_created)?;
+    let mut missing = Vec::new();
+    for topic in topics {
+        if !describe_topic(&client, cluster, topic)?.is_some_and(|found| found.has_leaders) {
+            missing.push(topic.clone());
+        }
+    }
+    Ok(missing)
+}
+
+/// Waits until the brokers answer and have all topics: producers may create them after the node starts.
+pub async fn wait_for_topics(cluster: &KafkaCluster, topics: &[String]) -> Result<(), LogError> {
+    let obstacle = ObstacleReporter::new(ObstacleCause::Log);
+    loop {
+        let cluster = cluster.clone();
+        let topics = topics.to_vec();
+        let missing = OutagePolicy::Wait.spawn_request(move || missing_topics(&cluster, &topics)).await?;
+        if missing.is_empty() {
+            obstacle.clear();
+            return Ok(());
+        }
+        obstacle.report(
+            format!("missing topics: {}", missing.join(", ")),
+            "create them, or correct `kafka: { topic: ... }`",
+        );
+        tokio::time::sleep(TOPIC_POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,48 @@
+//! Reads all committed records of a topic, each with the number of its partition.
+
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::decode::RawRecord;
+use featuregrid_base::log::{EventLog, LogError, LogEvent};
+
+use super::{KafkaCluster, KafkaLog, SourceTopics};
+
+/// Longer than a transaction of a dead sink stays open.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Blocks until every transaction that is open at the call has ended, since committed records may follow it.
+pub fn read_topic(
+    cluster: &KafkaCluster,
+    topic: &str,
+    mut take: impl FnMut(u32, &RawRecord<'_>),
+) -> Result<(), LogError> {
+    let log = KafkaLog::new(cluster, SourceTopics::one(topic))?;
+    let partitions = log.partitions()?;
+    let mut ends = log.uncommitted_ends(&partitions)?.0;
+    let starts = partitions.iter().map(|partition| Ok((*partition, log.bounds(*partition)?.earliest)));
+    let mut consumer = log.open(&starts.collect::<Result<Vec<_>, LogError>>()?)?;
+    let mut progressed = Instant::now();
+    ends.retain(|_, end| *end > 0);
+    while !ends.is_empty() {
+        consumer.poll(Duration::from_millis(20), &mut |event| {
+            let (partition, next) = match event {
+                LogEvent::Record(partition, record) => {
+                    take(partition.number(), &record);
+                    progressed = Instant::now();
+                    (partition, record.offset + 1)
+                }
+                LogEvent::End(partition, end) => (partition, end),
+            };
+            ends.retain(|other, end| *other != partition || next < *end);
+        })?;
+        if progressed.elapsed() > PROGRESS_TIMEOUT {
+            let help = "check the brokers, and the topic for a transaction that does not end";
+            return Err(LogError::Unavailable {
+                what: format!("the end of `{topic}`"),
+                why: "timeout".to_owned(),
+                help,
+            });
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,117 @@
+//! A store wrapper with [`crash`] points: during a part upload, before and after the manifest write, and before a range
+//! is released. Only builds with mutations use it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::task::Poll;
+
+use featuregrid_actors::ports::{ObjectKey, PutOutcome, StoreReply, StoreRequest};
+use featuregrid_base::crash::{self, CrashPoint};
+use featuregrid_protocol::manifest::Manifest;
+use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::{codec, mutations};
+use parking_lot::Mutex;
+
+use super::meter::StoreUsage;
+use super::object::{BoxFuture, ObjectStore};
+use super::snapshot_cache::SnapshotCacheStats;
+
+/// Polls of an upload before the crash. A few KB reach the kernel after two or three; a server's reply takes hundreds.
+const POLLS_BEFORE_CRASH: u32 = 8;
+
+#[derive(Debug)]
+pub struct CrashingStore {
+    inner: Arc<dyn ObjectStore>,
+    /// Ranges with an uploaded part, which their next manifest commits. Manifests of other ranges are claims.
+    uploaded: Mutex<BTreeSet<RangeId>>,
+}
+
+impl CrashingStore {
+    /// Behaves like `inner` unless a crash is requested.
+    #[must_use]
+    pub fn new(inner: Arc<dyn ObjectStore>) -> Self {
+        Self { inner, uploaded: Mutex::default() }
+    }
+
+    fn on_written(&self, key: &ObjectKey) {
+        let mut uploaded = self.uploaded.lock();
+        match key {
+            ObjectKey::Part(range, _) => {
+                crash::at(CrashPoint::UploadToCas);
+                uploaded.insert(*range);
+            }
+            ObjectKey::Manifest(range) if uploaded.remove(range) => crash::at(CrashPoint::CasToCommit),
+            _ => {}
+        }
+    }
+}
+
+impl ObjectStore for CrashingStore {
+    fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
+        let key = match &request {
+            StoreRequest::Put { key, body, .. } => {
+                if matches!(key, ObjectKey::Manifest(_)) && is_release(body) {
+                    crash::at(CrashPoint::InMove);
+                }
+                Some(key.clone())
+            }
+            _ => None,
+        };
+        // Checked at send time: an earlier request may have completed before the freeze, even if its reply is read
+        // after it.
+        let is_late = crash::has_frozen();
+        let answer = self.inner.perform(request);
+        Box::pin(async move {
+            let reply = match key {
+                Some(ObjectKey::Part(..)) if crash::is_due(CrashPoint::InUpload) => crash_in_flight(answer).await,
+                _ => answer.await,
+            };
+            if let (Some(key), StoreReply::Put { outcome, .. }) = (&key, &reply) {
+                if is_late && !matches!(key, ObjectKey::Part(..)) {
+                    eprintln!("wrote {key} after it stood still: {outcome:?}");
+                }
+                if matches!(outcome, PutOutcome::Done(_)) {
+                    self.on_written(key);
+                }
+            }
+            reply
+        })
+    }
+
+    fn location(&self) -> String {
+        self.inner.location()
+    }
+
+    fn usage(&self) -> StoreUsage {
+        self.inner.usage()
+    }
+
+    fn cache_stats(&self) -> SnapshotCacheStats {
+        self.inner.cache_stats()
+    }
+}
+
+pub fn before_rights_check(request: &StoreRequest) {
+    if mutations::AVAILABLE
+        && matches!(request, StoreRequest::Put { key: ObjectKey::Manifest(_), body, .. } if is_release(body))
+    {
+        crash::at(CrashPoint::BeforeRelease);
+    }
+}
+
+/// Whether a manifest releases its range.
+fn is_release(manifest: &[u8]) -> bool {
+    codec::decode::<Manifest>(manifest).is_ok_and(|manifest| manifest.released_to.is_some())
+}
+
+/// Crashes while the request is in flight. If the reply arrives first, the next upload crashes instead.
+async fn crash_in_flight(mut answer: BoxFuture<'_, StoreReply>) -> StoreReply {
+    for _ in 0..POLLS_BEFORE_CRASH {
+        if let Poll::Ready(reply) = std::future::poll_fn(|context| Poll::Ready(answer.as_mut().poll(context))).await {
+            return reply;
+        }
+        tokio::task::yield_now().await;
+    }
+    crash::die(CrashPoint::InUpload);
+    answer.await
+}

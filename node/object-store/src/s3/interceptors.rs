@@ -1,0 +1,93 @@
+//! Read-only SDK interceptors: one counts billable requests, the other captures the server's time.
+
+use std::sync::Arc;
+
+use aws_sdk_s3::config::interceptors::{
+    BeforeDeserializationInterceptorContextRef, BeforeTransmitInterceptorContextRef,
+};
+use aws_sdk_s3::config::{ConfigBag, Intercept, RuntimeComponents};
+use aws_sdk_s3::error::BoxError;
+use aws_sdk_s3::primitives::{DateTime, DateTimeFormat};
+use parking_lot::Mutex;
+
+use crate::meter::{BillingClass, StoreMeter};
+
+/// Counts every request that is sent, tries that failed included: they are paid for too.
+#[derive(Debug)]
+pub(super) struct RequestCounter(pub(super) Arc<StoreMeter>);
+
+impl Intercept for RequestCounter {
+    fn name(&self) -> &'static str {
+        "Counts"
+    }
+
+    fn read_before_transmit(
+        &self,
+        context: &BeforeTransmitInterceptorContextRef<'_>,
+        _: &RuntimeComponents,
+        _: &mut ConfigBag,
+    ) -> Result<(), BoxError> {
+        let request = context.request();
+        self.0.record_request(billed(request.method(), request.uri()));
+        Ok(())
+    }
+}
+
+/// The billing class of a request.
+fn billed(method: &str, uri: &str) -> BillingClass {
+    match method {
+        "DELETE" => BillingClass::Free,
+        "GET" if uri.contains("list-type=") => BillingClass::Write,
+        "GET" | "HEAD" => BillingClass::Read,
+        _ => BillingClass::Write,
+    }
+}
+
+/// Captures the `Date` header of the response.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ServerTime(Arc<Mutex<Option<DateTime>>>);
+
+impl ServerTime {
+    /// The server's time, if the response had one.
+    pub(super) fn taken(&self) -> Option<DateTime> {
+        *self.0.lock()
+    }
+}
+
+impl Intercept for ServerTime {
+    fn name(&self) -> &'static str {
+        "ServerTime"
+    }
+
+    fn read_before_deserialization(
+        &self,
+        context: &BeforeDeserializationInterceptorContextRef<'_>,
+        _: &RuntimeComponents,
+        _: &mut ConfigBag,
+    ) -> Result<(), BoxError> {
+        let date = context.response().headers().get("date");
+        let date = date.and_then(|text| DateTime::from_str(text, DateTimeFormat::HttpDate).ok());
+        *self.0.lock() = date;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! A listing is paid for like a write.
+    use super::*;
+
+    #[test]
+    fn requests_are_billed_as_s3_does() {
+        for (method, uri, want) in [
+            ("GET", "https://b.s3.amazonaws.com/part/7?x-id=GetObject", BillingClass::Read),
+            ("HEAD", "https://b.s3.amazonaws.com/part/7", BillingClass::Read),
+            ("GET", "https://b.s3.amazonaws.com/?list-type=2&prefix=part%2F", BillingClass::Write),
+            ("PUT", "https://b.s3.amazonaws.com/part/7", BillingClass::Write),
+            ("POST", "https://b.s3.amazonaws.com/part/7?uploads", BillingClass::Write),
+            ("DELETE", "https://b.s3.amazonaws.com/part/7", BillingClass::Free),
+        ] {
+            assert_eq!(billed(method, uri), want, "{method} {uri}");
+        }
+    }
+}

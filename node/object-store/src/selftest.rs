@@ -1,0 +1,245 @@
+//! Checks that a store enforces the conditional writes on which ownership depends: of several concurrent writers
+//! exactly one must win. Runs before a node starts.
+//!
+//! A writer wins if its write is acknowledged. A round passes if there is one winner, and its bytes and etag are read
+//! back.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::ports::write::{ConditionalWrite, WriteVerdict};
+use featuregrid_actors::ports::{
+    DeleteOutcome, ObjectEtag, ObjectKey, PutCondition, RequestIdAllocator, StoreReply, StoreRequest, StoredObject,
+};
+use featuregrid_base::entropy;
+use featuregrid_protocol::ids::Nonce;
+use featuregrid_protocol::range::RangeId;
+use thiserror::Error;
+use tokio::sync::Barrier;
+use tokio::task::JoinSet;
+
+use super::drive_write::drive_write;
+use super::object::ObjectStore;
+use super::read::get;
+
+/// If a round takes longer, the store is considered down.
+const ROUND_TIMEOUT: Duration = Duration::from_secs(30);
+/// Objects that remain after this many attempts are left to garbage collection.
+const REMOVE_TRIES: usize = 5;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SelftestSettings {
+    /// Concurrent writers.
+    pub writers: u32,
+    /// Rounds for each condition.
+    pub rounds: u32,
+}
+
+impl SelftestSettings {
+    /// Used at node startup. A store that ignores conditions fails in the first round.
+    pub const AT_BOOT: Self = Self { writers: 4, rounds: 3 };
+}
+
+/// The rounds of one condition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RoundTally {
+    pub rounds: u32,
+    /// Rounds with one winner whose write was read back.
+    pub held: u32,
+    /// Rounds with one winner whose write was not read back.
+    pub mismatched: u32,
+    /// The lowest number of winners in a round.
+    pub fewest: u32,
+    /// The highest number of winners in a round.
+    pub most: u32,
+}
+
+impl RoundTally {
+    /// Whether every round passed.
+    #[must_use]
+    pub fn holds(&self) -> bool {
+        self.held == self.rounds
+    }
+
+    fn count(&mut self, winners: u32, is_there: bool) {
+        self.fewest = if self.rounds == 0 { winners } else { self.fewest.min(winners) };
+        self.most = self.most.max(winners);
+        self.rounds += 1;
+        self.held += u32::from(winners == 1 && is_there);
+        self.mismatched += u32::from(winners == 1 && !is_there);
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SelftestReport {
+    /// Rounds in which all writers try to create the object.
+    pub absent: RoundTally,
+    /// Rounds in which all writers try to replace the same version.
+    pub etag: RoundTally,
+}
+
+impl SelftestReport {
+    /// Whether ownership is safe in this store.
+    #[must_use]
+    pub fn hold(&self) -> bool {
+        self.absent.holds() && self.etag.holds()
+    }
+}
+
+#[derive(Debug, Error)]
+pub enum SelftestError {
+    /// The store does not enforce conditions.
+    #[error(
+        "{place} ignores the conditions of conditional writes: {what}. Two nodes could own the same range; use a store that supports If-None-Match and If-Match, such as S3, without a cache or proxy that ignores them"
+    )]
+    IgnoresConditions {
+        place: String,
+        /// The observed violation.
+        what: String,
+    },
+    /// The store did not respond in time.
+    #[error(
+        "{place}: the result of a test write was unknown after 30 s; check the object store and the network, then start again"
+    )]
+    Timeout { place: String },
+}
+
+/// Fails if the store does not enforce conditions.
+pub async fn check(store: &Arc<dyn ObjectStore>) -> Result<(), SelftestError> {
+    let SelftestSettings { writers, .. } = SelftestSettings::AT_BOOT;
+    let SelftestReport { absent, etag } = run(store, SelftestSettings::AT_BOOT).await?;
+    let describe = |tally: RoundTally, did: &str| match tally {
+        RoundTally { most: 2.., .. } => {
+            Some(format!("{writers} concurrent writers {did}, and {} of them succeeded instead of one", tally.most))
+        }
+        RoundTally { fewest: 0, .. } => Some(format!("{writers} concurrent writers {did}, and none of them succeeded")),
+        RoundTally { mismatched: 1.., .. } => {
+            Some(format!("{writers} concurrent writers {did}, and one succeeded, but its object is missing"))
+        }
+        _ => None,
+    };
+    match describe(absent, "tried to create one object")
+        .or_else(|| describe(etag, "tried to replace one version of an object"))
+    {
+        Some(what) => Err(SelftestError::IgnoresConditions { place: store.location(), what }),
+        None => Ok(()),
+    }
+}
+
+/// Runs all rounds and deletes the test objects.
+///
+/// # Errors
+/// [`SelftestError::Timeout`].
+pub async fn run(store: &Arc<dyn ObjectStore>, trial: SelftestSettings) -> Result<SelftestReport, SelftestError> {
+    let mut selftest = SelftestRun {
+        store: Arc::clone(store),
+        trial,
+        nonce: entropy::number(),
+        left: Vec::new(),
+        requests: RequestIdAllocator::new(entropy::number(), 0),
+    };
+    let found = selftest.run_rounds().await;
+    while let Some(key) = selftest.left.pop() {
+        selftest.remove(&key).await;
+    }
+    found.ok_or_else(|| SelftestError::Timeout { place: store.location() })
+}
+
+/// The key of a test object: a part that no manifest references.
+pub(super) fn trial(name: &str) -> ObjectKey {
+    ObjectKey::Part(RangeId::WHOLE, name.to_owned())
+}
+
+struct SelftestRun {
+    store: Arc<dyn ObjectStore>,
+    trial: SelftestSettings,
+    /// Makes the object names unique.
+    nonce: u64,
+    /// Objects that may still need deleting.
+    left: Vec<ObjectKey>,
+    requests: RequestIdAllocator,
+}
+
+/// The etag and body of an acknowledged write.
+type Winner = (ObjectEtag, Arc<[u8]>);
+
+impl SelftestRun {
+    async fn run_rounds(&mut self) -> Option<SelftestReport> {
+        let mut findings = SelftestReport::default();
+        for round in 0..self.trial.rounds {
+            let key = self.key(&round.to_string());
+            let winners = self.race(&key, &PutCondition::Absent, round).await?;
+            let found = get(&*self.store, &key, None).await.ok()?;
+            findings.absent.count(winners.len() as u32, matches_sole_winner(&winners, found.as_ref()));
+            self.left.retain(|left| *left != key);
+            self.remove(&key).await;
+        }
+        let key = self.key("etag");
+        let first = ConditionalWrite::new(key.clone(), b"begin"[..].into(), PutCondition::Absent);
+        drive_write(&*self.store, &mut self.requests, first, Instant::now() + ROUND_TIMEOUT).await?;
+        for round in 0..self.trial.rounds {
+            // Read the current version: a faulty store may have had no winner, or several.
+            let condition = match get(&*self.store, &key, None).await.ok()? {
+                Some(found) => PutCondition::Matches(found.etag),
+                None => PutCondition::Absent,
+            };
+            let winners = self.race(&key, &condition, round).await?;
+            let found = get(&*self.store, &key, None).await.ok()?;
+            findings.etag.count(winners.len() as u32, matches_sole_winner(&winners, found.as_ref()));
+        }
+        Some(findings)
+    }
+
+    /// A key unique to this run. Garbage collection deletes the object if this process dies first.
+    fn key(&mut self, name: &str) -> ObjectKey {
+        let key = trial(&format!("selftest-{}-{name}", ObjectKey::part_name(Nonce(self.nonce))));
+        self.left.push(key.clone());
+        key
+    }
+
+    /// Starts the writers simultaneously and returns the winners.
+    async fn race(&mut self, key: &ObjectKey, condition: &PutCondition, round: u32) -> Option<Vec<Winner>> {
+        let mut writers = JoinSet::new();
+        let deadline = Instant::now() + ROUND_TIMEOUT;
+        let begin = Arc::new(Barrier::new(self.trial.writers as usize));
+        for writer in 0..self.trial.writers {
+            let body: Arc<[u8]> = format!("{:016x} {round} {writer}", self.nonce).into_bytes().into();
+            let write = ConditionalWrite::new(key.clone(), Arc::clone(&body), condition.clone());
+            let store = Arc::clone(&self.store);
+            let begin = Arc::clone(&begin);
+            let nonce = self.nonce;
+            writers.spawn(async move {
+                begin.wait().await;
+                let verdict =
+                    drive_write(&*store, &mut RequestIdAllocator::new(nonce, writer + 1), write, deadline).await?;
+                Some(match verdict {
+                    WriteVerdict::Done { etag, .. } => Some((etag, body)),
+                    WriteVerdict::Lost { .. } => None,
+                })
+            });
+        }
+        let mut winners = Vec::new();
+        while let Some(done) = writers.join_next().await {
+            winners.extend(done.ok()??);
+        }
+        Some(winners)
+    }
+
+    async fn remove(&mut self, key: &ObjectKey) {
+        for _ in 0..REMOVE_TRIES {
+            let request = StoreRequest::Delete { id: self.requests.next_id(), key: key.clone() };
+            if let StoreReply::Delete { outcome: DeleteOutcome::Done, .. } = self.store.perform(request).await {
+                return;
+            }
+        }
+        tracing::warn!(store = self.store.location(), %key, "cannot delete a test object");
+    }
+}
+
+/// Whether there is exactly one winner and `found` is its write.
+fn matches_sole_winner(winners: &[Winner], found: Option<&StoredObject>) -> bool {
+    matches!((winners, found), ([(etag, body)], Some(found)) if found.etag == *etag && found.bytes == *body)
+}
+
+#[cfg(test)]
+mod tests;

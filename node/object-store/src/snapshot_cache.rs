@@ -1,0 +1,175 @@
+//! A local disk cache of snapshot parts, so that a restarting node need not download them. `file` manages the cache
+//! file and `pieces` defines its format.
+//!
+//! Parts are immutable and randomly named, so a cached part is never stale. A background thread writes the cache after
+//! the reply. The store remains the source of truth: a cache failure costs only a request. Parts that are damaged in
+//! the store are not cached, so repairing them there is enough.
+
+mod file;
+mod pieces;
+#[cfg(test)]
+mod tests;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::thread::JoinHandle;
+
+use featuregrid_actors::ports::{
+    GetOutcome, ObjectEtag, ObjectKey, PutOutcome, StoreReply, StoreRequest, StoredObject,
+};
+use featuregrid_base::clock;
+use featuregrid_protocol::snapshot::read_part;
+
+use self::file::{CachedPart, PartFile};
+use super::meter::StoreUsage;
+use super::object::{BoxFuture, ObjectStore};
+
+/// Capacity of the write queue: more than the parts of one snapshot round.
+const WAITING_MAX: usize = 1024;
+/// Capacity in bytes, for a cold start that downloads faster than the disk writes. Excess parts are not cached.
+const WAITING_BYTES_MAX: u64 = 256 << 20;
+/// A part to cache, and whether this node wrote it, in which case it needs no validation.
+type QueuedPart = (CachedPart, bool);
+
+/// Parts written per transaction.
+const BATCH_MAX: usize = 64;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SnapshotCacheStats {
+    /// Bytes of parts that are on the disk.
+    pub bytes: u64,
+    /// Part reads served from the cache.
+    pub hits: u64,
+    /// Reads of parts that went to the store.
+    pub misses: u64,
+}
+
+/// An object store wrapper that caches parts on local disk.
+#[derive(Debug)]
+pub struct SnapshotCache {
+    inner: Arc<dyn ObjectStore>,
+    file: Arc<PartFile>,
+    /// `None` only during drop.
+    queue: Option<SyncSender<QueuedPart>>,
+    writer: Option<JoinHandle<()>>,
+    waiting: Arc<AtomicU64>,
+    hits: AtomicU64,
+    misses: AtomicU64,
+}
+
+impl SnapshotCache {
+    /// Caches up to `budget` bytes of parts of `inner` in the file at `path`, reusing its existing contents.
+    ///
+    /// # Errors
+    /// When no thread can be started.
+    pub fn open(inner: Arc<dyn ObjectStore>, path: &Path, budget: u64) -> std::io::Result<Self> {
+        let file = Arc::new(PartFile::at(path, budget));
+        let (queue, receiver) = sync_channel(WAITING_MAX);
+        let waiting = Arc::new(AtomicU64::default());
+        let writing = Arc::clone(&file);
+        let written = Arc::clone(&waiting);
+        let writer = std::thread::Builder::new().name("parts".to_owned());
+        let writer = writer.spawn(move || write(&writing, &receiver, &written))?;
+        let (hits, misses) = Default::default();
+        Ok(Self { inner, file, queue: Some(queue), writer: Some(writer), waiting, hits, misses })
+    }
+
+    /// Queues a part for caching, unless the queue is full.
+    fn enqueue(&self, (key, body): CachedPart, is_own: bool) {
+        let bytes = body.len() as u64;
+        if self.waiting.fetch_add(bytes, Ordering::Relaxed) + bytes > WAITING_BYTES_MAX
+            || self.queue.as_ref().is_none_or(|queue| queue.try_send(((key, body), is_own)).is_err())
+        {
+            self.waiting.fetch_sub(bytes, Ordering::Relaxed);
+        }
+    }
+
+    async fn read(&self, request: &StoreRequest) -> Option<StoreReply> {
+        let StoreRequest::Get { id, key: key @ ObjectKey::Part(_, name), bytes } = request else { return None };
+        let etag = ObjectEtag(name.clone());
+        let id = *id;
+        let mut found = None;
+        if self.file.holds(key) {
+            let file = Arc::clone(&self.file);
+            let key = key.clone();
+            let range = bytes.clone();
+            found = tokio::task::spawn_blocking(move || file.read(&key, range)).await.ok().flatten();
+        }
+        let counter = if found.is_some() { &self.hits } else { &self.misses };
+        counter.fetch_add(1, Ordering::Relaxed);
+        found.map(|bytes| StoreReply::Get { id, outcome: GetOutcome::Found(StoredObject { bytes, etag }) })
+    }
+}
+
+/// Joins the writer, so that the file is closed before it is opened again.
+impl Drop for SnapshotCache {
+    fn drop(&mut self) {
+        self.queue = None;
+        if self.writer.take().is_some_and(|writer| writer.join().is_err()) {
+            tracing::warn!("copies of parts were not written to the end");
+        }
+    }
+}
+
+impl ObjectStore for SnapshotCache {
+    fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
+        match &request {
+            StoreRequest::Get { key: key @ ObjectKey::Part(..), bytes, .. } => {
+                let whole = bytes.is_none().then(|| key.clone());
+                Box::pin(async move {
+                    if let Some(reply) = self.read(&request).await {
+                        return reply;
+                    }
+                    let reply = self.inner.perform(request).await;
+                    if let (Some(key), StoreReply::Get { outcome: GetOutcome::Found(object), .. }) = (whole, &reply) {
+                        self.enqueue((key, Arc::clone(&object.bytes)), false);
+                    }
+                    reply
+                })
+            }
+            StoreRequest::Put { key: key @ ObjectKey::Part(..), body, .. } => {
+                let key = key.clone();
+                let body = Arc::clone(body);
+                let answer = self.inner.perform(request);
+                Box::pin(async move {
+                    let reply = answer.await;
+                    if let StoreReply::Put { outcome: PutOutcome::Done(_), .. } = reply {
+                        self.enqueue((key, body), true);
+                    }
+                    reply
+                })
+            }
+            StoreRequest::Delete { key: key @ ObjectKey::Part(..), .. } => {
+                self.file.forget(key);
+                self.inner.perform(request)
+            }
+            _ => self.inner.perform(request),
+        }
+    }
+
+    fn location(&self) -> String {
+        self.inner.location()
+    }
+
+    fn usage(&self) -> StoreUsage {
+        self.inner.usage()
+    }
+
+    fn cache_stats(&self) -> SnapshotCacheStats {
+        let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        SnapshotCacheStats { bytes: self.file.bytes(), hits: count(&self.hits), misses: count(&self.misses) }
+    }
+}
+
+/// Writes queued parts until the channel is closed.
+fn write(file: &PartFile, receiver: &Receiver<QueuedPart>, waiting: &AtomicU64) {
+    while let Ok(first) = receiver.recv() {
+        let batch: Vec<QueuedPart> = std::iter::once(first).chain(receiver.try_iter().take(BATCH_MAX - 1)).collect();
+        let bytes = batch.iter().map(|((_, body), _)| body.len() as u64).sum();
+        let whole = batch.into_iter().filter(|((_, body), is_own)| *is_own || read_part(body).is_ok());
+        file.write(clock::monotonic(), &whole.map(|(part, _)| part).collect::<Vec<_>>());
+        waiting.fetch_sub(bytes, Ordering::Relaxed);
+    }
+}

@@ -6,7 +6,6 @@
 mod actor;
 mod apply;
 mod bench;
-mod client;
 mod commands;
 mod completions;
 mod config;
@@ -35,7 +34,6 @@ mod snapshot;
 mod state;
 mod status;
 mod store;
-mod style;
 mod training_set;
 mod upgrade;
 
@@ -295,18 +293,6 @@ async fn shutdown_signal() {
 fn duration(text: &str) -> Result<Duration, String> {
     let span = Span::parse(text).map_err(|error| error.to_string())?;
     Ok(Duration::from_micros(span.0.unsigned_abs()))
-}
-
-/// The configured budget, or half of the memory that this process may take: a container's, or the machine's.
-fn memory_budget(configured: Option<usize>) -> usize {
-    const UNKNOWN: usize = 4 << 30;
-    let total = || {
-        let mut system = sysinfo::System::new().ok()?;
-        system.refresh_memory();
-        let container = system.cgroup_limits().map_or(u64::MAX, |limits| limits.total_memory);
-        usize::try_from(system.total_memory().min(container)).ok()
-    };
-    configured.unwrap_or_else(|| total().map_or(UNKNOWN, |total| total / 2))
 }
 
 /// Enables a deliberate bug, if the build contains them.

@@ -1,4 +1,4 @@
-//! What the server shares with its clients of Kafka and of object stores.
+//! What the crates below `node` share.
 //!
 //! | module | content |
 //! |---|---|
@@ -7,6 +7,7 @@
 //! | [`http_client`] | bounded calls of HTTP services |
 //! | [`background`] | threads of low priority |
 //! | [`crash`] | crash points for durability tests |
+//! | [`terminal`] | standard output of commands |
 //! | [`clock`], [`entropy`] | time and random bytes |
 
 pub mod background;
@@ -16,3 +17,4 @@ pub mod entropy;
 pub mod http_client;
 pub mod log;
 pub mod obstacles;
+pub mod terminal;

@@ -2,9 +2,8 @@
 //!
 //! - In-process: `decode`, `fold`, `windows`, `memory`, `ids`, `history`, `training`, `sinks`.
 //! - With a running node: `ingest` (in each of the `formats`), `read`, `durable`.
-//! - Support: `cpu` (CPU time), `rows` (synthetic frames), `six_windows` (definitions), `traffic` (clients and load).
+//! - Support: `rows` (synthetic frames), `six_windows` (definitions), `traffic` (clients and load).
 
-pub mod cpu;
 pub mod decode;
 pub mod durable;
 pub mod fold;

@@ -4,6 +4,7 @@
 pub mod bench;
 pub mod certificates;
 pub mod chaos;
+pub mod cpu;
 pub mod demo;
 pub mod load;
 pub mod operators;

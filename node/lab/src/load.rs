@@ -28,7 +28,7 @@ use self::clients::LoadClients;
 pub use self::clients::ReadStatistics;
 use self::lag::AppendTimes;
 use self::owners::OwnerWatcher;
-use crate::bench::cpu::MachineCpuTimes;
+use crate::cpu::MachineCpuTimes;
 use crate::demo::producer::{ProducerPace, WorkloadProducer};
 use crate::demo::verify::{ValueComparison, read_log};
 use crate::demo::workload::{GeneratorSettings, SimulatedWorkload};

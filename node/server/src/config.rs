@@ -6,6 +6,7 @@
 mod catalogue;
 mod file;
 mod layers;
+mod process;
 mod reference;
 mod registry;
 mod schema;
@@ -22,6 +23,7 @@ use thiserror::Error;
 
 pub use self::catalogue::{FlagGroup, SettingFlag, SettingSpec, settings};
 pub use self::layers::{EffectiveSettings, FlagValue, SettingOrigin, SettingValue};
+pub use self::process::effective;
 pub use self::reference::reference;
 pub use self::registry::registry_settings;
 pub use self::schema::schema;

@@ -5,6 +5,7 @@
 //!
 //! | folder | content |
 //! |---|---|
+//! | [`client`] | connections from commands to a running node |
 //! | [`config`] | settings from flags, environment and file |
 //! | [`serve`] | gRPC, Feast's HTTP API, metrics and probes |
 //! | [`node`] | starts and stops the parts of a node; its status |
@@ -19,6 +20,7 @@
 //! | [`disk`] | the data folder |
 //! | [`telemetry`], [`tls`], [`convert`] | metrics, logs and traces; certificates; values as JSON and protobuf |
 
+pub mod client;
 pub mod cluster;
 pub mod config;
 pub mod convert;

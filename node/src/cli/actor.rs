@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use anyhow::bail;
 use clap::Subcommand;
+use featuregrid_base::say;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1::{ActorLadder, ActorView, GetActorRequest, GetActorResponse};
+use featuregrid_server::client;
 use serde_json::json;
 
-use super::client;
-use super::output::{OutputFormat, say, table};
+use super::output::{OutputFormat, table};
 
 /// `featuregrid actor`
 #[derive(Debug, Subcommand)]

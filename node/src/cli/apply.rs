@@ -5,12 +5,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::bail;
+use featuregrid_base::say;
 use featuregrid_protocol::wire::v1::{ActivationOffset, ApplyRequest, ApplyResponse, GetDefinitionsRequest};
-use featuregrid_server::files;
+use featuregrid_server::{client, files};
 use serde_json::{Value, json};
 
-use super::output::{OutputFormat, say, table};
-use super::{client, duration};
+use super::duration;
+use super::output::{OutputFormat, table};
 
 /// `featuregrid apply`
 #[derive(Debug, clap::Args)]

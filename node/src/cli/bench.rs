@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use clap::Subcommand;
-use featuregrid_base::entropy;
 use featuregrid_base::log::EventLog;
+use featuregrid_base::{entropy, say};
 use featuregrid_kafka::{KafkaLog, SourceTopics, create_topic};
 use featuregrid_lab::bench;
 use featuregrid_lab::bench::fold::fold;
@@ -27,12 +27,12 @@ use featuregrid_lab::bench::{ingest, round};
 use featuregrid_lab::demo::append;
 use featuregrid_server::disk::{DataDir, WorkFolder};
 use featuregrid_server::ingest::embedded::PARTITIONS;
+use featuregrid_server::machine::memory_budget;
 use featuregrid_server::node::{Node, NodeSettings};
 use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 use serde_json::{Value, json};
 
 use super::ReportFormat;
-use super::output::say;
 
 /// `featuregrid bench`
 #[derive(Debug, Subcommand)]
@@ -357,7 +357,7 @@ async fn run_stage(
             let definitions = format.definitions();
             let settings = NodeSettings::new(definitions, "W1", open, Arc::new(data), super::RANGES);
             let shards = shards.map(usize::from);
-            let settings = NodeSettings { shards, memory_budget: super::memory_budget(None), ..settings };
+            let settings = NodeSettings { shards, memory_budget: memory_budget(None), ..settings };
             let node = Node::start(settings).await?;
             let ends = node.log_ends()?;
             if !node.reaches(&ends, Instant::now() + Duration::from_secs(600)).await {

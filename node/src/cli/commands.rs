@@ -4,8 +4,7 @@ use std::fmt::Write as _;
 use std::process::ExitCode;
 
 use clap::{Arg, Command, CommandFactory as _};
-
-use super::output::say;
+use featuregrid_base::say;
 
 /// Titles of the page, each with its commands in order.
 const GROUPS: [(&str, &[&str]); 6] = [

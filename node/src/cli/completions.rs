@@ -4,8 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::CommandFactory as _;
-
-use super::output::say;
+use featuregrid_base::say;
 
 /// `featuregrid completions`
 ///

@@ -3,10 +3,11 @@
 use std::process::ExitCode;
 
 use clap::Subcommand;
+use featuregrid_base::say;
 use featuregrid_server::config::{EffectiveSettings, reference, schema};
 use serde_json::json;
 
-use super::output::{OutputFormat, say, table};
+use super::output::{OutputFormat, table};
 use super::serve;
 
 /// `featuregrid config`

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use featuregrid_base::say;
 use featuregrid_protocol::definition::{self, ChangeRefusal};
 use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
 use featuregrid_protocol::expression::ValueType;
@@ -14,11 +15,10 @@ use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::wire::v1::{Description, GetDefinitionsRequest};
-use featuregrid_server::files;
+use featuregrid_server::{client, files};
 use serde_json::json;
 
-use super::client;
-use super::output::{OutputFormat, say, table};
+use super::output::{OutputFormat, table};
 
 /// `featuregrid validate`
 #[derive(Debug, clap::Args)]

@@ -19,6 +19,7 @@ use std::time::Duration;
 use anyhow::bail;
 use clap::ValueEnum;
 use featuregrid_base::log::EventLog;
+use featuregrid_base::terminal::TerminalStyle;
 use featuregrid_kafka::{KafkaLog, SourceTopics, create_topic};
 use featuregrid_lab::demo::workload::SimulatedWorkload;
 use featuregrid_object_store::object::ObjectStore;
@@ -27,11 +28,11 @@ use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::mutations;
 use featuregrid_server::disk::{DataDir, WorkFolder};
 use featuregrid_server::ingest::embedded::{EmbeddedLog, PARTITIONS};
+use featuregrid_server::machine::memory_budget;
 use featuregrid_server::node::{Node, NodeSettings};
 
 use super::output::OutputFormat;
 use super::store::StoreArguments;
-use super::style::TerminalStyle;
 use super::{INTERRUPTED, duration, enable_mutation, shutdown_signal};
 
 /// How long a node may take to read the workload.
@@ -189,7 +190,7 @@ async fn open_log(arguments: &DemoArguments, data: &DataDir) -> anyhow::Result<A
 async fn start(definitions: String, DemoResources { data, log, objects }: DemoResources) -> anyhow::Result<Arc<Node>> {
     let open_log = Box::new(move |_: &_| Ok(Arc::clone(&log)));
     let settings = NodeSettings::new(definitions, "the demo's definitions", open_log, data, super::RANGES);
-    let settings = NodeSettings { memory_budget: super::memory_budget(None), objects, ..settings };
+    let settings = NodeSettings { memory_budget: memory_budget(None), objects, ..settings };
     Ok(Arc::new(Node::start(settings).await?))
 }
 

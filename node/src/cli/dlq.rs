@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clap::Subcommand;
+use featuregrid_base::say;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::SinkDeadLetterFilter;
 use featuregrid_protocol::wire::v1::{DeadLetter, DeadLetterFilter, ListDeadLettersRequest, ReplayDeadLettersRequest};
+use featuregrid_server::client;
 use featuregrid_server::ingest::dead_letters::topic::explain;
 use serde_json::json;
 
-use super::client;
-use super::output::{OutputFormat, say, table};
+use super::output::{OutputFormat, table};
 use super::sinks;
 
 /// Maximum number of records in table output.

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use featuregrid_base::log::backoff::OutagePolicy;
+use featuregrid_base::say;
 use featuregrid_kafka::{KafkaCluster, check_topics, missing_topics};
 use featuregrid_object_store::open::open;
 use featuregrid_object_store::selftest;
@@ -18,7 +19,7 @@ use featuregrid_server::tls::TlsContext;
 use rustix::process::{Resource, getrlimit};
 use serde_json::json;
 
-use super::output::{OutputFormat, say, table};
+use super::output::{OutputFormat, table};
 use super::serve;
 
 /// With a lower limit, a node may run out of file descriptors for its connections and state files.

@@ -3,7 +3,8 @@
 use clap::ValueEnum;
 use featuregrid_actors::training::{EventOrder, TrainingMode};
 use featuregrid_protocol::plan::Plan;
-use featuregrid_server::config::{FlagValue, registry_settings};
+use featuregrid_server::config::{FlagValue, effective, registry_settings};
+use featuregrid_server::machine::memory_budget;
 use featuregrid_server::schemas::RegistryClient;
 use featuregrid_server::training::{TrainingOptions, TrainingSet};
 
@@ -40,12 +41,12 @@ impl EventFileArguments {
         });
         let is_binary = plan.sources.iter().any(|source| source.format.is_binary());
         let registry = if is_binary { self.registry()? } else { None };
-        Ok(TrainingOptions { known, order, memory: super::memory_budget(self.memory), registry })
+        Ok(TrainingOptions { known, order, memory: memory_budget(self.memory), registry })
     }
 
     fn registry(&self) -> anyhow::Result<Option<RegistryClient>> {
         let flag = |value| FlagValue { name: "schema_registry.url", flag: "--schema-registry", value };
-        let settings = super::node::effective(None, self.schema_registry.clone().map(flag).as_slice())?;
+        let settings = effective(None, self.schema_registry.clone().map(flag).as_slice())?;
         registry_settings(&settings)?.map(RegistryClient::new).transpose()
     }
 }

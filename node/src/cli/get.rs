@@ -5,16 +5,18 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use featuregrid_base::say;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{
-    DescribeRequest, Description, EntityKey, FeatureColumn, GetFeaturesRequest, ViewDescription,
+    DescribeRequest, Description, EntityKey, FeatureColumn, GetFeaturesRequest, RequestColumn, ViewDescription,
 };
+use featuregrid_server::client;
 use featuregrid_server::telemetry::traceparent::HEADER;
 use serde_json::json;
 
-use super::output::{DisplayedFeature, OutputFormat, first_entity, say, table, with_values};
-use super::{client, duration};
+use super::duration;
+use super::output::{DisplayedFeature, OutputFormat, first_entity, table, with_values};
 
 /// `featuregrid get`
 #[derive(Debug, clap::Args)]
@@ -46,10 +48,22 @@ pub(super) struct GetArguments {
     output: OutputFormat,
 }
 
+/// Parses each `NAME=VALUE` into a single-value column. The node converts the text to the declared type.
+pub(super) fn request_values(pairs: &[String]) -> anyhow::Result<Vec<RequestColumn>> {
+    let mut columns = Vec::new();
+    for pair in pairs {
+        let Some((name, value)) = pair.split_once('=') else {
+            bail!("--request {pair}: write NAME=VALUE, for example amount=12.50");
+        };
+        columns.push(RequestColumn::texts(name, [value.to_owned()]));
+    }
+    Ok(columns)
+}
+
 pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
     let pairs: Option<Vec<(&str, &str)>> = arguments.keys.iter().map(|pair| pair.split_once('=')).collect();
     let Some(pairs) = pairs else { bail!("write the entity as KEY=VALUE, for example user_id=u1") };
-    let request = client::request_values(&arguments.request)?;
+    let request = request_values(&arguments.request)?;
     let as_of = arguments.as_of.as_deref().map(Timestamp::parse).transpose()?;
     let mut client = client::connect(&arguments.address, Duration::ZERO).await?;
     // Nodes of the first release have no description. Any other failure shows in the read.

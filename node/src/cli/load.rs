@@ -5,16 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
+use featuregrid_base::say;
 use featuregrid_kafka::{KafkaCluster, KafkaLog, KafkaSettings, SourceTopics};
 use featuregrid_lab::demo::session::ENTITIES;
 use featuregrid_lab::load;
 use featuregrid_lab::load::{LoadSettings, definitions};
 use featuregrid_protocol::client::ClientTimeouts;
 use featuregrid_protocol::limits::READ_ENTITIES_MAX;
+use featuregrid_server::client;
 
-use super::output::{self, OutputFormat, say};
+use super::output::{self, OutputFormat};
 use super::produce::{ProduceWorkload, rate};
-use super::{ADDRESS, client, duration};
+use super::{ADDRESS, duration};
 
 /// `featuregrid load`
 #[derive(Debug, clap::Args)]

@@ -4,16 +4,16 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
+use featuregrid_base::say;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
-use featuregrid_protocol::wire::v1::{
-    BusyKey, DrainRequest, GetMembersRequest, GetRangesRequest, Member, MoveRangeRequest, Range,
-};
+use featuregrid_protocol::wire::v1::{BusyKey, DrainRequest, GetMembersRequest, Member, MoveRangeRequest, Range};
+use featuregrid_server::client::{self, all_ranges};
 use serde_json::json;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use super::output::{OutputFormat, say, table};
-use super::{client, duration};
+use super::duration;
+use super::output::{OutputFormat, table};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A move request is repeated after this time if the range has not moved.
@@ -90,13 +90,6 @@ pub(super) struct DrainArguments {
 async fn all_members(client: &mut AdminClient<Channel>) -> anyhow::Result<Vec<Member>> {
     match client.get_members(GetMembersRequest {}).await {
         Ok(reply) => Ok(reply.into_inner().members),
-        Err(status) => bail!("{}", status.message()),
-    }
-}
-
-pub(super) async fn all_ranges(client: &mut AdminClient<Channel>, busy: bool) -> anyhow::Result<Vec<Range>> {
-    match client.get_ranges(GetRangesRequest { busy }).await {
-        Ok(reply) => Ok(reply.into_inner().ranges),
         Err(status) => bail!("{}", status.message()),
     }
 }

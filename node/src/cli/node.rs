@@ -16,10 +16,11 @@ use featuregrid_protocol::mutations;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_server::cluster::gossip::ClusterKeyring;
 use featuregrid_server::cluster::peers::ClusterMembers;
-use featuregrid_server::config::{CONFIG_BYTES_MAX, DiskBudget, EffectiveSettings, FlagGroup, FlagValue, NodeConfig};
+use featuregrid_server::config::{DiskBudget, EffectiveSettings, FlagGroup, FlagValue, NodeConfig, effective};
 use featuregrid_server::disk::DataDir;
 use featuregrid_server::files;
 use featuregrid_server::ingest::embedded::EmbeddedLog;
+use featuregrid_server::machine::memory_budget;
 use featuregrid_server::node::{DeadLetterTopicName, Node, NodeSettings};
 use featuregrid_server::schemas::RegistryClient;
 use featuregrid_server::tls::TlsContext;
@@ -52,27 +53,6 @@ impl NodeArguments {
     pub(super) fn resolve(&self, more: &[FlagValue]) -> anyhow::Result<NodeConfig> {
         Ok(NodeConfig::of(&self.effective(more)?)?)
     }
-}
-
-/// Resolves the settings. Precedence: flags, environment, configuration file, defaults.
-pub(super) fn effective(config: Option<&Path>, flags: &[FlagValue]) -> anyhow::Result<EffectiveSettings> {
-    let named = std::env::var_os("FEATUREGRID_CONFIG").filter(|name| !name.is_empty()).map(PathBuf::from);
-    let file = config.map(Path::to_owned).or(named).as_deref().map(read).transpose()?;
-    let file = file.as_ref().map(|(name, text)| (name.as_str(), text.as_str()));
-    // Variables that are not UTF-8 cannot be settings.
-    let environment =
-        std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    Ok(EffectiveSettings::resolve(file, environment, flags)?)
-}
-
-fn read(path: &Path) -> anyhow::Result<(String, String)> {
-    let name = path.display().to_string();
-    let length = std::fs::metadata(path).with_context(|| format!("configuration {name}"))?.len();
-    if length > CONFIG_BYTES_MAX as u64 {
-        bail!("configuration {name}: the file has {length} bytes; the limit is {CONFIG_BYTES_MAX}");
-    }
-    let text = std::fs::read_to_string(path).with_context(|| format!("configuration {name}"))?;
-    Ok((name, text))
 }
 
 /// A node whose definitions, Kafka settings and certificates are validated. Nothing is written to disk until it starts,
@@ -151,7 +131,7 @@ impl<'c> PreparedNode<'c> {
             objects: Some(objects),
             ranges: config.ranges,
             shards: config.shards,
-            memory_budget: super::memory_budget(config.memory_budget),
+            memory_budget: memory_budget(config.memory_budget),
             eviction_disk_bytes: disk,
             sequential_partitions: config.one_after_the_other,
             dead_letters,

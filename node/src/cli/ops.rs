@@ -2,11 +2,12 @@
 
 use std::process::ExitCode;
 
+use featuregrid_base::say;
 use featuregrid_lab::operators::{WINDOW_TYPES, combinations, markdown, verify};
 use featuregrid_protocol::plan::Operator;
 use serde_json::Value as Json;
 
-use super::output::{OutputFormat, say};
+use super::output::OutputFormat;
 
 /// `featuregrid ops`
 #[derive(Debug, clap::Args)]

@@ -1,30 +1,12 @@
 //! Prints command results as tables, text and JSON.
 
 use std::collections::BTreeMap;
-use std::io::Write as _;
 
 use clap::ValueEnum;
+use featuregrid_base::say;
+use featuregrid_base::terminal::TerminalStyle;
 use featuregrid_protocol::wire::v1;
 use serde_json::value::{RawValue, to_raw_value};
-
-use super::style::TerminalStyle;
-
-/// Prints a line to stdout. Exits silently if the pipe is closed, as with `| head`.
-macro_rules! say {
-    ($($text:tt)*) => { $crate::cli::output::print_line(format_args!($($text)*)) };
-}
-pub(super) use say;
-
-pub(super) fn print_line(text: std::fmt::Arguments<'_>) {
-    match writeln!(std::io::stdout(), "{text}") {
-        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),
-        Err(error) => {
-            eprintln!("standard output: {error}");
-            std::process::exit(1)
-        }
-        Ok(()) => {}
-    }
-}
 
 /// The output format of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -7,15 +7,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use clap::ValueEnum;
-use featuregrid_base::clock;
 use featuregrid_base::log::EventLog;
+use featuregrid_base::terminal::thousands;
+use featuregrid_base::{clock, say};
 use featuregrid_kafka::{KafkaCluster, KafkaLog, KafkaSettings, SourceTopics, create_topic};
 use featuregrid_lab::demo::producer::{ProducerPace, WorkloadProducer};
 use featuregrid_lab::demo::workload::{GeneratorSettings, SimulatedWorkload, UNLIMITED_RECORDS};
 use serde_json::json;
 
-use super::output::{OutputFormat, say};
-use super::style::thousands;
+use super::output::OutputFormat;
 use super::{duration, shutdown_signal};
 
 /// Default number of records if no count, rate or duration is given.

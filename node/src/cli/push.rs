@@ -7,13 +7,15 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use featuregrid_base::say;
 use featuregrid_protocol::limits::RECORD_BYTES_MAX;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{Header, PushRequest};
+use featuregrid_server::client;
 use serde_json::json;
 
-use super::client;
-use super::output::{DisplayedFeature, OutputFormat, first_entity, say, table, with_values};
+use super::get::request_values;
+use super::output::{DisplayedFeature, OutputFormat, first_entity, table, with_values};
 
 /// A script may push directly after `featuregrid serve &`, before the node listens.
 const STARTUP_WAIT: Duration = Duration::from_secs(5);
@@ -80,7 +82,7 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
         (None, event) if event != "-" => event.into_bytes(),
         _ => read_event(std::io::stdin()).context("standard input")?,
     };
-    let values = client::request_values(&arguments.request)?;
+    let values = request_values(&arguments.request)?;
     let mut client = client::connect(&arguments.address, STARTUP_WAIT).await?;
     let request = PushRequest {
         source: arguments.source,

@@ -9,12 +9,12 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::Subcommand;
+use featuregrid_base::say;
 use featuregrid_object_store::open::open;
 use featuregrid_object_store::selftest::{RoundTally, SelftestSettings, run};
 use serde_json::json;
 
 use super::ReportFormat;
-use super::output::say;
 use super::store::StoreArguments;
 
 /// `featuregrid selftest`

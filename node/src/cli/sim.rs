@@ -4,13 +4,13 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Subcommand;
+use featuregrid_base::say;
 use featuregrid_lab::served::{write, write_history};
 use featuregrid_server::history::HistoryReader;
 use featuregrid_simulations::served::{self, ServingCoverage};
 use serde_json::json;
 
 use super::ReportFormat;
-use super::output::say;
 
 /// `featuregrid sim`
 #[derive(Debug, Subcommand)]

@@ -7,15 +7,17 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, ensure};
 use clap::Subcommand;
+use featuregrid_base::say;
 use featuregrid_kafka::KafkaCluster;
 use featuregrid_kafka::settings::KafkaSettings;
 use featuregrid_lab::load::definitions;
 use featuregrid_lab::sink_check;
 use featuregrid_protocol::wire::v1::{self, sinks_client::SinksClient};
+use featuregrid_server::client;
 use tonic::transport::Channel;
 
-use super::output::{self, OutputFormat, say, table};
-use super::{client, duration};
+use super::duration;
+use super::output::{self, OutputFormat, table};
 
 type Client = SinksClient<Channel>;
 

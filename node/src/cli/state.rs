@@ -8,15 +8,17 @@ use std::time::{Duration, Instant};
 use anyhow::bail;
 use clap::Subcommand;
 use featuregrid_base::log::backoff::OutagePolicy;
+use featuregrid_base::say;
 use featuregrid_protocol::wire::v1::GetDigestRequest;
+use featuregrid_server::client;
 use featuregrid_server::config::FlagValue;
 use featuregrid_server::disk::WorkFolder;
 use featuregrid_server::node::digest::digest;
 use serde_json::json;
 
 use super::node::{NodeArguments, PreparedNode};
-use super::output::{OutputFormat, say};
-use super::{INTERRUPTED, client, duration, shutdown_signal};
+use super::output::OutputFormat;
+use super::{INTERRUPTED, duration, shutdown_signal};
 
 /// `featuregrid state`
 #[derive(Debug, Subcommand)]

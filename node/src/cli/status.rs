@@ -6,15 +6,15 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::bail;
-use featuregrid_base::obstacles;
+use featuregrid_base::{obstacles, say};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{
     DurabilityStatus, GetStatusRequest, GetStatusResponse, HistoryStatus, Obstacle, RecoveryStatus, StoreStatus,
 };
+use featuregrid_server::client;
 use serde_json::json;
 
-use super::client;
-use super::output::{OutputFormat, say, table};
+use super::output::{OutputFormat, table};
 
 /// `featuregrid status`
 #[derive(Debug, clap::Args)]

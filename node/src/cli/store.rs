@@ -2,9 +2,8 @@
 
 use anyhow::Context;
 use featuregrid_object_store::settings::StoreSettings;
-use featuregrid_server::config::{FlagGroup, FlagValue, NodeConfig};
+use featuregrid_server::config::{FlagGroup, FlagValue, NodeConfig, effective};
 
-use super::node::effective;
 use super::setting_flags::{HasFlagGroup, SettingFlags};
 
 /// Location and access settings of an object store. Unset ones come from the environment, the configuration file or the

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use clap::ValueEnum;
 use featuregrid_actors::training::TrainingMode;
+use featuregrid_base::say;
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_server::files;
 use featuregrid_server::history::HistoryReader;
@@ -22,7 +23,6 @@ use self::history_checks::{HistoryCheckArguments, HistoryFindings};
 use self::parent::{ParentProcessArguments, error_report};
 use super::ReportFormat;
 use super::event_files::{EventFileArguments, print_warnings};
-use super::output::say;
 
 /// `featuregrid training-set`
 #[derive(Debug, clap::Args)]

@@ -4,11 +4,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::bail;
+use featuregrid_base::say;
 use featuregrid_protocol::wire::v1::{UpgradeRequest, UpgradeResponse};
+use featuregrid_server::client;
 use serde_json::json;
 
-use super::output::{OutputFormat, say};
-use super::{client, duration};
+use super::duration;
+use super::output::OutputFormat;
 
 /// `featuregrid upgrade`
 #[derive(Debug, clap::Args)]

@@ -14,7 +14,7 @@ use featuregrid_server::history::{EventHistoryError, HistoryFileBuilder};
 use featuregrid_simulations::workload::GeneratedRecord;
 use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 
-use super::cpu;
+use crate::cpu;
 
 const PARTITION: PartitionId = PartitionId(0);
 

@@ -23,8 +23,8 @@ use rdkafka::error::KafkaError;
 use rdkafka::topic_partition_list::TopicPartitionList;
 use serde::{Deserialize, Serialize};
 
-use super::cpu;
 use super::formats::BenchFormat;
+use crate::cpu;
 
 /// How far a process goes with each record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]

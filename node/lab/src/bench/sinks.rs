@@ -16,7 +16,7 @@ use featuregrid_simulations::random::RandomStream;
 use featuregrid_simulations::sinks::rig::SinkRig;
 use featuregrid_simulations::workload::w1::{DEFINITIONS, W1Parameters, W1Workload};
 
-use super::cpu;
+use crate::cpu;
 
 const SINK: &str =
     "sinks: { out: { trigger: event, fields: [amount], features: [user_spend], kafka: { topic: out } } }";

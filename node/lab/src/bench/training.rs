@@ -17,8 +17,8 @@ use featuregrid_simulations::random::RandomStream;
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 
-use super::cpu;
 use super::rows::{DISORDER, START};
+use crate::cpu;
 
 const USERS: u64 = 100_000;
 const PARTITIONS: u64 = 4;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
 
-use super::cpu;
+use crate::cpu;
 
 /// Runs of each loop; odd, so that one is in the middle.
 const RUNS: usize = 5;

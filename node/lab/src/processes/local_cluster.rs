@@ -21,7 +21,7 @@ use tokio::process::Child;
 use tonic::transport::{Channel, Endpoint};
 
 use super::{NodeLauncher, ReservedPort};
-use crate::bench::cpu;
+use crate::cpu;
 
 /// Few enough ranges that a small machine snapshots all of them in seconds.
 pub const RANGES: u32 = 64;

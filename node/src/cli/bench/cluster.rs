@@ -22,15 +22,15 @@ use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
 use featuregrid_protocol::wire::v1::{EntityKey, GetFeaturesRequest, Range};
+use featuregrid_server::client::{self, all_ranges};
 use featuregrid_server::config::FlagValue;
 use featuregrid_server::disk::WorkFolder;
 use featuregrid_server::ingest::embedded::PARTITIONS;
 use serde_json::{Value, json};
 
 use super::{ReportFormat, create_filled_topic, print};
-use crate::cli::members::all_ranges;
 use crate::cli::store::StoreArguments;
-use crate::cli::{INTERRUPTED, client, shutdown_signal};
+use crate::cli::{INTERRUPTED, shutdown_signal};
 
 /// Number of events in the topic before a cluster starts.
 const HISTORY: u64 = 200_000;

@@ -10,6 +10,7 @@ use featuregrid_kafka::{KafkaLog, SourceTopics, create_topic};
 use featuregrid_lab::bench::read::{ReadBenchSettings, RedisTarget, read};
 use featuregrid_server::disk::{DataDir, WorkFolder};
 use featuregrid_server::ingest::embedded::{EmbeddedLog, PARTITIONS};
+use featuregrid_server::machine::memory_budget;
 
 use super::{ReportFormat, print};
 use crate::cli::{INTERRUPTED, shutdown_signal};
@@ -58,7 +59,7 @@ pub(super) async fn run(arguments: ReadBenchArguments) -> anyhow::Result<ExitCod
         folder,
         data,
         ranges: crate::cli::RANGES,
-        memory_budget: crate::cli::memory_budget(None),
+        memory_budget: memory_budget(None),
         events: arguments.events,
         rounds: arguments.rounds as usize,
         duration: Duration::from_secs(arguments.seconds),

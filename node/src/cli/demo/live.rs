@@ -8,6 +8,7 @@ use anyhow::Context;
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
 use featuregrid_base::clock;
+use featuregrid_base::terminal::{TerminalStyle, thousands};
 use featuregrid_lab::demo::append;
 use featuregrid_lab::demo::producer::{ProducerPace, WorkloadProducer};
 use featuregrid_lab::demo::workload::{GeneratorSettings, SimulatedWorkload, UNLIMITED_RECORDS, WorkloadDisplay};
@@ -25,7 +26,6 @@ use featuregrid_server::serve::GrpcServer;
 use super::screen::{DemoScreen, ScreenUpdate};
 use super::{CATCH_UP_TIMEOUT, DemoArguments, DemoResources, is_empty, start};
 use crate::cli::output::OutputFormat;
-use crate::cli::style::{TerminalStyle, thousands};
 use crate::cli::{ADDRESS, shutdown_signal};
 
 /// Records per second: enough for visible changes at negligible load.

@@ -9,6 +9,8 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use featuregrid_base::say;
+use featuregrid_base::terminal::thousands;
 use featuregrid_lab::chaos::schedule::{ChaosFault, ChaosSchedule};
 use featuregrid_lab::demo::session::ENTITIES;
 use featuregrid_lab::load;
@@ -20,8 +22,7 @@ use serde_json::{Value, json};
 
 use super::verify::percentile;
 use super::{DemoArguments, DemoResources};
-use crate::cli::output::{self, OutputFormat, say};
-use crate::cli::style::thousands;
+use crate::cli::output::{self, OutputFormat};
 
 /// The rates are low because the cluster may share a small machine with its clients.
 const EVENTS_PER_SECOND: u64 = 500;

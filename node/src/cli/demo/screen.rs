@@ -2,13 +2,12 @@
 
 use std::fmt::Write as _;
 
+use featuregrid_base::say;
+use featuregrid_base::terminal::{TerminalStyle, thousands};
 use featuregrid_lab::demo::workload::WorkloadDisplay;
 use featuregrid_protocol::value::Value;
 use featuregrid_server::convert::json::to_json;
 use serde_json::{Map, json};
-
-use crate::cli::output::say;
-use crate::cli::style::{TerminalStyle, thousands};
 
 /// The terminal width that the table is laid out for.
 const COLUMNS: usize = 100;

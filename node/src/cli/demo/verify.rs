@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
-use featuregrid_base::clock;
+use featuregrid_base::{clock, say};
 use featuregrid_lab::demo::{append, verify};
 use featuregrid_oracle::ReferenceModel;
 use featuregrid_protocol::key;
@@ -19,7 +19,7 @@ use featuregrid_simulations::workload::{ExpectedCounts, RecordGenerator};
 use serde_json::{Map, Value, json};
 
 use super::{CATCH_UP_TIMEOUT, DemoArguments, DemoResources, start};
-use crate::cli::output::{self, OutputFormat, say};
+use crate::cli::output::{self, OutputFormat};
 
 /// Default number of records.
 pub(super) const EVENTS: u64 = 100_000;

@@ -4,15 +4,15 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use featuregrid_base::clock;
+use featuregrid_base::{clock, say};
 use featuregrid_lab::load::definitions;
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{EntityKey, GetFeaturesRequest, GetMembersRequest, GetStatusRequest, Token};
+use featuregrid_server::client::{self, all_ranges};
 
-use super::super::members::all_ranges;
-use super::super::output::{first_entity, say};
-use super::super::{ADDRESS, client, duration};
+use super::super::output::first_entity;
+use super::super::{ADDRESS, duration};
 use super::record::{key_of, record};
 
 /// `featuregrid selftest grid`

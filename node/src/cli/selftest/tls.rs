@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use featuregrid_base::say;
 use featuregrid_lab::bench::formats::BenchFormat;
 use featuregrid_lab::bench::round;
 use featuregrid_lab::certificates::{NODE, TestAuthority};
@@ -18,7 +19,6 @@ use tonic::transport::Endpoint;
 
 use super::super::ReportFormat;
 use super::super::bench::create_filled_topic;
-use super::super::output::say;
 use crate::cli::bench::cluster::{cpu_per_read, read_request};
 
 /// Number of W1 events in the topic.

@@ -1,13 +1,14 @@
 //! Lists and replays the dead letters of a sink.
 
 use anyhow::anyhow;
+use featuregrid_base::say;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{SinkDeadLetterFilter, UndeliveredRecord};
+use featuregrid_server::client;
 use serde_json::json;
 
 use super::{Client, answer};
-use crate::cli::client;
-use crate::cli::output::{OutputFormat, say, table};
+use crate::cli::output::{OutputFormat, table};
 
 pub(super) async fn for_each(
     client: &mut Client,

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
+use featuregrid_base::say;
 use featuregrid_object_store::open::open;
 use featuregrid_server::cluster::snapshots::inventory::{RangeInventory, inventory};
 use serde_json::json;
 
-use crate::cli::output::{OutputFormat, say, table};
+use crate::cli::output::{OutputFormat, table};
 use crate::cli::store::StoreArguments;
 
 /// `featuregrid snapshot ls`

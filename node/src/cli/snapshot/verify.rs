@@ -2,12 +2,12 @@
 
 use std::process::ExitCode;
 
+use featuregrid_base::say;
 use featuregrid_object_store::open::open;
 use featuregrid_server::cluster::snapshots::inventory::verify::{SnapshotVerification, verify};
 use serde_json::json;
 
 use crate::cli::ReportFormat;
-use crate::cli::output::say;
 use crate::cli::store::StoreArguments;
 
 /// `featuregrid snapshot verify`

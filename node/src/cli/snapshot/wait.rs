@@ -4,11 +4,12 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
+use featuregrid_base::say;
 use featuregrid_protocol::wire::v1::WaitDurableRequest;
+use featuregrid_server::client;
 use tonic::Code;
 
-use crate::cli::output::say;
-use crate::cli::{ADDRESS, client, duration};
+use crate::cli::{ADDRESS, duration};
 
 /// `featuregrid snapshot wait`
 #[derive(Debug, clap::Args)]

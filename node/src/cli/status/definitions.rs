@@ -1,10 +1,11 @@
 //! The part of `featuregrid status` about the control log: the format level, and features with partial coverage.
 
+use featuregrid_base::say;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{GetStatusResponse, PartialFeature};
 use serde_json::{Value, json};
 
-use crate::cli::output::{say, table};
+use crate::cli::output::table;
 
 /// Nodes that only read level 1 do not send it.
 pub(super) fn format_level(state: &GetStatusResponse) -> u32 {

@@ -1,35 +1,54 @@
-//! Terminal colours and number formatting. Colours are disabled for pipes, `NO_COLOR` and dumb terminals.
+//! Standard output: lines, colours and number formatting. Colours are disabled for pipes, `NO_COLOR` and dumb
+//! terminals.
 
-use std::io::IsTerminal as _;
+use std::io::{IsTerminal as _, Write as _};
+
+/// Prints a line to stdout. Exits silently if the pipe is closed, as with `| head`.
+#[macro_export]
+macro_rules! say {
+    ($($text:tt)*) => { $crate::terminal::print_line(format_args!($($text)*)) };
+}
+
+/// The function behind [`say!`](featuregrid_node::say).
+pub fn print_line(text: std::fmt::Arguments<'_>) {
+    match writeln!(std::io::stdout(), "{text}") {
+        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),
+        Err(error) => {
+            eprintln!("standard output: {error}");
+            std::process::exit(1)
+        }
+        Ok(()) => {}
+    }
+}
 
 /// The capabilities of standard output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct TerminalStyle {
-    pub(super) colours: bool,
+pub struct TerminalStyle {
+    pub colours: bool,
     /// Whether output can be redrawn in place.
-    pub(super) redraws: bool,
+    pub redraws: bool,
 }
 
 impl TerminalStyle {
-    pub(super) fn stdout() -> Self {
+    pub fn stdout() -> Self {
         let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
         let capable = std::io::stdout().is_terminal() && variable("TERM").is_none_or(|term| term != "dumb");
         Self { colours: capable && variable("NO_COLOR").is_none(), redraws: capable }
     }
 
-    pub(super) fn bold(self, text: &str) -> String {
+    pub fn bold(self, text: &str) -> String {
         self.wrap("1", text)
     }
 
-    pub(super) fn dim(self, text: &str) -> String {
+    pub fn dim(self, text: &str) -> String {
         self.wrap("2", text)
     }
 
-    pub(super) fn green(self, text: &str) -> String {
+    pub fn green(self, text: &str) -> String {
         self.wrap("32", text)
     }
 
-    pub(super) fn red(self, text: &str) -> String {
+    pub fn red(self, text: &str) -> String {
         self.wrap("31", text)
     }
 
@@ -39,7 +58,7 @@ impl TerminalStyle {
 }
 
 /// `1234567` as `1,234,567`.
-pub(super) fn thousands(number: u64) -> String {
+pub fn thousands(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() * 4 / 3);
     for (at, digit) in digits.chars().enumerate() {

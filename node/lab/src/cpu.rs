@@ -40,6 +40,6 @@ impl MachineCpuTimes {
         let mut passed = now.iter().zip(self.0).map(|(now, then)| now.saturating_sub(then));
         let all = passed.clone().sum::<u64>();
         let stolen = passed.next_back().unwrap_or(0);
-        super::round(stolen as f64 * 100.0 / all.max(1) as f64, 1)
+        (stolen as f64 * 1000.0 / all.max(1) as f64).round() / 10.0
     }
 }

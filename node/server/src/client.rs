@@ -6,52 +6,46 @@ use anyhow::{Context, bail};
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
 use featuregrid_protocol::wire::v1::sinks_client::SinksClient;
-use featuregrid_protocol::wire::v1::{GetFeaturesRequest, RequestColumn};
-use featuregrid_server::tls::{NodeDialer, ProbeFailure, TlsContext};
-use featuregrid_server::{config, tls};
+use featuregrid_protocol::wire::v1::{GetFeaturesRequest, GetRangesRequest, Range};
 use tonic::transport::{Channel, Endpoint};
 
-use super::node::effective;
+use crate::config;
+use crate::tls::{self, NodeDialer, ProbeFailure, TlsContext};
 
 /// Large enough for a full read of a wide view.
 const REPLY_BYTES_MAX: usize = 64 << 20;
 
 /// Like [`connect`], for the admin service.
-pub(super) async fn admin(address: &str, timeout: Duration) -> anyhow::Result<AdminClient<Channel>> {
+pub async fn admin(address: &str, timeout: Duration) -> anyhow::Result<AdminClient<Channel>> {
     Ok(AdminClient::new(channel(address, timeout).await?).max_decoding_message_size(REPLY_BYTES_MAX))
 }
 
-pub(super) async fn sinks(address: &str) -> anyhow::Result<SinksClient<Channel>> {
+pub async fn sinks(address: &str) -> anyhow::Result<SinksClient<Channel>> {
     Ok(SinksClient::new(channel(address, Duration::ZERO).await?).max_decoding_message_size(REPLY_BYTES_MAX))
 }
 
 /// Connects to a node, retrying for `timeout` in case it is still starting.
-pub(super) async fn connect(address: &str, timeout: Duration) -> anyhow::Result<FeatureGridClient<Channel>> {
+pub async fn connect(address: &str, timeout: Duration) -> anyhow::Result<FeatureGridClient<Channel>> {
     Ok(FeatureGridClient::new(channel(address, timeout).await?).max_decoding_message_size(REPLY_BYTES_MAX))
 }
 
-/// Parses each `NAME=VALUE` into a single-value column. The node converts the text to the declared type.
-pub(super) fn request_values(pairs: &[String]) -> anyhow::Result<Vec<RequestColumn>> {
-    let mut columns = Vec::new();
-    for pair in pairs {
-        let Some((name, value)) = pair.split_once('=') else {
-            bail!("--request {pair}: write NAME=VALUE, for example amount=12.50");
-        };
-        columns.push(RequestColumn::texts(name, [value.to_owned()]));
+pub async fn all_ranges(client: &mut AdminClient<Channel>, busy: bool) -> anyhow::Result<Vec<Range>> {
+    match client.get_ranges(GetRangesRequest { busy }).await {
+        Ok(reply) => Ok(reply.into_inner().ranges),
+        Err(status) => bail!("{}", status.message()),
     }
-    Ok(columns)
 }
 
 /// A connector with the TLS certificates from the configuration file or the environment.
-pub(super) fn dial() -> anyhow::Result<NodeDialer> {
+pub fn dial() -> anyhow::Result<NodeDialer> {
     // Use only the TLS settings: the rest of the configuration may be meant for a node.
-    let tls = config::tls(&effective(None, &[])?)?.map(TlsContext::load).transpose();
+    let tls = config::tls(&config::effective(None, &[])?)?.map(TlsContext::load).transpose();
     Ok(NodeDialer::new(tls.context("cannot load the certificates of `tls`")?))
 }
 
 /// Explains why calls will fail although the port accepts connections.
 async fn explain_wrong_endpoint(channel: &Channel) -> Option<String> {
-    let advice = format!("set --address to the node's --listen, by default {}", super::ADDRESS);
+    let advice = format!("set --address to the node's --listen, by default {}", config::ADDRESS);
     match tls::probe_endpoint(channel).await? {
         ProbeFailure::Tls(why) => Some(why),
         ProbeFailure::NotHttp2(tls) => Some(format!("{tls}; or it is not a gRPC port: {advice}")),

@@ -1,9 +1,10 @@
 //! Benchmarks. Each result comes with a baseline (its "limit") that is measured in the same run.
 //!
-//! - In-process: `decode`, `fold`, `windows`, `memory`, `ids`, `history`, `training`, `sinks`.
-//! - With a running node: `ingest` (in each of the `formats`), `read`, `durable`.
-//! - Support: `rows` (synthetic frames), `six_windows` (definitions), `traffic` (clients and load).
+//! - In-process: `decode`, `fold`, `windows`, `memory`, `ids`, `history`, `training`, `sinks`; their `reports`.
+//! - With a running node: `ingest` (in `stages`, and in each of the `formats`), `read`, `durable`, `cluster`.
+//! - Support: `rows` (synthetic frames), `six_windows` (definitions), `topic`, `traffic` (clients and load).
 
+pub mod cluster;
 pub mod decode;
 pub mod durable;
 pub mod fold;
@@ -13,9 +14,12 @@ pub mod ids;
 pub mod ingest;
 pub mod memory;
 pub mod read;
+pub mod reports;
 mod rows;
 pub mod sinks;
 pub mod six_windows;
+pub mod stages;
+pub(crate) mod topic;
 pub mod traffic;
 pub mod training;
 pub mod windows;

@@ -1,36 +1,20 @@
-//! `featuregrid bench`: runs benchmarks and prints their results. The larger subcommands are in `cluster`, `durable`,
-//! `memory` and `read`.
+//! `featuregrid bench`: the flags of the benchmarks in [`featuregrid_lab::bench`]. The larger subcommands are in
+//! `cluster`, `durable`, `memory` and `read`.
 
 mod durable;
-pub(super) mod cluster;
+mod cluster;
 mod memory;
 mod read;
 
-use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
 use clap::Subcommand;
-use featuregrid_base::log::EventLog;
-use featuregrid_base::{entropy, say};
-use featuregrid_kafka::{KafkaLog, SourceTopics, create_topic};
-use featuregrid_lab::bench;
-use featuregrid_lab::bench::fold::fold;
+use featuregrid_base::say;
 use featuregrid_lab::bench::formats::BenchFormat;
-use featuregrid_lab::bench::history::{HistoryBenchReport, history};
-use featuregrid_lab::bench::ingest::{IngestBenchStage, ResourceUsage, UsageMeter};
-use featuregrid_lab::bench::training::training;
-use featuregrid_lab::bench::windows::{WindowBenchCase, windows};
-use featuregrid_lab::bench::{ingest, round};
-use featuregrid_lab::demo::append;
-use featuregrid_server::disk::{DataDir, WorkFolder};
-use featuregrid_server::ingest::embedded::PARTITIONS;
-use featuregrid_server::machine::memory_budget;
-use featuregrid_server::node::{Node, NodeSettings};
-use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
-use serde_json::{Value, json};
+use featuregrid_lab::bench::ingest::IngestBenchStage;
+use featuregrid_lab::bench::reports;
+use featuregrid_lab::bench::stages::{self, IngestBenchSettings};
+use serde_json::Value;
 
 use super::ReportFormat;
 
@@ -156,93 +140,12 @@ pub(super) struct IngestBenchArguments {
 pub(super) async fn run(command: BenchCommand) -> anyhow::Result<ExitCode> {
     match command {
         BenchCommand::Memory(arguments) => memory::run(arguments)?,
-        BenchCommand::Windows { report } => {
-            let cases = windows(1_000)?.into_iter().map(|WindowBenchCase { case, workload, value, limit }| {
-                json!({
-                    "case": case,
-                    "workload": workload,
-                    "value": round(value, 1),
-                    "unit": WindowBenchCase::UNIT,
-                    "limit": round(limit, 1),
-                    "ratio": round(value / limit.max(f64::MIN_POSITIVE), 2),
-                })
-            });
-            print(report, &json!({ "cases": cases.collect::<Value>() }));
-        }
-        BenchCommand::Sinks { events, report } => {
-            let measured = bench::sinks::sinks(events)?;
-            let result = json!({
-                "workload": "W1 at 100 events per second of event time, one record for each",
-                "unit": "cpu us/record", "records": measured.records, "features": measured.features,
-                "value": round(measured.micros_per_record, 2), "limit": round(measured.micros_per_event, 2),
-            });
-            print(report, &result);
-        }
-        BenchCommand::Fold { keys, events, report } => {
-            let mut cases = Vec::new();
-            for entities in keys {
-                let measured = fold(bench::plan()?, entities, events);
-                cases.push(json!({
-                    "workload": format!("W1's view, {entities} entities, uniform"),
-                    "keys": entities,
-                    "events": measured.events,
-                    "value": round(measured.ns_per_event, 1),
-                    "unit": "ns/event",
-                    "limit": round(measured.limit_ns_per_event, 1),
-                    "ratio": round(measured.ns_per_event / measured.limit_ns_per_event, 1),
-                }));
-            }
-            print(report, &json!({ "cases": cases }));
-        }
-        BenchCommand::Decode { report } => {
-            let measured = bench::decode::decode(&bench::plan()?)?;
-            let result = json!({
-                "workload": format!("four fields of W1's records of {} bytes", measured.bytes_per_record),
-                "value": round(measured.decoder, 1),
-                "unit": "ns/record",
-                "limit": round(measured.fixed_struct, 1),
-                "ratio": round(measured.decoder / measured.fixed_struct, 2),
-            });
-            print(report, &result);
-        }
-        BenchCommand::Training { events, rows, report } => {
-            let mut cases = Vec::new();
-            for (known, measured) in training(&Arc::new(bench::plan()?), events, rows)? {
-                let seconds = measured.whole.as_secs_f64();
-                let value = events as f64 / seconds;
-                let limit = events as f64 / measured.decoded.as_secs_f64();
-                cases.push(json!({
-                    "workload": format!("W1's view from Parquet to Parquet, {events} events, {rows} rows, {known}"),
-                    "events": events,
-                    "rows": rows,
-                    "value": value.round(),
-                    "unit": "events/s of CPU",
-                    "rows_per_second": (rows as f64 / seconds).round(),
-                    "written_s": round(measured.written.as_secs_f64(), 2),
-                    "whole_s": round(seconds, 2),
-                    "wall_s": round(measured.wall.as_secs_f64(), 2),
-                    "limit": limit.round(),
-                    "ratio": round(limit / value, 1),
-                }));
-            }
-            print(report, &json!({ "cases": cases }));
-        }
-        BenchCommand::History { events, report } => {
-            let HistoryBenchReport { write_time, decode_time: read, file_bytes, payload_bytes } =
-                history(&Arc::new(bench::plan()?), events)?;
-            let each = |all: f64| round(all / events as f64, 3);
-            let result = json!({
-                "workload": "W1 into Parquet files, one partition on one core",
-                "events": events,
-                "value": each(write_time.as_secs_f64() * 1e6),
-                "unit": "cpu us/event",
-                "limit": each(read.as_secs_f64() * 1e6),
-                "ratio": round(write_time.as_secs_f64() / read.as_secs_f64().max(f64::MIN_POSITIVE), 2),
-                "bytes_per_event": each(file_bytes as f64),
-                "payload_bytes_per_event": each(payload_bytes as f64),
-            });
-            print(report, &result);
-        }
+        BenchCommand::Windows { report } => print(report, &reports::windows()?),
+        BenchCommand::Sinks { events, report } => print(report, &reports::sinks(events)?),
+        BenchCommand::Fold { keys, events, report } => print(report, &reports::fold(keys, events)?),
+        BenchCommand::Decode { report } => print(report, &reports::decode()?),
+        BenchCommand::Training { events, rows, report } => print(report, &reports::training(events, rows)?),
+        BenchCommand::History { events, report } => print(report, &reports::history(events)?),
         BenchCommand::Ingest(arguments) => return ingest(arguments).await,
         BenchCommand::Read(arguments) => return read::run(arguments).await,
         BenchCommand::Durable(arguments) => return durable::run(arguments).await,
@@ -252,123 +155,15 @@ pub(super) async fn run(command: BenchCommand) -> anyhow::Result<ExitCode> {
 }
 
 async fn ingest(arguments: IngestBenchArguments) -> anyhow::Result<ExitCode> {
-    let brokers = &arguments.brokers;
-    if let (Some(stage), Some(topic)) = (arguments.stage, &arguments.topic) {
-        say!("{}", serde_json::to_string(&run_stage(&arguments, topic, stage).await?)?);
-        return Ok(ExitCode::SUCCESS);
+    let IngestBenchArguments { brokers, events, topic, format, shards, stage, report } = arguments;
+    let settings = IngestBenchSettings { brokers, events, topic, format, shards };
+    match (stage, &settings.topic) {
+        (Some(stage), Some(topic)) => {
+            say!("{}", serde_json::to_string(&stages::run_stage(&settings, topic, stage).await?)?)
+        }
+        _ => print(report, &stages::run(&settings).await?),
     }
-    let topic = match &arguments.topic {
-        Some(topic) => topic.clone(),
-        None => create_filled_topic(brokers, arguments.events, arguments.format).await?,
-    };
-    let mut used = Vec::new();
-    for stage in [
-        IngestBenchStage::Limit,
-        IngestBenchStage::Poll,
-        IngestBenchStage::Decode,
-        IngestBenchStage::Feed,
-        IngestBenchStage::Node,
-    ] {
-        used.push(spawn_stage(&arguments, &topic, stage).await?);
-    }
-    let [limit, poll, decode, feed, node] = used[..] else { bail!("a stage has no result") };
-    let value = node.cpu_us_per_event;
-    let least = limit.cpu_us_per_event;
-    let share = |upper: ResourceUsage, lower: f64| round((upper.cpu_us_per_event - lower).max(0.0) / value * 100.0, 1);
-    let result = json!({
-        "workload": "W1 from Kafka, thirty features of one view",
-        "format": arguments.format.name(),
-        "events": node.events,
-        "value": round(value, 3),
-        "unit": "cpu us/event",
-        "limit": round(least, 3),
-        "ratio": round(value / least, 2),
-        "share_percent": {
-            "poll": share(poll, 0.0),
-            "decode": share(decode, poll.cpu_us_per_event),
-            "feed": share(feed, decode.cpu_us_per_event),
-            "dead_letters_and_fold": share(node, feed.cpu_us_per_event),
-        },
-        "cpu_us_per_event": {
-            "limit": round(least, 3), "poll": round(poll.cpu_us_per_event, 3), "decode": round(decode.cpu_us_per_event, 3),
-            "feed": round(feed.cpu_us_per_event, 3), "node": round(value, 3),
-        },
-        "events_per_second": (node.events as f64 / node.wall_s).round(),
-        "limit_events_per_second": (limit.events as f64 / limit.wall_s).round(),
-        "topic": topic,
-    });
-    print(arguments.report, &result);
     Ok(ExitCode::SUCCESS)
-}
-
-/// Creates a topic filled with W1 events and returns its name.
-pub(in crate::cli) async fn create_filled_topic(
-    brokers: &str,
-    events: u64,
-    format: BenchFormat,
-) -> anyhow::Result<String> {
-    let topic = format!("featuregrid-bench-{:016x}", entropy::number());
-    create_topic(brokers, &topic, PARTITIONS).await?;
-    let log = KafkaLog::new(brokers, SourceTopics::one(&topic))?;
-    let begin = Instant::now();
-    append(&log, &mut format.encode(W1Workload::new(W1Parameters::new(7, events))))?;
-    eprintln!("{events} events are in `{topic}` after {:.0} s", begin.elapsed().as_secs_f64());
-    Ok(topic)
-}
-
-/// Runs one stage in a process of its own.
-async fn spawn_stage(
-    IngestBenchArguments { brokers, format, shards, .. }: &IngestBenchArguments,
-    topic: &str,
-    stage: IngestBenchStage,
-) -> anyhow::Result<ResourceUsage> {
-    let program: PathBuf = std::env::current_exe().context("cannot find the path of this program")?;
-    let name = format!("{stage:?}").to_lowercase();
-    let output = tokio::process::Command::new(program)
-        .args(["bench", "ingest", "--brokers", brokers, "--topic", topic, "--stage", &name, "--format", format.name()])
-        .args(shards.map(|shards| format!("--shards={shards}")))
-        .stderr(std::process::Stdio::inherit())
-        .output()
-        .await
-        .with_context(|| format!("running stage {name}"))?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    let used: ResourceUsage = serde_json::from_str(text.lines().last().unwrap_or_default())
-        .with_context(|| format!("stage {name} ended with {}", output.status))?;
-    eprintln!("{name}: {:.3} CPU us/event, {:.0} events/s", used.cpu_us_per_event, used.events as f64 / used.wall_s);
-    Ok(used)
-}
-
-async fn run_stage(
-    IngestBenchArguments { brokers, format, shards, .. }: &IngestBenchArguments,
-    topic: &str,
-    stage: IngestBenchStage,
-) -> anyhow::Result<ResourceUsage> {
-    match stage {
-        IngestBenchStage::Limit => ingest::limit(brokers, topic),
-        IngestBenchStage::Poll | IngestBenchStage::Decode | IngestBenchStage::Feed => {
-            ingest::read(brokers, topic, stage, *format)
-        }
-        IngestBenchStage::Node => {
-            let folder = WorkFolder::open(None)?;
-            let meter = UsageMeter::start();
-            let log: Arc<dyn EventLog> = Arc::new(KafkaLog::new(brokers, SourceTopics::one(topic))?);
-            let open = Box::new(move |_: &_| Ok(Arc::clone(&log)));
-            let data = DataDir::open(folder.path())?;
-            let definitions = format.definitions();
-            let settings = NodeSettings::new(definitions, "W1", open, Arc::new(data), super::RANGES);
-            let shards = shards.map(usize::from);
-            let settings = NodeSettings { shards, memory_budget: memory_budget(None), ..settings };
-            let node = Node::start(settings).await?;
-            let ends = node.log_ends()?;
-            if !node.reaches(&ends, Instant::now() + Duration::from_secs(600)).await {
-                bail!("the topic was not read to its end within 10 minutes");
-            }
-            let events = featuregrid_server::node::status::status(&node).await.totals.records;
-            let used = meter.used(events);
-            node.stop().await;
-            Ok(used)
-        }
-    }
 }
 
 fn print(how: ReportFormat, result: &Value) {

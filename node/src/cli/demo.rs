@@ -1,42 +1,17 @@
-//! `featuregrid demo`: runs a node on generated records. Without Kafka, the log is a local file.
-//!
-//! - `live`, `screen`: show features every second until Ctrl-C (the default).
-//! - `verify`: ingests a whole workload and compares all values with the reference implementation (`--verify`).
-//! - `kills`: does the same while the node is killed repeatedly (`--kills`).
-//! - `nodes`: runs a cluster of processes (`--nodes`).
-
-mod kills;
-mod live;
-mod nodes;
-mod screen;
-mod verify;
+//! `featuregrid demo`: the flags of [`demo_modes`], which runs a node on generated records.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::bail;
 use clap::ValueEnum;
-use featuregrid_base::log::EventLog;
 use featuregrid_base::terminal::TerminalStyle;
-use featuregrid_kafka::{KafkaLog, SourceTopics, create_topic};
 use featuregrid_lab::demo::workload::SimulatedWorkload;
-use featuregrid_object_store::object::ObjectStore;
-use featuregrid_object_store::open::open as open_store;
-use featuregrid_protocol::ids::PartitionId;
-use featuregrid_protocol::mutations;
-use featuregrid_server::disk::{DataDir, WorkFolder};
-use featuregrid_server::ingest::embedded::{EmbeddedLog, PARTITIONS};
-use featuregrid_server::machine::memory_budget;
-use featuregrid_server::node::{Node, NodeSettings};
+use featuregrid_lab::demo_modes::{self, DemoEnd, DemoSettings};
 
-use super::output::OutputFormat;
+use super::output::{self, OutputFormat};
 use super::store::StoreArguments;
-use super::{INTERRUPTED, duration, enable_mutation, shutdown_signal};
-
-/// How long a node may take to read the workload.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
+use super::{INTERRUPTED, duration, enable_mutation, exit_code, shutdown_signal};
 
 /// Simulated workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -117,89 +92,35 @@ impl DemoArguments {
         !self.verify && style.redraws && self.output != Some(OutputFormat::Json)
     }
 
-    fn topic(&self) -> &str {
-        self.topic.as_deref().unwrap_or(self.workload.workload().topic())
+    fn prints_lines(&self) -> bool {
+        self.output.map_or(!TerminalStyle::stdout().redraws, |output| output == OutputFormat::Json)
     }
-
-    fn definitions(&self) -> String {
-        self.workload.workload().definitions_for_topic(self.topic())
-    }
-}
-
-/// The data directory, log and object store of a demo.
-struct DemoResources {
-    data: Arc<DataDir>,
-    log: Arc<dyn EventLog>,
-    /// The object store, if one was configured.
-    objects: Option<Arc<dyn ObjectStore>>,
 }
 
 pub(super) async fn run(arguments: DemoArguments) -> anyhow::Result<ExitCode> {
     enable_mutation(arguments.mutation.as_deref())?;
-    let folder = WorkFolder::open(arguments.data.as_deref())?;
-    let data = Arc::new(DataDir::open(folder.path())?);
-    let log = open_log(&arguments, &data).await?;
-    let objects = match arguments.store.optional_settings()? {
-        Some(store) => Some(open_store(&store).await?),
-        None => None,
+    let settings = DemoSettings {
+        prints_lines: arguments.prints_lines(),
+        workload: arguments.workload.workload(),
+        events: arguments.events,
+        seed: arguments.seed,
+        verify: arguments.verify,
+        kills: arguments.kills,
+        nodes: arguments.nodes,
+        chaos: arguments.chaos,
+        brokers: arguments.brokers,
+        topic: arguments.topic,
+        data: arguments.data,
+        store: arguments.store.optional_settings()?,
+        store_flags: arguments.store.overrides(),
+        lasts: arguments.lasts,
     };
-    let resources = DemoResources { data, log, objects };
-    if let Some(nodes) = arguments.nodes {
-        let done = tokio::select! {
-            done = nodes::run(&arguments, resources, nodes) => done,
-            () = shutdown_signal() => Ok(INTERRUPTED.into()),
-        };
-        return folder.keep_on_error(done);
-    }
-    if !arguments.verify {
-        return live::run(&arguments, resources).await;
-    }
-    if !is_empty(&*resources.log)? {
-        bail!("`{}` already has records; choose another --topic or --data", resources.log.name(PartitionId(0)));
-    }
-    let verifying = async {
-        match arguments.kills {
-            Some(_) if !mutations::AVAILABLE => bail!("--kills needs a build with --features plants"),
-            Some(kills) => kills::run(&arguments, resources, kills).await,
-            None => verify::run(&arguments, resources).await,
+    Ok(match demo_modes::run(&settings, shutdown_signal()).await? {
+        DemoEnd::Stopped => ExitCode::SUCCESS,
+        DemoEnd::Interrupted => INTERRUPTED.into(),
+        DemoEnd::Checked(outcome) => {
+            output::report(arguments.output.unwrap_or(OutputFormat::Table), &outcome.report);
+            exit_code(outcome.has_passed)
         }
-    };
-    tokio::select! {
-        done = verifying => done,
-        () = shutdown_signal() => Ok(INTERRUPTED.into()),
-    }
-}
-
-/// Opens the log, creating it if necessary.
-async fn open_log(arguments: &DemoArguments, data: &DataDir) -> anyhow::Result<Arc<dyn EventLog>> {
-    let Some(brokers) = &arguments.brokers else {
-        let log = EmbeddedLog::open(&data.log(), 1)?;
-        return Ok(Arc::new(log));
-    };
-    let topic = arguments.topic();
-    if create_topic(brokers, topic, PARTITIONS).await? {
-        eprintln!("created topic `{topic}` with {PARTITIONS} partitions");
-    }
-    let log = KafkaLog::new(brokers, SourceTopics::one(topic))?;
-    if log.partitions()?.len() != PARTITIONS as usize {
-        bail!("topic `{topic}` does not have {PARTITIONS} partitions; choose another --topic, which will be created");
-    }
-    Ok(Arc::new(log))
-}
-
-async fn start(definitions: String, DemoResources { data, log, objects }: DemoResources) -> anyhow::Result<Arc<Node>> {
-    let open_log = Box::new(move |_: &_| Ok(Arc::clone(&log)));
-    let settings = NodeSettings::new(definitions, "the demo's definitions", open_log, data, super::RANGES);
-    let settings = NodeSettings { memory_budget: memory_budget(None), objects, ..settings };
-    Ok(Arc::new(Node::start(settings).await?))
-}
-
-fn is_empty(log: &dyn EventLog) -> anyhow::Result<bool> {
-    for partition in log.partitions()? {
-        let bounds = log.bounds(partition)?;
-        if bounds.end > bounds.earliest {
-            return Ok(false);
-        }
-    }
-    Ok(true)
+    })
 }

@@ -1,21 +1,18 @@
-//! `featuregrid selftest`: checks the object store (this file), TLS (`tls`) and a running cluster (`cluster`, with a
-//! test record from `record`).
-
-mod cluster;
-mod record;
-mod tls;
+//! `featuregrid selftest`: the flags and the output of the checks of the object store, TLS and a running cluster.
 
 use std::process::ExitCode;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use clap::Subcommand;
 use featuregrid_base::say;
+use featuregrid_lab::selftest::cluster;
+use featuregrid_lab::selftest::tls::{self, TlsSelftestSettings};
 use featuregrid_object_store::open::open;
 use featuregrid_object_store::selftest::{RoundTally, SelftestSettings, run};
 use serde_json::json;
 
-use super::ReportFormat;
 use super::store::StoreArguments;
+use super::{ADDRESS, ReportFormat, duration, exit_code};
 
 /// `featuregrid selftest`
 #[derive(Debug, Subcommand)]
@@ -24,7 +21,7 @@ pub(super) enum SelftestCommand {
     ///
     /// Also checks that the accounting of each node holds, no partition is halted, and each range has an owner.
     #[command(name = "grid")]
-    Cluster(cluster::ClusterSelftestArguments),
+    Cluster(ClusterSelftestArguments),
     /// Check that an object store supports conditional writes.
     ///
     /// In each round, concurrent writers create the same object (If-None-Match), then replace the same version of it
@@ -35,7 +32,7 @@ pub(super) enum SelftestCommand {
     ///
     /// Checks that clients with a wrong certificate are refused with the reason, and that certificates can be replaced
     /// while clients read. Also measures the CPU time of a read with and without TLS.
-    Tls(tls::TlsSelftestArguments),
+    Tls(TlsSelftestArguments),
 }
 
 /// `featuregrid selftest store`
@@ -54,12 +51,64 @@ pub(super) struct StoreSelftestArguments {
     report: ReportFormat,
 }
 
+/// `featuregrid selftest grid`
+#[derive(Debug, clap::Args)]
+pub(super) struct ClusterSelftestArguments {
+    /// Address of any node of the cluster.
+    #[arg(long, default_value = ADDRESS)]
+    address: String,
+    /// Also append a record to this source and read it back from every node.
+    ///
+    /// Its entity is called `selftest`. Other consumers of the topic get the record too.
+    #[arg(long, value_name = "SOURCE")]
+    push: Option<String>,
+    /// How long to wait for a node that is starting.
+    #[arg(long, value_parser = duration, default_value = "60s")]
+    wait: Duration,
+}
+
+/// `featuregrid selftest tls`
+#[derive(Debug, clap::Args)]
+pub(super) struct TlsSelftestArguments {
+    /// Kafka bootstrap servers.
+    #[arg(long)]
+    brokers: String,
+    /// Length of each measurement, in seconds.
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
+    seconds: u64,
+    /// Output format.
+    #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
+    report: ReportFormat,
+}
+
 pub(super) async fn perform(command: SelftestCommand) -> anyhow::Result<ExitCode> {
     match command {
-        SelftestCommand::Cluster(arguments) => cluster::run(arguments).await,
+        SelftestCommand::Cluster(ClusterSelftestArguments { address, push, wait }) => {
+            cluster::run(&address, push.as_deref(), wait).await.map(|()| ExitCode::SUCCESS)
+        }
         SelftestCommand::Store(arguments) => check_store(arguments).await,
-        SelftestCommand::Tls(arguments) => tls::run(arguments).await,
+        SelftestCommand::Tls(arguments) => check_tls(arguments).await,
     }
+}
+
+async fn check_tls(
+    TlsSelftestArguments { brokers, seconds, report }: TlsSelftestArguments,
+) -> anyhow::Result<ExitCode> {
+    let duration = Duration::from_secs(seconds);
+    let outcome =
+        tls::run(TlsSelftestSettings { brokers, duration, prints_refusals: report == ReportFormat::Text }).await?;
+    let found = &outcome.report;
+    match report {
+        ReportFormat::Json => say!("{found}"),
+        ReportFormat::Text => say!(
+            "{} of {} reads failed while certificates were replaced; CPU of a read: {} us, without TLS {} us",
+            found["failed_reads"],
+            found["reads"],
+            found["read_cpu_us"]["tls"],
+            found["read_cpu_us"]["plain"]
+        ),
+    }
+    Ok(exit_code(outcome.has_passed))
 }
 
 /// Exit code 0 only if every round had one winner.
@@ -82,7 +131,7 @@ async fn check_store(arguments: StoreSelftestArguments) -> anyhow::Result<ExitCo
             })
         ),
     }
-    Ok(if found.hold() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(exit_code(found.hold()))
 }
 
 /// `winners_per_round=1 (1000/1000)`

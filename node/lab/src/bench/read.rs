@@ -14,8 +14,10 @@ use anyhow::Context;
 use featuregrid_base::clock;
 use featuregrid_base::log::{EventLog, OpenLog};
 use featuregrid_protocol::time::Span;
+use featuregrid_server::config::RANGES;
 use featuregrid_server::disk::{DataDir, WorkFolder};
-use featuregrid_server::machine::cores;
+use featuregrid_server::ingest::embedded::EmbeddedLog;
+use featuregrid_server::machine::{cores, memory_budget};
 use featuregrid_server::node::{Node, NodeSettings};
 use featuregrid_server::serve::GrpcServer;
 use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
@@ -24,6 +26,7 @@ pub use redis::RedisTarget;
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 
+use super::topic::create_empty_topic;
 use super::traffic::cases::{CASES, ReadCase, USERS, definitions};
 use super::traffic::clients;
 use super::traffic::clients::BenchClients;
@@ -37,17 +40,8 @@ const HISTORY: Span = Span::seconds(48 * 3600);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub struct ReadBenchSettings {
-    /// Opens the log, which is empty.
-    pub log: Box<OpenLog>,
-    /// The log's name in the report.
-    pub log_name: &'static str,
-    /// The node's folder.
-    pub folder: WorkFolder,
-    /// The data directory in [`Self::folder`].
-    pub data: Arc<DataDir>,
-    pub ranges: u32,
-    /// Bytes of state at which reading of the log pauses.
-    pub memory_budget: usize,
+    /// Without brokers, the log is a local file.
+    pub brokers: Option<String>,
     /// Number of events appended before reads start.
     pub events: u64,
     /// Measurements per case; results are medians.
@@ -63,14 +57,23 @@ pub struct ReadBenchSettings {
 /// # Errors
 /// A component does not respond, or lags so far that the latencies would be meaningless.
 pub async fn read(plan: ReadBenchSettings) -> anyhow::Result<Value> {
-    let ReadBenchSettings { log, log_name, folder, data, ranges, memory_budget, events, rounds, duration, peer } = plan;
-    // Start Redis first, to fail early if it is missing.
+    let ReadBenchSettings { brokers, events, rounds, duration, peer } = plan;
+    let folder = WorkFolder::open(None)?;
+    let data = Arc::new(DataDir::open(folder.path())?);
+    let (log, log_name): (Box<OpenLog>, _) = match &brokers {
+        None => (EmbeddedLog::open(&data.log(), 1)?.for_plans(), "embedded"),
+        Some(brokers) => {
+            let log: Arc<dyn EventLog> = Arc::new(create_empty_topic(brokers).await?.1);
+            (Box::new(move |_| Ok(Arc::clone(&log))), "kafka")
+        }
+    };
+    // Start Redis before the node, to fail early if it is missing.
     let mut redis = match peer {
         Some(peer) => Some(RedisBaseline::start(peer, &folder).await?),
         None => None,
     };
-    let settings = NodeSettings::new(definitions(), "definitions of the benchmark", log, data, ranges);
-    let settings = NodeSettings { memory_budget, ..settings };
+    let settings = NodeSettings::new(definitions(), "definitions of the benchmark", log, data, RANGES);
+    let settings = NodeSettings { memory_budget: memory_budget(None), ..settings };
     let node = Arc::new(Node::start(settings).await?);
     let server = GrpcServer::start(Arc::clone(&node), "127.0.0.1:0").await?;
     let measured = measure(&node, &server, redis.as_mut(), log_name, events, rounds, duration).await;

@@ -10,10 +10,12 @@ use tracing_subscriber::fmt::format::FmtSpan;
 const FILTER: &str = "warn,featuregrid=info";
 
 /// The targets of log lines are module paths. Filters may name these paths of earlier releases.
-const MOVED_TARGETS: [(&str, &str); 3] = [
+const MOVED_TARGETS: [(&str, &str); 5] = [
     ("featuregrid_server::ingest::kafka", "featuregrid_kafka"),
     ("featuregrid_server::object_store", "featuregrid_object_store"),
     ("featuregrid_server::telemetry::obstacles", "featuregrid_base::obstacles"),
+    ("featuregrid_node::cli::demo", "featuregrid_lab::demo_modes"),
+    ("featuregrid_node::cli::selftest", "featuregrid_lab::selftest"),
 ];
 
 /// How log lines look.

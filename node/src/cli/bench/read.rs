@@ -1,16 +1,9 @@
 //! `featuregrid bench read`: read latency with and without ingest, compared with Redis.
 
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::time::Duration;
 
-use featuregrid_base::entropy;
-use featuregrid_base::log::{EventLog, OpenLog};
-use featuregrid_kafka::{KafkaLog, SourceTopics, create_topic};
 use featuregrid_lab::bench::read::{ReadBenchSettings, RedisTarget, read};
-use featuregrid_server::disk::{DataDir, WorkFolder};
-use featuregrid_server::ingest::embedded::{EmbeddedLog, PARTITIONS};
-use featuregrid_server::machine::memory_budget;
 
 use super::{ReportFormat, print};
 use crate::cli::{INTERRUPTED, shutdown_signal};
@@ -42,24 +35,8 @@ pub(in crate::cli) struct ReadBenchArguments {
 }
 
 pub(super) async fn run(arguments: ReadBenchArguments) -> anyhow::Result<ExitCode> {
-    let folder = WorkFolder::open(None)?;
-    let data = Arc::new(DataDir::open(folder.path())?);
-    let log: Box<OpenLog> = match &arguments.brokers {
-        None => EmbeddedLog::open(&data.log(), 1)?.for_plans(),
-        Some(brokers) => {
-            let topic = format!("featuregrid-bench-{:016x}", entropy::number());
-            create_topic(brokers, &topic, PARTITIONS).await?;
-            let log: Arc<dyn EventLog> = Arc::new(KafkaLog::new(brokers, SourceTopics::one(&topic))?);
-            Box::new(move |_| Ok(Arc::clone(&log)))
-        }
-    };
     let plan = ReadBenchSettings {
-        log,
-        log_name: if arguments.brokers.is_some() { "kafka" } else { "embedded" },
-        folder,
-        data,
-        ranges: crate::cli::RANGES,
-        memory_budget: memory_budget(None),
+        brokers: arguments.brokers,
         events: arguments.events,
         rounds: arguments.rounds as usize,
         duration: Duration::from_secs(arguments.seconds),

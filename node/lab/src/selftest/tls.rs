@@ -2,24 +2,22 @@
 //! cost. Uses generated certificates and local clusters.
 
 use std::path::Path;
-use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use featuregrid_base::say;
-use featuregrid_lab::bench::formats::BenchFormat;
-use featuregrid_lab::bench::round;
-use featuregrid_lab::certificates::{NODE, TestAuthority};
-use featuregrid_lab::demo::workload::SimulatedWorkload;
-use featuregrid_lab::processes::local_cluster::{LocalCluster, LocalClusterSettings};
 use featuregrid_protocol::client::{Client, ClientTimeouts};
 use featuregrid_server::disk::WorkFolder;
 use featuregrid_server::tls::{NodeDialer, TlsContext, TlsSettings, probe_tls_failure};
-use serde_json::{Value, json};
+use serde_json::json;
 use tonic::transport::Endpoint;
 
-use super::super::ReportFormat;
-use super::super::bench::create_filled_topic;
-use crate::cli::bench::cluster::{cpu_per_read, read_request};
+use crate::bench::cluster::{cpu_per_read, read_request};
+use crate::bench::formats::BenchFormat;
+use crate::bench::round;
+use crate::bench::topic::create_filled_topic;
+use crate::certificates::{NODE, TestAuthority};
+use crate::demo::workload::SimulatedWorkload;
+use crate::outcome::CheckOutcome;
+use crate::processes::local_cluster::{LocalCluster, LocalClusterSettings};
 
 /// Number of W1 events in the topic.
 const EVENTS: u64 = 50_000;
@@ -37,32 +35,25 @@ const CLIENT_TIMEOUTS: ClientTimeouts =
 /// Reads per client before a new client connects.
 const READS_PER_CLIENT: u64 = 25;
 
-/// `featuregrid selftest tls`
-#[derive(Debug, clap::Args)]
-pub(in crate::cli) struct TlsSelftestArguments {
-    /// Kafka bootstrap servers.
-    #[arg(long)]
-    brokers: String,
-    /// Length of each measurement, in seconds.
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
-    seconds: u64,
-    /// Output format.
-    #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
-    report: ReportFormat,
+pub struct TlsSelftestSettings {
+    pub brokers: String,
+    /// Duration of each measurement.
+    pub duration: Duration,
+    /// Whether the reason of each refusal is printed. If not, unexpected reasons are logged.
+    pub prints_refusals: bool,
 }
 
-/// Exit code 0 only if every invalid client got the expected reason and no read failed.
-pub(super) async fn run(arguments: TlsSelftestArguments) -> anyhow::Result<ExitCode> {
+/// Passes if every invalid client got the expected reason and no read failed.
+pub async fn run(settings: TlsSelftestSettings) -> anyhow::Result<CheckOutcome> {
     let folder = WorkFolder::open(None)?;
-    let tested = test(arguments, folder.path()).await;
+    let tested = test(settings, folder.path()).await;
     folder.keep_on_error(tested)
 }
 
-async fn test(arguments: TlsSelftestArguments, folder: &Path) -> anyhow::Result<ExitCode> {
-    let TlsSelftestArguments { brokers, seconds, report } = arguments;
+async fn test(settings: TlsSelftestSettings, folder: &Path) -> anyhow::Result<CheckOutcome> {
+    let TlsSelftestSettings { brokers, duration, prints_refusals } = settings;
     let definitions = SimulatedWorkload::Payments
         .definitions_for_topic(&create_filled_topic(&brokers, EVENTS, BenchFormat::Json).await?);
-    let duration = Duration::from_secs(seconds);
     let begin = async |name: &str, tls: Option<TlsSettings>| {
         let folder = &folder.join(name);
         let mut cluster = LocalCluster::new(
@@ -113,33 +104,19 @@ async fn test(arguments: TlsSelftestArguments, folder: &Path) -> anyhow::Result<
         let node = dial.connect_lazy(&Endpoint::from_shared(format!("http://{address}"))?.timeout(REJECTION_TIMEOUT));
         let reason = probe_tls_failure(&node).await.unwrap_or_else(|| "nothing".to_owned());
         (refused, unnamed) = (refused + 1, unnamed + u32::from(!reason.contains(part)));
-        if let ReportFormat::Text = report {
+        if prints_refusals {
             say!("a client that {case}: {reason}");
         } else if !reason.contains(part) {
             tracing::warn!(case, reason, "a client got an unexpected reason");
         }
     }
     let (reads, failed) = rotate(&certificates, [&ours, &others], connect).await?;
-    let found = json!({
+    let report = json!({
         "workload": format!("{NODES} nodes, reads of 1 x 30 features"), "refused": refused, "unnamed": unnamed, "reads": reads,
         "failed_reads": failed, "read_cpu_us": { "plain": round(plain, 1), "tls": round(tls, 1) },
         "read_cpu_ratio": round(tls / plain, 2),
     });
-    print_report(report, &found);
-    Ok(if unnamed == 0 && failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-}
-
-fn print_report(report: ReportFormat, found: &Value) {
-    match report {
-        ReportFormat::Json => say!("{found}"),
-        ReportFormat::Text => say!(
-            "{} of {} reads failed while certificates were replaced; CPU of a read: {} us, without TLS {} us",
-            found["failed_reads"],
-            found["reads"],
-            found["read_cpu_us"]["tls"],
-            found["read_cpu_us"]["plain"]
-        ),
-    }
+    Ok(CheckOutcome { report, has_passed: unnamed == 0 && failed == 0 })
 }
 
 /// Rotates the certificate authority while clients connect and read: trust both, sign with the new one, trust only the

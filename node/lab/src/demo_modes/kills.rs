@@ -1,5 +1,5 @@
 //! `featuregrid demo --verify --kills N`: kills a node repeatedly during ingest and reads, then verifies the state of a
-//! final incarnation. [`featuregrid_lab::chaos::kills`] schedules the kills.
+//! final incarnation. [`featuregrid_node::chaos::kills`] schedules the kills.
 //!
 //! 1. Until all kills are done, the node runs as a child process (`node_process`), while records are appended and
 //!    `clients` read.
@@ -9,15 +9,12 @@
 mod clients;
 mod node_process;
 
-use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use anyhow::{Context, bail};
 use featuregrid_base::log::EventLog;
-use featuregrid_lab::chaos::kills::{KillSchedule, STEP, records_per_step};
-use featuregrid_lab::demo::append;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_server::disk::DataDir;
 use featuregrid_server::serve::GrpcServer;
@@ -29,15 +26,18 @@ use tokio::time::interval;
 use self::clients::{ClientResults, RetryingClients};
 use self::node_process::CrashingNode;
 use super::verify::{DemoVerification, EVENTS, bulk, percentile};
-use super::{CATCH_UP_TIMEOUT, DemoArguments, DemoResources, start};
+use super::{CATCH_UP_TIMEOUT, DemoResources, DemoSettings, start};
+use crate::chaos::kills::{KillSchedule, STEP, records_per_step};
+use crate::demo::append;
+use crate::outcome::CheckOutcome;
 
-pub(super) async fn run(arguments: &DemoArguments, resources: DemoResources, kills: u32) -> anyhow::Result<ExitCode> {
-    let events = arguments.events.unwrap_or(EVENTS);
-    let workload = arguments.workload.workload();
-    let records = workload.verification_records(arguments.seed, events);
-    let mut schedule = KillSchedule::new(arguments.seed, kills);
-    let process = CrashingNode::new(arguments, &resources.data)?;
-    let clients = RetryingClients::start(&process.endpoint()?, workload, arguments.seed);
+pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, kills: u32) -> anyhow::Result<CheckOutcome> {
+    let events = settings.events.unwrap_or(EVENTS);
+    let workload = settings.workload;
+    let records = workload.verification_records(settings.seed, events);
+    let mut schedule = KillSchedule::new(settings.seed, kills);
+    let process = CrashingNode::new(settings, &resources.data)?;
+    let clients = RetryingClients::start(&process.endpoint()?, workload, settings.seed);
 
     let pending_kills = Arc::new(AtomicUsize::new(schedule.pending()));
     let mut playing = JoinSet::new();
@@ -65,7 +65,7 @@ pub(super) async fn run(arguments: &DemoArguments, resources: DemoResources, kil
     let begin = Instant::now();
     clients.mark_restart();
     let data = Arc::new(DataDir::open(process.data())?);
-    let node = start(arguments.definitions(), DemoResources { data, ..resources }).await?;
+    let node = start(settings.definitions(), DemoResources { data, ..resources }).await?;
     let server = GrpcServer::start(Arc::clone(&node), process.address()).await?;
     node.catch_up(&ends, Instant::now() + CATCH_UP_TIMEOUT).await?;
     let speed = left as f64 / begin.elapsed().as_secs_f64();
@@ -75,13 +75,13 @@ pub(super) async fn run(arguments: &DemoArguments, resources: DemoResources, kil
     for reply in &results.replies {
         reply.compare(&mut verified.reference, &mut verified.comparison)?;
     }
-    let mut report = verified.report(speed);
-    add_kill_results(&mut report, &schedule, &results);
-    let code = verified.print(arguments.output, &report);
+    let mut outcome = verified.outcome(speed);
+    add_kill_results(&mut outcome.report, &schedule, &results);
+    outcome.has_passed &= results.regressions == 0;
     if let Ok(node) = Arc::try_unwrap(node) {
         node.stop().await;
     }
-    Ok(if results.regressions == 0 { code } else { ExitCode::FAILURE })
+    Ok(outcome)
 }
 
 fn add_kill_results(report: &mut Value, schedule: &KillSchedule, results: &ClientResults) {

@@ -4,10 +4,11 @@ use std::fmt::Write as _;
 
 use featuregrid_base::say;
 use featuregrid_base::terminal::{TerminalStyle, thousands};
-use featuregrid_lab::demo::workload::WorkloadDisplay;
 use featuregrid_protocol::value::Value;
 use featuregrid_server::convert::json::to_json;
 use serde_json::{Map, json};
+
+use crate::demo::workload::WorkloadDisplay;
 
 /// The terminal width that the table is laid out for.
 const COLUMNS: usize = 100;
@@ -134,9 +135,8 @@ fn text(value: Option<&Value>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use featuregrid_lab::demo::workload::SimulatedWorkload;
-
     use super::*;
+    use crate::demo::workload::SimulatedWorkload;
 
     fn update() -> ScreenUpdate {
         let values = vec![

@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use featuregrid_base::crash;
-use featuregrid_lab::chaos::kills::{KillTrigger, RANGES};
-use featuregrid_lab::processes::{NodeLauncher, ReservedPort};
 use featuregrid_server::disk::DataDir;
 use tokio::process::Child;
 use tonic::transport::Endpoint;
 
-use crate::cli::demo::DemoArguments;
+use crate::chaos::kills::{KillTrigger, RANGES};
+use crate::demo_modes::DemoSettings;
+use crate::processes::{NodeLauncher, ReservedPort};
 
 /// A process that has not reached its crash point after this time is killed.
 const CRASH_TIMEOUT: Duration = Duration::from_secs(60);
@@ -34,24 +34,23 @@ pub(super) struct CrashingNode {
 
 impl CrashingNode {
     /// Prepares the folder. Nothing runs yet.
-    pub(super) fn new(arguments: &DemoArguments, data: &DataDir) -> anyhow::Result<Self> {
+    pub(super) fn new(settings: &DemoSettings, data: &DataDir) -> anyhow::Result<Self> {
         let definitions = data.path("definitions.yaml");
         let log_file = data.path("node.log");
         let data = data.path("node");
-        std::fs::write(&definitions, arguments.definitions()).with_context(|| definitions.display().to_string())?;
+        std::fs::write(&definitions, settings.definitions()).with_context(|| definitions.display().to_string())?;
         let port = ReservedPort::reserve()?;
         let flags: [(&str, OsString); 8] = [
             ("--definitions", definitions.into()),
             ("--data", data.clone().into()),
-            ("--brokers", arguments.brokers.clone().unwrap_or_default().into()),
+            ("--brokers", settings.brokers.clone().unwrap_or_default().into()),
             ("--ranges", RANGES.to_string().into()),
             ("--snapshot-interval", SNAPSHOT_INTERVAL.into()),
             ("--listen", port.address.clone().into()),
             ("--feast", "off".into()),
             ("--metrics", "off".into()),
         ];
-        let store = arguments.store.overrides();
-        let store = store.into_iter().map(|given| (given.flag, OsString::from(given.value)));
+        let store = settings.store_flags.iter().map(|given| (given.flag, OsString::from(&given.value)));
         let flags = flags.into_iter().chain(store).collect();
         Ok(Self { launcher: NodeLauncher::new()?, flags, data, log_file, port })
     }

@@ -1,6 +1,5 @@
 //! The live demo: loads past records, then appends records in real time and shows their features every second.
 
-use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,14 +8,12 @@ use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
 use featuregrid_base::clock;
 use featuregrid_base::terminal::{TerminalStyle, thousands};
-use featuregrid_lab::demo::append;
-use featuregrid_lab::demo::producer::{ProducerPace, WorkloadProducer};
-use featuregrid_lab::demo::workload::{GeneratorSettings, SimulatedWorkload, UNLIMITED_RECORDS, WorkloadDisplay};
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::key;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Span;
 use featuregrid_protocol::value::{Value, ValueStatus};
+use featuregrid_server::config::ADDRESS;
 use featuregrid_server::ingest::embedded::PARTITIONS;
 use featuregrid_server::node::Node;
 use featuregrid_server::node::status::status;
@@ -24,9 +21,10 @@ use featuregrid_server::routing::{EntityLookup, RoutedRead};
 use featuregrid_server::serve::GrpcServer;
 
 use super::screen::{DemoScreen, ScreenUpdate};
-use super::{CATCH_UP_TIMEOUT, DemoArguments, DemoResources, is_empty, start};
-use crate::cli::output::OutputFormat;
-use crate::cli::{ADDRESS, shutdown_signal};
+use super::{CATCH_UP_TIMEOUT, DemoResources, DemoSettings, is_empty, start};
+use crate::demo::append;
+use crate::demo::producer::{ProducerPace, WorkloadProducer};
+use crate::demo::workload::{GeneratorSettings, SimulatedWorkload, UNLIMITED_RECORDS, WorkloadDisplay};
 
 /// Records per second: enough for visible changes at negligible load.
 const RATE: u64 = 200;
@@ -35,18 +33,19 @@ const HISTORY: u64 = 20_000;
 /// Entities that are shown.
 const ENTITIES: u32 = 8;
 
-pub(super) async fn run(arguments: &DemoArguments, resources: DemoResources) -> anyhow::Result<ExitCode> {
-    let workload = arguments.workload.workload();
+pub(super) async fn run(
+    settings: &DemoSettings,
+    resources: DemoResources,
+    stop: impl Future<Output = ()>,
+) -> anyhow::Result<()> {
+    let workload = settings.workload;
     let log = Arc::clone(&resources.log);
     let style = TerminalStyle::stdout();
-    let lines = match arguments.output {
-        Some(output) => output == OutputFormat::Json,
-        None => !style.redraws,
-    };
-    let mut stop = std::pin::pin!(shutdown_signal());
+    let lines = settings.prints_lines;
+    let mut stop = std::pin::pin!(stop);
     let begun = tokio::select! {
-        begun = begin(arguments, workload, resources, (style, lines)) => begun?,
-        () = &mut stop => return Ok(ExitCode::SUCCESS),
+        begun = begin(settings, workload, resources, (style, lines)) => begun?,
+        () = &mut stop => return Ok(()),
     };
     let (node, server) = begun;
     let shown = workload.display();
@@ -57,10 +56,10 @@ pub(super) async fn run(arguments: &DemoArguments, resources: DemoResources) -> 
     let mut screen = DemoScreen::new(shown, style, lines, query);
     let present = GeneratorSettings {
         disorder: Span(0),
-        ..GeneratorSettings::real_time(arguments.seed + 1, UNLIMITED_RECORDS, PARTITIONS, clock::wall(), RATE)
+        ..GeneratorSettings::real_time(settings.seed + 1, UNLIMITED_RECORDS, PARTITIONS, clock::wall(), RATE)
     };
     let producer = WorkloadProducer::start(workload.records_with_errors(present), ProducerPace::RealTime, log)?;
-    let until = arguments.lasts.map(|lasts| Instant::now() + lasts);
+    let until = settings.lasts.map(|lasts| Instant::now() + lasts);
     let mut before = 0;
     loop {
         let next = tokio::time::Instant::now() + Duration::from_secs(1);
@@ -80,12 +79,12 @@ pub(super) async fn run(arguments: &DemoArguments, resources: DemoResources) -> 
     if let Ok(node) = Arc::try_unwrap(node) {
         node.stop().await;
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// Starts a node, waits until it has ingested the past records, and starts its server.
 async fn begin(
-    arguments: &DemoArguments,
+    settings: &DemoSettings,
     workload: SimulatedWorkload,
     resources: DemoResources,
     (style, lines): (TerminalStyle, bool),
@@ -95,15 +94,15 @@ async fn begin(
     let place = resources.log.name(PartitionId(0)).to_owned();
     let fresh = is_empty(&*resources.log)?;
     if fresh {
-        let events = arguments.events.unwrap_or(HISTORY);
+        let events = settings.events.unwrap_or(HISTORY);
         let history =
-            workload.records_with_errors(GeneratorSettings::history(arguments.seed, events, PARTITIONS, clock::wall()));
+            workload.records_with_errors(GeneratorSettings::history(settings.seed, events, PARTITIONS, clock::wall()));
         let filled = Arc::clone(&resources.log);
         tokio::task::spawn_blocking(move || append(&*filled, &mut { history }))
             .await
             .context("cannot fill the log")??;
     }
-    let node = start(arguments.definitions(), resources).await?;
+    let node = start(settings.definitions(), resources).await?;
     let ends = node.log_ends()?;
     node.catch_up(&ends, begin + CATCH_UP_TIMEOUT).await?;
     let read: u64 = status(&node).await.totals.records;

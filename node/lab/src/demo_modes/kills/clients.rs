@@ -5,15 +5,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use featuregrid_lab::demo::replies::RecordedRead;
-use featuregrid_lab::demo::session::ReadSession;
-use featuregrid_lab::demo::workload::SimulatedWorkload;
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
 use featuregrid_simulations::random::RandomStream;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tonic::Request;
 use tonic::transport::{Channel, Endpoint};
+
+use crate::demo::replies::RecordedRead;
+use crate::demo::session::ReadSession;
+use crate::demo::workload::SimulatedWorkload;
 
 const CLIENTS: usize = 4;
 /// Pause between reads. A few hundred reads per second leave most of the CPU to the node.

@@ -1,7 +1,6 @@
 //! `featuregrid demo --verify`: ingests a whole workload and compares every value with the reference implementation,
-//! using [`featuregrid_lab::demo::verify`].
+//! using [`featuregrid_node::demo::verify`].
 
-use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,7 +8,6 @@ use anyhow::Context;
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
 use featuregrid_base::{clock, say};
-use featuregrid_lab::demo::{append, verify};
 use featuregrid_oracle::ReferenceModel;
 use featuregrid_protocol::key;
 use featuregrid_server::node::Node;
@@ -18,8 +16,9 @@ use featuregrid_server::routing::{EntityLookup, RoutedRead};
 use featuregrid_simulations::workload::{ExpectedCounts, RecordGenerator};
 use serde_json::{Map, Value, json};
 
-use super::{CATCH_UP_TIMEOUT, DemoArguments, DemoResources, start};
-use crate::cli::output::{self, OutputFormat};
+use super::{CATCH_UP_TIMEOUT, DemoResources, DemoSettings, start};
+use crate::demo::{append, verify};
+use crate::outcome::CheckOutcome;
 
 /// Default number of records.
 pub(super) const EVENTS: u64 = 100_000;
@@ -31,20 +30,20 @@ pub(super) fn bulk(events: u64) -> u64 {
     events - (events / 10).min(ONE_BY_ONE)
 }
 
-pub(super) async fn run(arguments: &DemoArguments, resources: DemoResources) -> anyhow::Result<ExitCode> {
-    let events = arguments.events.unwrap_or(EVENTS);
-    let mut records = arguments.workload.workload().verification_records(arguments.seed, events);
+pub(super) async fn run(settings: &DemoSettings, resources: DemoResources) -> anyhow::Result<CheckOutcome> {
+    let events = settings.events.unwrap_or(EVENTS);
+    let mut records = settings.workload.verification_records(settings.seed, events);
     let ends = append(&*resources.log, &mut records.by_ref().take(bulk(events) as usize))?;
     let begin = Instant::now();
-    let node = start(arguments.definitions(), resources).await?;
+    let node = start(settings.definitions(), resources).await?;
     node.catch_up(&ends, Instant::now() + CATCH_UP_TIMEOUT).await?;
     let speed = bulk(events) as f64 / begin.elapsed().as_secs_f64();
     let verified = DemoVerification::of(&node, records).await?;
-    let code = verified.print(arguments.output, &verified.report(speed));
+    let outcome = verified.outcome(speed);
     if let Ok(node) = Arc::try_unwrap(node) {
         node.stop().await;
     }
-    Ok(code)
+    Ok(outcome)
 }
 
 /// The result of verifying a node that has ingested the whole log.
@@ -72,8 +71,7 @@ impl DemoVerification {
         Ok(Self { reference, comparison, state, accounting, expected, freshness })
     }
 
-    /// One object with stable keys.
-    pub(super) fn report(&self, records_per_second: f64) -> Value {
+    fn report(&self, records_per_second: f64) -> Value {
         let Self { comparison, state, accounting, expected, freshness, .. } = self;
         let view = |view: &ViewStatus| {
             let ViewStatus { name, rows, applied, duplicate, rejected } = view;
@@ -99,8 +97,8 @@ impl DemoVerification {
         })
     }
 
-    /// Prints the first mismatches and the report. Succeeds if no value differs and the accounting holds.
-    pub(super) fn print(&self, how: Option<OutputFormat>, report: &Value) -> ExitCode {
+    /// Prints the first mismatches. The demo has passed if no value differs and the accounting holds.
+    pub(super) fn outcome(&self, records_per_second: f64) -> CheckOutcome {
         if !self.comparison.mismatches.is_empty() {
             say!("view key feature as_of want got");
             for mismatch in &self.comparison.mismatches {
@@ -108,9 +106,8 @@ impl DemoVerification {
                 say!("{view} {key} {feature} {as_of} {want} {got}");
             }
         }
-        output::report(how.unwrap_or(OutputFormat::Table), report);
-        let passed = self.comparison.differing == 0 && self.accounting.is_ok();
-        if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+        let has_passed = self.comparison.differing == 0 && self.accounting.is_ok();
+        CheckOutcome { report: self.report(records_per_second), has_passed }
     }
 }
 

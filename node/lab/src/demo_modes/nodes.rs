@@ -1,9 +1,8 @@
 //! `featuregrid demo --nodes N`: a local cluster of processes on one topic and one bucket, under load from
-//! [`featuregrid_lab::load`]. With `--chaos`, nodes join, leave, are killed and freeze as
-//! [`featuregrid_lab::chaos::schedule`] schedules.
+//! [`featuregrid_node::load`]. With `--chaos`, nodes join, leave, are killed and freeze as
+//! [`featuregrid_node::chaos::schedule`] schedules.
 
 use std::collections::BTreeMap;
-use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -11,18 +10,17 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use featuregrid_base::say;
 use featuregrid_base::terminal::thousands;
-use featuregrid_lab::chaos::schedule::{ChaosFault, ChaosSchedule};
-use featuregrid_lab::demo::session::ENTITIES;
-use featuregrid_lab::load;
-use featuregrid_lab::load::{LoadSettings, ReadCounters};
-use featuregrid_lab::processes::local_cluster::{LocalCluster, LocalClusterSettings, OwnershipSummary};
 use featuregrid_protocol::client::ClientTimeouts;
 use featuregrid_server::tls::NodeDialer;
 use serde_json::{Value, json};
 
 use super::verify::percentile;
-use super::{DemoArguments, DemoResources};
-use crate::cli::output::{self, OutputFormat};
+use super::{DemoResources, DemoSettings};
+use crate::chaos::schedule::{ChaosFault, ChaosSchedule};
+use crate::demo::session::ENTITIES;
+use crate::load::{self, LoadSettings, ReadCounters};
+use crate::outcome::CheckOutcome;
+use crate::processes::local_cluster::{LocalCluster, LocalClusterSettings, OwnershipSummary};
 
 /// The rates are low because the cluster may share a small machine with its clients.
 const EVENTS_PER_SECOND: u64 = 500;
@@ -35,12 +33,12 @@ const FAULT_DURATION_MAX: Duration = Duration::from_secs(20);
 /// Long enough for other nodes to take over the ranges of a frozen node.
 const FREEZE_DURATION: Duration = Duration::from_secs(8);
 
-pub(super) async fn run(arguments: &DemoArguments, resources: DemoResources, nodes: u16) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, nodes: u16) -> anyhow::Result<CheckOutcome> {
     let common = LocalClusterSettings {
         folder: &resources.data.path("nodes"),
-        definitions: &arguments.definitions(),
-        brokers: arguments.brokers.as_deref().unwrap_or_default(),
-        store: arguments.store.overrides(),
+        definitions: &settings.definitions(),
+        brokers: settings.brokers.as_deref().unwrap_or_default(),
+        store: settings.store_flags.clone(),
         tls: None,
     };
     let mut cluster = LocalCluster::new(common, nodes.into())?;
@@ -49,37 +47,35 @@ pub(super) async fn run(arguments: &DemoArguments, resources: DemoResources, nod
     }
     let begun = cluster.settle().await?;
     let counts = Arc::new(ReadCounters::default());
-    let settings = LoadSettings {
-        workload: arguments.workload.workload(),
+    let load = LoadSettings {
+        workload: settings.workload,
         addresses: cluster.addresses(),
         events: EVENTS_PER_SECOND,
         reads: READS_PER_SECOND,
         entities: ENTITIES,
-        duration: arguments.lasts.unwrap_or(DEFAULT_DURATION),
+        duration: settings.lasts.unwrap_or(DEFAULT_DURATION),
         monotonic: false,
         dial: NodeDialer::default(),
         timeouts: ClientTimeouts::default(),
-        seed: arguments.seed,
+        seed: settings.seed,
         counts: Arc::clone(&counts),
     };
     let mut chaos = ChaosRun { begin: Instant::now(), counts, fault_counts: BTreeMap::new(), recoveries: Vec::new() };
     chaos.print_event("the cluster is complete", &begun);
-    let until = chaos.begin + settings.duration;
+    let until = chaos.begin + load.duration;
     let injecting = async {
-        if arguments.chaos {
-            chaos.inject_faults(&mut cluster, ChaosSchedule::new(arguments.seed), until).await?;
+        if settings.chaos {
+            chaos.inject_faults(&mut cluster, ChaosSchedule::new(settings.seed), until).await?;
         }
         Ok(chaos)
     };
-    let (loaded, chaos) = tokio::try_join!(load::run(settings, resources.log, arguments.verify), injecting)?;
+    let (loaded, chaos) = tokio::try_join!(load::run(load, resources.log, settings.verify), injecting)?;
     let (report, comparison) = loaded;
     for it in &comparison.mismatches {
         say!("{it}");
     }
-    let passed = report.reads.failed == 0 && comparison.differing == 0;
-    let report = chaos.report(serde_json::to_value(report)?, nodes);
-    output::report(arguments.output.unwrap_or(OutputFormat::Table), &report);
-    Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let has_passed = report.reads.failed == 0 && comparison.differing == 0;
+    Ok(CheckOutcome { report: chaos.report(serde_json::to_value(report)?, nodes), has_passed })
 }
 
 /// Injects faults, and records their counts and recovery times.

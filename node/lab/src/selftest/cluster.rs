@@ -1,35 +1,16 @@
 //! `featuregrid selftest grid`: checks that all nodes of a running cluster respond and return the same values.
 
-use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use featuregrid_base::{clock, say};
-use featuregrid_lab::load::definitions;
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{EntityKey, GetFeaturesRequest, GetMembersRequest, GetStatusRequest, Token};
 use featuregrid_server::client::{self, all_ranges};
 
-use super::super::output::first_entity;
-use super::super::{ADDRESS, duration};
 use super::record::{key_of, record};
-
-/// `featuregrid selftest grid`
-#[derive(Debug, clap::Args)]
-pub(in crate::cli) struct ClusterSelftestArguments {
-    /// Address of any node of the cluster.
-    #[arg(long, default_value = ADDRESS)]
-    address: String,
-    /// Also append a record to this source and read it back from every node.
-    ///
-    /// Its entity is called `selftest`. Other consumers of the topic get the record too.
-    #[arg(long, value_name = "SOURCE")]
-    push: Option<String>,
-    /// How long to wait for a node that is starting.
-    #[arg(long, value_parser = duration, default_value = "60s")]
-    wait: Duration,
-}
+use crate::load::definitions;
 
 /// The evaluation time and minimum offsets of the read that is sent to every node.
 struct ProbeRead {
@@ -37,25 +18,25 @@ struct ProbeRead {
     at_least: Option<Token>,
 }
 
-/// Exit code 0 only if all checks pass.
-pub(super) async fn run(arguments: ClusterSelftestArguments) -> anyhow::Result<ExitCode> {
-    let ClusterSelftestArguments { address, push, wait } = arguments;
-    let mut admin = client::admin(&address, wait).await?;
+/// Fails at the first check that does not pass. With `push`, it also appends a record to that source and reads it back.
+/// It waits for at most `wait` for a node that is starting.
+pub async fn run(address: &str, push: Option<&str>, wait: Duration) -> anyhow::Result<()> {
+    let mut admin = client::admin(address, wait).await?;
     let members =
         admin.get_members(GetMembersRequest {}).await.context("cannot list the cluster members")?.into_inner().members;
     let alive = members.into_iter().filter(|it| it.state == "alive" && !it.address.is_empty());
     let mut nodes: Vec<(String, String)> = alive.map(|it| (it.name, it.address)).collect();
     if nodes.is_empty() {
-        nodes.push(("the node".to_owned(), address.clone()));
+        nodes.push(("the node".to_owned(), address.to_owned()));
     }
     let ranges = all_ranges(&mut admin, false).await?;
     if let Some(range) = ranges.iter().find(|range| range.owner.is_empty()) {
         bail!("range {} has no owner; `featuregrid ranges` lists all", range.range);
     }
-    let plan = definitions::fetch(&client::dial()?, std::slice::from_ref(&address)).await?.latest().plan.clone();
-    let probe = match &push {
+    let plan = definitions::fetch(&client::dial()?, &[address.to_owned()]).await?.latest().plan.clone();
+    let probe = match push {
         None => ProbeRead { as_of: clock::wall(), at_least: None },
-        Some(source) => append(&address, &plan, source).await?,
+        Some(source) => append(address, &plan, source).await?,
     };
     let mut first = None::<(String, Vec<String>)>;
     for (name, address) in &nodes {
@@ -74,7 +55,7 @@ pub(super) async fn run(arguments: ClusterSelftestArguments) -> anyhow::Result<E
         }
     }
     say!("selftest: the cluster answers, nodes: {}, ranges: {}", nodes.len(), ranges.len());
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// Checks that the node's accounting holds and that no partition is halted.
@@ -121,12 +102,10 @@ async fn read_features(address: &str, plan: &Plan, probe: &ProbeRead) -> anyhow:
         };
         let reply = client.get_features(request).await;
         let reply = reply.map_err(|status| anyhow::anyhow!("{}: {}", view.name, status.message()))?.into_inner();
-        let features = first_entity(&reply);
-        values.extend(
-            features
-                .iter()
-                .map(|it| format!("{}:{} = {} ({})", view.name, it.feature, it.value, it.status.as_str_name())),
-        );
+        for column in &reply.features {
+            let status = column.status(0).as_str_name();
+            values.push(format!("{}:{} = {} ({status})", view.name, column.feature, column.value(0)));
+        }
     }
     Ok(values)
 }

@@ -1,0 +1,228 @@
+//! Benchmark of the CPU cost and latency of clusters, and of how fast they detect and replace a failed node. Nodes,
+//! clients and load share this machine.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
+use featuregrid_base::clock;
+use featuregrid_base::log::EventLog;
+use featuregrid_kafka::{KafkaLog, SourceTopics};
+use featuregrid_protocol::client::{Client, ClientTimeouts};
+use featuregrid_protocol::key::{self, KeyHash};
+use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
+use featuregrid_protocol::wire::v1::{EntityKey, GetFeaturesRequest, Range};
+use featuregrid_server::client::{self, all_ranges};
+use featuregrid_server::config::FlagValue;
+use featuregrid_server::ingest::embedded::PARTITIONS;
+use serde_json::{Value, json};
+
+use super::formats::BenchFormat;
+use super::round;
+use super::topic::create_filled_topic;
+use super::traffic::latency::LatencyPercentiles;
+use crate::demo::producer::{ProducerPace, WorkloadProducer};
+use crate::demo::workload::{GeneratorSettings, SimulatedWorkload, UNLIMITED_RECORDS};
+use crate::processes::local_cluster::{LocalCluster, LocalClusterSettings, RANGES, name};
+
+/// Number of events in the topic before a cluster starts.
+const HISTORY: u64 = 200_000;
+/// Size of the largest cluster.
+const NODES: usize = 3;
+
+pub struct ClusterBenchSettings {
+    pub brokers: String,
+    /// The flags of the object store, for the nodes.
+    pub store: Vec<FlagValue>,
+    /// Events per second while their cost is measured.
+    pub rate: u64,
+    /// Duration of each measurement.
+    pub duration: Duration,
+}
+
+/// Runs the benchmark with the nodes' files in `folder`, and returns its report.
+pub async fn measure(settings: &ClusterBenchSettings, folder: &Path) -> anyhow::Result<Value> {
+    let topic = create_filled_topic(&settings.brokers, HISTORY, BenchFormat::Json).await?;
+    let bench = ClusterBench {
+        definitions: SimulatedWorkload::Payments.definitions_for_topic(&topic),
+        log: Arc::new(KafkaLog::new(&settings.brokers, SourceTopics::one(&topic))?),
+        folder,
+        settings,
+    };
+    let mut report = json!({
+        "workload": format!("W1, {} events/s, reads of 1 x 30 features, {RANGES} ranges, 2 copies", settings.rate),
+    });
+    for nodes in 1..=NODES {
+        let mut cluster = bench.start_cluster(nodes).await?;
+        let events = bench.cpu_per_event(&cluster).await?;
+        let client = Client::connect(&cluster.addresses(), ClientTimeouts::default())?;
+        let reads = cpu_per_read(&cluster, &client, settings.duration).await?;
+        report[format!("nodes_{nodes}")] =
+            json!({ "cpu_us_per_event": round(events, 2), "cpu_us_per_read": round(reads, 1) });
+        if nodes == NODES {
+            report["read_ms"] = bench.read_latencies(&cluster).await?;
+            report["join"] = join(&mut cluster).await?;
+            let (detection, takeover) = kill_node(&mut cluster).await?;
+            report["detection_ms"] = round(detection.as_secs_f64() * 1e3, 0).into();
+            report["takeover_ms"] = round(takeover.as_secs_f64() * 1e3, 0).into();
+        }
+    }
+    Ok(report)
+}
+
+struct ClusterBench<'a> {
+    definitions: String,
+    log: Arc<dyn EventLog>,
+    folder: &'a Path,
+    settings: &'a ClusterBenchSettings,
+}
+
+impl ClusterBench<'_> {
+    /// Starts a cluster and waits until it has caught up.
+    async fn start_cluster(&self, nodes: usize) -> anyhow::Result<LocalCluster> {
+        let below = |given: FlagValue| match given.name {
+            "store.url" => FlagValue { value: format!("{}/{nodes}", given.value), ..given },
+            _ => given,
+        };
+        let common = LocalClusterSettings {
+            folder: &self.folder.join(nodes.to_string()),
+            definitions: &self.definitions,
+            brokers: &self.settings.brokers,
+            store: self.settings.store.iter().cloned().map(below).collect(),
+            tls: None,
+        };
+        let mut cluster = LocalCluster::new(common, nodes)?;
+        (1..=nodes).try_for_each(|node| cluster.start(node))?;
+        cluster.settle().await?;
+        cluster.wait_for_placement().await?;
+        // Wait for the initial snapshots, which cost more than later ones.
+        tokio::time::sleep(self.settings.duration).await;
+        Ok(cluster)
+    }
+
+    /// CPU microseconds of all nodes per event, minus their idle usage.
+    async fn cpu_per_event(&self, cluster: &LocalCluster) -> anyhow::Result<f64> {
+        let idle = idle(cluster, self.settings.duration).await;
+        let generator = GeneratorSettings::real_time(
+            cluster.nodes().len() as u64,
+            UNLIMITED_RECORDS,
+            PARTITIONS,
+            clock::wall(),
+            self.settings.rate,
+        );
+        let before = cluster.cpu();
+        let producer = WorkloadProducer::start(
+            SimulatedWorkload::Payments.records(generator),
+            ProducerPace::RealTime,
+            Arc::clone(&self.log),
+        )?;
+        tokio::time::sleep(self.settings.duration).await;
+        let produced =
+            tokio::task::spawn_blocking(move || producer.stop()).await.context("the record generator panicked")?;
+        produced.result?;
+        let used = (cluster.cpu() - before).saturating_sub(idle);
+        Ok(used.as_secs_f64() * 1e6 / produced.records.max(1) as f64)
+    }
+
+    /// Read latency at a node with a replica of the key, at a node that forwards the read, and with the routing client.
+    async fn read_latencies(&self, cluster: &LocalCluster) -> anyhow::Result<Value> {
+        let addresses = cluster.addresses();
+        let placed = ranges(&addresses[0]).await?;
+        let mut node: FeatureGridClient<_> = client::connect(&addresses[0], Duration::ZERO).await?;
+        let smart = Client::connect(&addresses, ClientTimeouts::default())?;
+        let mut held = Vec::new();
+        let mut forwarded = Vec::new();
+        let mut routed = Vec::new();
+        let begin = Instant::now();
+        for number in 0.. {
+            if begin.elapsed() >= self.settings.duration {
+                break;
+            }
+            let request = read_request(number);
+            let of_range = placed.get(&range_of(&request)).context("a range has no owner")?;
+            let sent = Instant::now();
+            node.get_features(request.clone()).await?;
+            let is_held = of_range.placed.contains(&name(1));
+            if is_held { &mut held } else { &mut forwarded }.push(sent.elapsed());
+            let sent = Instant::now();
+            smart.get_features(request).await?;
+            routed.push(sent.elapsed());
+        }
+        let [held, forwarded, routed] = [held, forwarded, routed].map(LatencyPercentiles::of);
+        Ok(json!({ "at_a_holder": held, "one_hop": forwarded, "smart_client": routed }))
+    }
+}
+
+async fn idle(cluster: &LocalCluster, duration: Duration) -> Duration {
+    let before = cluster.cpu();
+    tokio::time::sleep(duration).await;
+    cluster.cpu() - before
+}
+
+/// CPU microseconds of all nodes per single-entity read, minus their idle usage.
+pub(crate) async fn cpu_per_read(cluster: &LocalCluster, client: &Client, duration: Duration) -> anyhow::Result<f64> {
+    let idle = idle(cluster, duration).await;
+    let before = cluster.cpu();
+    let begin = Instant::now();
+    let mut reads = 0_u64;
+    while begin.elapsed() < duration {
+        client.get_features(read_request(reads)).await?;
+        reads += 1;
+    }
+    let used = (cluster.cpu() - before).saturating_sub(idle);
+    Ok(used.as_secs_f64() * 1e6 / reads.max(1) as f64)
+}
+
+/// A read request for one of W1's users.
+pub(crate) fn read_request(number: u64) -> GetFeaturesRequest {
+    let workload = SimulatedWorkload::Payments;
+    let shown = workload.display();
+    let keys = u64::from(workload.keys());
+    let key = format!("{}{}", shown.key_prefix, 1 + number.wrapping_mul(0x9e37_79b9) % keys);
+    GetFeaturesRequest {
+        entities: vec![EntityKey { parts: vec![key], as_of_micros: None }],
+        views: vec![shown.view.to_owned()],
+        ..GetFeaturesRequest::default()
+    }
+}
+
+fn range_of(request: &GetFeaturesRequest) -> String {
+    let mut bytes = Vec::new();
+    key::encode(request.entities.iter().flat_map(|entity| entity.parts.iter().map(String::as_str)), &mut bytes);
+    RangeId::of(KeyHash::of(&bytes), RANGES.ilog2() as u8).to_string()
+}
+
+async fn ranges(address: &str) -> anyhow::Result<BTreeMap<String, Range>> {
+    let ranges = all_ranges(&mut client::admin(address, Duration::ZERO).await?, false).await?;
+    Ok(ranges.into_iter().map(|it| (it.range.clone(), it)).collect())
+}
+
+/// Adds a node, and compares the number of moved ranges with the minimum.
+async fn join(cluster: &mut LocalCluster) -> anyhow::Result<Value> {
+    let address = cluster.addresses().swap_remove(0);
+    let before = ranges(&address).await?;
+    let begin = Instant::now();
+    cluster.start(NODES + 1)?;
+    cluster.settle().await?;
+    cluster.wait_for_placement().await?;
+    let took = begin.elapsed();
+    let after = ranges(&address).await?;
+    let moved = after.values().filter(|it| before.get(&it.range).is_none_or(|was| was.owner != it.owner)).count();
+    let least = f64::from(RANGES) / (NODES + 1) as f64;
+    Ok(json!({
+        "ranges_moved": moved, "limit": least, "ratio": round(moved as f64 / least, 2), "seconds": round(took.as_secs_f64(), 1),
+    }))
+}
+
+/// Kills a node with SIGKILL. Returns the times until the failure is detected and until all its ranges are taken over.
+async fn kill_node(cluster: &mut LocalCluster) -> anyhow::Result<(Duration, Duration)> {
+    let begin = Instant::now();
+    cluster.kill(2).await?;
+    cluster.wait_for_failure_detection(2).await?;
+    let noticed = begin.elapsed();
+    cluster.wait_for_takeover(2).await?;
+    Ok((noticed, begin.elapsed()))
+}

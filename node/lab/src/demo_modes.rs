@@ -1,0 +1,153 @@
+//! The modes of `featuregrid demo`, which runs a node on generated records. Without Kafka, the log is a local
+//! file.
+//!
+//! - `live`, `screen`: show features every second until Ctrl-C (the default).
+//! - `verify`: ingests a whole workload and compares all values with the reference implementation (`--verify`).
+//! - `kills`: does the same while the node is killed repeatedly (`--kills`).
+//! - `nodes`: runs a cluster of processes (`--nodes`).
+
+mod kills;
+mod live;
+mod nodes;
+mod screen;
+mod verify;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::bail;
+use featuregrid_base::log::EventLog;
+use featuregrid_kafka::{KafkaLog, SourceTopics, create_topic};
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::open::open as open_store;
+use featuregrid_object_store::settings::StoreSettings;
+use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::mutations;
+use featuregrid_server::config::{FlagValue, RANGES};
+use featuregrid_server::disk::{DataDir, WorkFolder};
+use featuregrid_server::ingest::embedded::{EmbeddedLog, PARTITIONS};
+use featuregrid_server::machine::memory_budget;
+use featuregrid_server::node::{Node, NodeSettings};
+
+use crate::demo::workload::SimulatedWorkload;
+use crate::outcome::CheckOutcome;
+
+/// How long a node may take to read the workload.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// The flags of `featuregrid demo`, which describes them.
+pub struct DemoSettings {
+    pub workload: SimulatedWorkload,
+    pub events: Option<u64>,
+    pub seed: u64,
+    pub verify: bool,
+    pub kills: Option<u32>,
+    pub nodes: Option<u16>,
+    pub chaos: bool,
+    pub brokers: Option<String>,
+    pub topic: Option<String>,
+    pub data: Option<PathBuf>,
+    pub store: Option<StoreSettings>,
+    /// The flags behind [`Self::store`], for nodes in other processes.
+    pub store_flags: Vec<FlagValue>,
+    pub lasts: Option<Duration>,
+    /// Whether the live demo prints JSON lines instead of a table.
+    pub prints_lines: bool,
+}
+
+impl DemoSettings {
+    fn topic(&self) -> &str {
+        self.topic.as_deref().unwrap_or(self.workload.topic())
+    }
+
+    fn definitions(&self) -> String {
+        self.workload.definitions_for_topic(self.topic())
+    }
+}
+
+pub enum DemoEnd {
+    /// The live demo was stopped, or its time is over.
+    Stopped,
+    /// A demo with checks was stopped before it had a result.
+    Interrupted,
+    Checked(CheckOutcome),
+}
+
+/// The data directory, log and object store of a demo.
+struct DemoResources {
+    data: Arc<DataDir>,
+    log: Arc<dyn EventLog>,
+    /// The object store, if one was configured.
+    objects: Option<Arc<dyn ObjectStore>>,
+}
+
+/// Runs the demo until it ends or `stop` completes.
+pub async fn run(settings: &DemoSettings, stop: impl Future<Output = ()>) -> anyhow::Result<DemoEnd> {
+    let folder = WorkFolder::open(settings.data.as_deref())?;
+    let data = Arc::new(DataDir::open(folder.path())?);
+    let log = open_log(settings, &data).await?;
+    let objects = match &settings.store {
+        Some(store) => Some(open_store(store).await?),
+        None => None,
+    };
+    let resources = DemoResources { data, log, objects };
+    if let Some(nodes) = settings.nodes {
+        return folder.keep_on_error(until(stop, nodes::run(settings, resources, nodes)).await);
+    }
+    if !settings.verify {
+        return live::run(settings, resources, stop).await.map(|()| DemoEnd::Stopped);
+    }
+    if !is_empty(&*resources.log)? {
+        bail!("`{}` already has records; choose another --topic or --data", resources.log.name(PartitionId(0)));
+    }
+    match settings.kills {
+        Some(_) if !mutations::AVAILABLE => bail!("--kills needs a build with --features plants"),
+        Some(kills) => until(stop, kills::run(settings, resources, kills)).await,
+        None => until(stop, verify::run(settings, resources)).await,
+    }
+}
+
+async fn until(
+    stop: impl Future<Output = ()>,
+    check: impl Future<Output = anyhow::Result<CheckOutcome>>,
+) -> anyhow::Result<DemoEnd> {
+    tokio::select! {
+        outcome = check => outcome.map(DemoEnd::Checked),
+        () = stop => Ok(DemoEnd::Interrupted),
+    }
+}
+
+/// Opens the log, creating it if necessary.
+async fn open_log(settings: &DemoSettings, data: &DataDir) -> anyhow::Result<Arc<dyn EventLog>> {
+    let Some(brokers) = &settings.brokers else {
+        let log = EmbeddedLog::open(&data.log(), 1)?;
+        return Ok(Arc::new(log));
+    };
+    let topic = settings.topic();
+    if create_topic(brokers, topic, PARTITIONS).await? {
+        eprintln!("created topic `{topic}` with {PARTITIONS} partitions");
+    }
+    let log = KafkaLog::new(brokers, SourceTopics::one(topic))?;
+    if log.partitions()?.len() != PARTITIONS as usize {
+        bail!("topic `{topic}` does not have {PARTITIONS} partitions; choose another --topic, which will be created");
+    }
+    Ok(Arc::new(log))
+}
+
+async fn start(definitions: String, DemoResources { data, log, objects }: DemoResources) -> anyhow::Result<Arc<Node>> {
+    let open_log = Box::new(move |_: &_| Ok(Arc::clone(&log)));
+    let settings = NodeSettings::new(definitions, "the demo's definitions", open_log, data, RANGES);
+    let settings = NodeSettings { memory_budget: memory_budget(None), objects, ..settings };
+    Ok(Arc::new(Node::start(settings).await?))
+}
+
+fn is_empty(log: &dyn EventLog) -> anyhow::Result<bool> {
+    for partition in log.partitions()? {
+        let bounds = log.bounds(partition)?;
+        if bounds.end > bounds.earliest {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}

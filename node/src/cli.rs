@@ -274,6 +274,15 @@ fn block_on(command: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::
     done
 }
 
+/// Of the profiles, only `dev` has debug assertions.
+fn warn_if_unoptimized() {
+    if cfg!(debug_assertions) {
+        tracing::warn!(
+            "this build is not optimized and is several times slower; for an optimized one, run `cargo install --locked --path node`"
+        );
+    }
+}
+
 fn exit_code(has_passed: bool) -> ExitCode {
     if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

@@ -158,3 +158,18 @@ fn produce_keeps_its_rate_and_stops_on_sigterm() {
     std::thread::sleep(Duration::from_secs(1));
     assert_eq!(endless.terminate(), Some(0));
 }
+
+#[test]
+fn unoptimized_build_warns_in_a_benchmark_and_with_brokers() {
+    let warnings = |run: &FinishedCommand| run.stderr.matches("`cargo install --locked --path node`").count();
+    let expected = usize::from(cfg!(debug_assertions));
+    let bench = FinishedCommand::of(&["bench", "ingest", "--brokers", brokers(), "--events", "1000", "-o", "json"]);
+    assert_eq!(bench.report()["events"], 1000);
+    assert_eq!((warnings(&bench), bench.stdout.lines().count()), (expected, 1), "{}", bench.stderr);
+
+    // The missing definitions end the node before it connects.
+    let scratch = TestFolder::new();
+    let serve = ["serve", "--data", &scratch.at("data"), "--metrics", "off"];
+    assert_eq!(warnings(&FinishedCommand::of(&serve)), 0);
+    assert_eq!(warnings(&FinishedCommand::with_env(&[("FEATUREGRID_KAFKA__BROKERS", brokers())], &serve)), expected);
+}

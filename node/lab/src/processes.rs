@@ -18,9 +18,15 @@ use tokio::process::{Child, Command};
 /// reason.
 const ENDS_WITH_INPUT: &str = "FEATUREGRID_ENDS_WITH_INPUT";
 
+/// Whether a [`NodeLauncher`] has started this process.
+#[must_use]
+pub fn is_launched() -> bool {
+    std::env::var_os(ENDS_WITH_INPUT).is_some()
+}
+
 /// If the parent set `ENDS_WITH_INPUT`, starts a thread that aborts this process when the parent exits.
 pub fn exit_with_parent() -> io::Result<()> {
-    if std::env::var_os(ENDS_WITH_INPUT).is_some() {
+    if is_launched() {
         std::thread::Builder::new().name("parent".to_owned()).spawn(|| {
             // Both end of file and an error mean that the parent is gone.
             let _ = io::copy(&mut io::stdin(), &mut io::sink());

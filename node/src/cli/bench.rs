@@ -16,7 +16,7 @@ use featuregrid_lab::bench::reports;
 use featuregrid_lab::bench::stages::{self, IngestBenchSettings};
 use serde_json::Value;
 
-use super::ReportFormat;
+use super::{ReportFormat, warn_if_unoptimized};
 
 /// `featuregrid bench`
 #[derive(Debug, Subcommand)]
@@ -138,6 +138,10 @@ pub(super) struct IngestBenchArguments {
 }
 
 pub(super) async fn run(command: BenchCommand) -> anyhow::Result<ExitCode> {
+    // A single stage is the child process of a benchmark that has warned already.
+    if !matches!(command, BenchCommand::Ingest(IngestBenchArguments { stage: Some(_), .. })) {
+        warn_if_unoptimized();
+    }
     match command {
         BenchCommand::Memory(arguments) => memory::run(arguments)?,
         BenchCommand::Windows { report } => print(report, &reports::windows()?),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::bail;
 use featuregrid_base::clock;
 use featuregrid_base::log::backoff::OutagePolicy;
-use featuregrid_lab::processes::exit_with_parent;
+use featuregrid_lab::processes::{exit_with_parent, is_launched};
 use featuregrid_server::config::{EffectiveSettings, FlagGroup, ListenAddress, NodeConfig};
 use featuregrid_server::node::Node;
 use featuregrid_server::node::offset_commit::commit_durable_offsets;
@@ -20,7 +20,7 @@ use super::huge_pages::HugePages;
 use super::node::{NodeArguments, PreparedNode};
 use super::setting_flags::{HasFlagGroup, SettingFlags};
 use super::store::StoreArguments;
-use super::{enable_mutation, shutdown_signal};
+use super::{enable_mutation, shutdown_signal, warn_if_unoptimized};
 
 const LEAVING_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -56,6 +56,9 @@ pub(super) async fn run(arguments: ServeArguments, huge_pages: HugePages) -> any
     let Some(data) = &config.data else {
         bail!("no data folder; set --data DIR, or node.data in the configuration file");
     };
+    if config.brokers.is_some() && !is_launched() {
+        warn_if_unoptimized();
+    }
     let collector = TraceExporter::start(effective.get("node.name"));
     let monitoring = match &config.metrics {
         None => None,

@@ -278,7 +278,8 @@ fn block_on(command: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::
 fn warn_if_unoptimized() {
     if cfg!(debug_assertions) {
         tracing::warn!(
-            "this build is not optimized and is several times slower; for an optimized one, run `cargo install --locked --path node`"
+            "this build is not optimized and is several times slower; for an optimized one, run \
+             `cargo install --locked --path node`"
         );
     }
 }
@@ -306,6 +307,14 @@ async fn shutdown_signal() {
 fn duration(text: &str) -> Result<Duration, String> {
     let span = Span::parse(text).map_err(|error| error.to_string())?;
     Ok(Duration::from_micros(span.0.unsigned_abs()))
+}
+
+/// `250ms`, `1s`.
+fn millis(text: &str) -> Result<Duration, String> {
+    match text.strip_suffix("ms").map(str::parse) {
+        Some(Ok(millis)) => Ok(Duration::from_millis(millis)),
+        _ => duration(text),
+    }
 }
 
 /// Enables a deliberate bug, if the build contains them.

@@ -52,6 +52,8 @@ pub struct DemoSettings {
     /// The flags behind [`Self::store`], for nodes in other processes.
     pub store_flags: Vec<FlagValue>,
     pub lasts: Option<Duration>,
+    /// Without it, each mode has its own deadline of a read.
+    pub deadline: Option<Duration>,
     /// Whether the live demo prints JSON lines instead of a table.
     pub prints_lines: bool,
 }

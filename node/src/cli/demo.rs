@@ -11,7 +11,7 @@ use featuregrid_lab::demo_modes::{self, DemoEnd, DemoSettings};
 
 use super::output::{self, OutputFormat};
 use super::store::StoreArguments;
-use super::{INTERRUPTED, duration, enable_mutation, exit_code, shutdown_signal};
+use super::{INTERRUPTED, duration, enable_mutation, exit_code, millis, shutdown_signal};
 
 /// Simulated workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -77,6 +77,9 @@ pub(super) struct DemoArguments {
     /// Exit after this time, for example 20s.
     #[arg(long = "for", value_parser = duration)]
     lasts: Option<Duration>,
+    /// Deadline of a read [default: 5s, 10s with --verify, 1s with --kills, 250ms with --nodes].
+    #[arg(long, value_name = "TIME", value_parser = millis)]
+    deadline: Option<Duration>,
     /// Enable a known bug, to test that it is detected; needs a build with `--features plants`.
     #[arg(long = "plant")]
     mutation: Option<String>,
@@ -114,6 +117,7 @@ pub(super) async fn run(arguments: DemoArguments) -> anyhow::Result<ExitCode> {
         store: arguments.store.optional_settings()?,
         store_flags: arguments.store.overrides(),
         lasts: arguments.lasts,
+        deadline: arguments.deadline,
     };
     Ok(match demo_modes::run(&settings, shutdown_signal()).await? {
         DemoEnd::Stopped => ExitCode::SUCCESS,

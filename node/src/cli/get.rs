@@ -15,8 +15,8 @@ use featuregrid_server::client;
 use featuregrid_server::telemetry::traceparent::HEADER;
 use serde_json::json;
 
-use super::duration;
 use super::output::{DisplayedFeature, OutputFormat, first_entity, table, with_values};
+use super::{duration, millis};
 
 /// `featuregrid get`
 #[derive(Debug, clap::Args)]
@@ -37,6 +37,9 @@ pub(super) struct GetArguments {
     /// With this flag, a node that still rebuilds its state answers too, if the state is recent enough.
     #[arg(long, value_name = "AGE", value_parser = duration)]
     max_staleness: Option<Duration>,
+    /// Deadline of the read [default: 5s].
+    #[arg(long, value_name = "TIME", value_parser = millis)]
+    deadline: Option<Duration>,
     /// W3C `traceparent` header of the trace to which the read belongs: 00-TRACE-PARENT-01.
     #[arg(long, value_name = "HEADER")]
     traceparent: Option<String>,
@@ -80,6 +83,9 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
         ..GetFeaturesRequest::default()
     };
     let mut request = tonic::Request::new(request);
+    if let Some(deadline) = arguments.deadline {
+        request.set_timeout(deadline);
+    }
     if let Some(caller) = &arguments.traceparent {
         request.metadata_mut().insert(HEADER, caller.parse().context("--traceparent")?);
     }

@@ -16,7 +16,7 @@ use featuregrid_server::client;
 
 use super::output::{self, OutputFormat};
 use super::produce::{ProduceWorkload, rate};
-use super::{ADDRESS, duration};
+use super::{ADDRESS, duration, millis};
 
 /// `featuregrid load`
 #[derive(Debug, clap::Args)]
@@ -66,14 +66,6 @@ pub(super) struct LoadArguments {
     /// Output format.
     #[arg(short, long, visible_alias = "report", value_enum, default_value = "table")]
     output: OutputFormat,
-}
-
-/// `250ms`, `1s`.
-fn millis(text: &str) -> Result<Duration, String> {
-    match text.strip_suffix("ms").map(str::parse) {
-        Some(Ok(millis)) => Ok(Duration::from_millis(millis)),
-        _ => duration(text),
-    }
 }
 
 pub(super) async fn run(arguments: LoadArguments) -> anyhow::Result<ExitCode> {

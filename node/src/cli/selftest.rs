@@ -12,7 +12,7 @@ use featuregrid_object_store::selftest::{RoundTally, SelftestSettings, run};
 use serde_json::json;
 
 use super::store::StoreArguments;
-use super::{ADDRESS, ReportFormat, duration, exit_code};
+use super::{ADDRESS, ReportFormat, duration, exit_code, millis};
 
 /// `featuregrid selftest`
 #[derive(Debug, Subcommand)]
@@ -76,6 +76,9 @@ pub(super) struct TlsSelftestArguments {
     /// Length of each measurement, in seconds.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
+    /// Deadline of a read.
+    #[arg(long, value_name = "TIME", value_parser = millis, default_value = "2s")]
+    deadline: Duration,
     /// Output format.
     #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
     report: ReportFormat,
@@ -92,11 +95,12 @@ pub(super) async fn perform(command: SelftestCommand) -> anyhow::Result<ExitCode
 }
 
 async fn check_tls(
-    TlsSelftestArguments { brokers, seconds, report }: TlsSelftestArguments,
+    TlsSelftestArguments { brokers, seconds, deadline, report }: TlsSelftestArguments,
 ) -> anyhow::Result<ExitCode> {
     let duration = Duration::from_secs(seconds);
     let outcome =
-        tls::run(TlsSelftestSettings { brokers, duration, prints_refusals: report == ReportFormat::Text }).await?;
+        tls::run(TlsSelftestSettings { brokers, duration, deadline, prints_refusals: report == ReportFormat::Text })
+            .await?;
     let found = &outcome.report;
     match report {
         ReportFormat::Json => say!("{found}"),

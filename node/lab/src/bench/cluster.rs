@@ -41,6 +41,14 @@ pub struct ClusterBenchSettings {
     pub rate: u64,
     /// Duration of each measurement.
     pub duration: Duration,
+    /// Deadline of a read.
+    pub deadline: Duration,
+}
+
+impl ClusterBenchSettings {
+    fn timeouts(&self) -> ClientTimeouts {
+        ClientTimeouts { deadline: self.deadline, ..ClientTimeouts::default() }
+    }
 }
 
 /// Runs the benchmark with the nodes' files in `folder`, and returns its report.
@@ -58,7 +66,7 @@ pub async fn measure(settings: &ClusterBenchSettings, folder: &Path) -> anyhow::
     for nodes in 1..=NODES {
         let mut cluster = bench.start_cluster(nodes).await?;
         let events = bench.cpu_per_event(&cluster).await?;
-        let client = Client::connect(&cluster.addresses(), ClientTimeouts::default())?;
+        let client = Client::connect(&cluster.addresses(), settings.timeouts())?;
         let reads = cpu_per_read(&cluster, &client, settings.duration).await?;
         report[format!("nodes_{nodes}")] =
             json!({ "cpu_us_per_event": round(events, 2), "cpu_us_per_read": round(reads, 1) });
@@ -132,7 +140,7 @@ impl ClusterBench<'_> {
         let addresses = cluster.addresses();
         let placed = ranges(&addresses[0]).await?;
         let mut node: FeatureGridClient<_> = client::connect(&addresses[0], Duration::ZERO).await?;
-        let smart = Client::connect(&addresses, ClientTimeouts::default())?;
+        let smart = Client::connect(&addresses, self.settings.timeouts())?;
         let mut held = Vec::new();
         let mut forwarded = Vec::new();
         let mut routed = Vec::new();

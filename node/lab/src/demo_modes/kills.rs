@@ -37,7 +37,7 @@ pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, kills
     let records = workload.verification_records(settings.seed, events);
     let mut schedule = KillSchedule::new(settings.seed, kills);
     let process = CrashingNode::new(settings, &resources.data)?;
-    let clients = RetryingClients::start(&process.endpoint()?, workload, settings.seed);
+    let clients = RetryingClients::start(&process.endpoint()?, workload, settings.seed, settings.deadline);
 
     let pending_kills = Arc::new(AtomicUsize::new(schedule.pending()));
     let mut playing = JoinSet::new();
@@ -71,7 +71,7 @@ pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, kills
     let speed = left as f64 / begin.elapsed().as_secs_f64();
     let results = clients.end().await?;
     server.stop().await;
-    let mut verified = DemoVerification::of(&node, records).await?;
+    let mut verified = DemoVerification::of(&node, records, settings.deadline).await?;
     for reply in &results.replies {
         reply.compare(&mut verified.reference, &mut verified.comparison)?;
     }

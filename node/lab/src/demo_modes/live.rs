@@ -32,6 +32,7 @@ const RATE: u64 = 200;
 const HISTORY: u64 = 20_000;
 /// Entities that are shown.
 const ENTITIES: u32 = 8;
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(
     settings: &DemoSettings,
@@ -60,6 +61,7 @@ pub(super) async fn run(
     };
     let producer = WorkloadProducer::start(workload.records_with_errors(present), ProducerPace::RealTime, log)?;
     let until = settings.lasts.map(|lasts| Instant::now() + lasts);
+    let deadline = settings.deadline.unwrap_or(READ_TIMEOUT);
     let mut before = 0;
     loop {
         let next = tokio::time::Instant::now() + Duration::from_secs(1);
@@ -68,7 +70,7 @@ pub(super) async fn run(
             () = tokio::time::sleep_until(next) => {}
         }
         let appended = producer.records();
-        screen.show(&collect_update(&node, &shown, appended - before).await?);
+        screen.show(&collect_update(&node, &shown, appended - before, deadline).await?);
         before = appended;
         if until.is_some_and(|until| Instant::now() >= until) || producer.is_done() {
             break;
@@ -131,7 +133,12 @@ async fn begin(
     Ok((node, server))
 }
 
-async fn collect_update(node: &Node, shown: &WorkloadDisplay, rate: u64) -> anyhow::Result<ScreenUpdate> {
+async fn collect_update(
+    node: &Node,
+    shown: &WorkloadDisplay,
+    rate: u64,
+    deadline: Duration,
+) -> anyhow::Result<ScreenUpdate> {
     let as_of = AsOf::Now { clock: clock::wall() };
     let names: Vec<String> = (1..=ENTITIES).map(|number| format!("{}{number}", shown.key_prefix)).collect();
     let entities = names.iter().map(|name| {
@@ -147,7 +154,7 @@ async fn collect_update(node: &Node, shown: &WorkloadDisplay, rate: u64) -> anyh
         sent: Arc::default(),
         entities: entities.collect(),
         at_least: OffsetVector::default(),
-        deadline: Instant::now() + Duration::from_secs(5),
+        deadline: Instant::now() + deadline,
     };
     let answers = node.router.read(read).await?;
     let columns: Vec<Option<usize>> =

@@ -47,6 +47,7 @@ pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, nodes
     }
     let begun = cluster.settle().await?;
     let counts = Arc::new(ReadCounters::default());
+    let timeouts = ClientTimeouts::default();
     let load = LoadSettings {
         workload: settings.workload,
         addresses: cluster.addresses(),
@@ -56,7 +57,7 @@ pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, nodes
         duration: settings.lasts.unwrap_or(DEFAULT_DURATION),
         monotonic: false,
         dial: NodeDialer::default(),
-        timeouts: ClientTimeouts::default(),
+        timeouts: ClientTimeouts { deadline: settings.deadline.unwrap_or(timeouts.deadline), ..timeouts },
         seed: settings.seed,
         counts: Arc::clone(&counts),
     };

@@ -24,6 +24,7 @@ use crate::outcome::CheckOutcome;
 pub(super) const EVENTS: u64 = 100_000;
 /// At most this many records are appended one by one, to measure freshness.
 const ONE_BY_ONE: u64 = 300;
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How many of `events` records are appended in bulk; the rest follow one by one.
 pub(super) fn bulk(events: u64) -> u64 {
@@ -38,7 +39,7 @@ pub(super) async fn run(settings: &DemoSettings, resources: DemoResources) -> an
     let node = start(settings.definitions(), resources).await?;
     node.catch_up(&ends, Instant::now() + CATCH_UP_TIMEOUT).await?;
     let speed = bulk(events) as f64 / begin.elapsed().as_secs_f64();
-    let verified = DemoVerification::of(&node, records).await?;
+    let verified = DemoVerification::of(&node, records, settings.deadline).await?;
     let outcome = verified.outcome(speed);
     if let Ok(node) = Arc::try_unwrap(node) {
         node.stop().await;
@@ -59,8 +60,12 @@ pub(super) struct DemoVerification {
 
 impl DemoVerification {
     /// Appends what is left of the records one by one, and compares everything.
-    pub(super) async fn of(node: &Node, mut records: Box<dyn RecordGenerator>) -> anyhow::Result<Self> {
-        let freshness = append_one_by_one(node, &mut *records).await?;
+    pub(super) async fn of(
+        node: &Node,
+        mut records: Box<dyn RecordGenerator>,
+        deadline: Option<Duration>,
+    ) -> anyhow::Result<Self> {
+        let freshness = append_one_by_one(node, &mut *records, deadline.unwrap_or(READ_TIMEOUT)).await?;
         let expected = records.expected();
         let v = node.log_ends()?;
         node.catch_up(&v, Instant::now() + CATCH_UP_TIMEOUT).await?;
@@ -118,7 +123,11 @@ pub(super) fn percentile(sorted: &[Duration], percent: usize) -> Option<f64> {
 }
 
 /// Appends the remaining records one by one. Returns the sorted times until each was visible to a read.
-async fn append_one_by_one(node: &Node, records: &mut dyn RecordGenerator) -> anyhow::Result<Vec<Duration>> {
+async fn append_one_by_one(
+    node: &Node,
+    records: &mut dyn RecordGenerator,
+    deadline: Duration,
+) -> anyhow::Result<Vec<Duration>> {
     let mut took = Vec::new();
     for record in records {
         let mut bytes = Vec::new();
@@ -132,7 +141,7 @@ async fn append_one_by_one(node: &Node, records: &mut dyn RecordGenerator) -> an
             sent: Arc::default(),
             entities: [EntityLookup { key: bytes.into(), as_of: AsOf::Now { clock: clock::wall() } }].into(),
             at_least,
-            deadline: acked + Duration::from_secs(10),
+            deadline: acked + deadline,
         };
         node.router.read(read).await?;
         took.push(acked.elapsed());

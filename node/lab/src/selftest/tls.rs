@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use featuregrid_base::say;
 use featuregrid_protocol::client::{Client, ClientTimeouts};
 use featuregrid_server::disk::WorkFolder;
 use featuregrid_server::tls::{NodeDialer, TlsContext, TlsSettings, probe_tls_failure};
@@ -23,15 +24,14 @@ use crate::processes::local_cluster::{LocalCluster, LocalClusterSettings};
 const EVENTS: u64 = 50_000;
 /// The minimum for connections between nodes.
 const NODES: usize = 2;
-/// A request without a response within this time does not count as rejected.
+/// A request without a response within this time, or a longer deadline, does not count as rejected.
 const REJECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Duration of a rotation step; long enough for new connections to use the new files.
 const STEP: Duration = Duration::from_secs(3);
 /// Pause between reads during the rotation.
 const PACE: Duration = Duration::from_millis(20);
-/// Generous timeouts, so that a busy machine is not mistaken for a rejection.
-const CLIENT_TIMEOUTS: ClientTimeouts =
-    ClientTimeouts { deadline: Duration::from_secs(2), hedge_after: Duration::from_millis(250) };
+/// Late, so that few reads are hedged on a busy machine.
+const HEDGE_AFTER: Duration = Duration::from_millis(250);
 /// Reads per client before a new client connects.
 const READS_PER_CLIENT: u64 = 25;
 
@@ -39,6 +39,8 @@ pub struct TlsSelftestSettings {
     pub brokers: String,
     /// Duration of each measurement.
     pub duration: Duration,
+    /// Deadline of a read.
+    pub deadline: Duration,
     /// Whether the reason of each refusal is printed. If not, unexpected reasons are logged.
     pub prints_refusals: bool,
 }
@@ -51,7 +53,8 @@ pub async fn run(settings: TlsSelftestSettings) -> anyhow::Result<CheckOutcome> 
 }
 
 async fn test(settings: TlsSelftestSettings, folder: &Path) -> anyhow::Result<CheckOutcome> {
-    let TlsSelftestSettings { brokers, duration, prints_refusals } = settings;
+    let TlsSelftestSettings { brokers, duration, deadline, prints_refusals } = settings;
+    let timeouts = ClientTimeouts { deadline, hedge_after: HEDGE_AFTER };
     let definitions = SimulatedWorkload::Payments
         .definitions_for_topic(&create_filled_topic(&brokers, EVENTS, BenchFormat::Json).await?);
     let begin = async |name: &str, tls: Option<TlsSettings>| {
@@ -65,7 +68,7 @@ async fn test(settings: TlsSelftestSettings, folder: &Path) -> anyhow::Result<Ch
         anyhow::Ok(cluster)
     };
     let cluster = begin("plain", None).await?;
-    let plain = cpu_per_read(&cluster, &Client::connect(&cluster.addresses(), CLIENT_TIMEOUTS)?, duration).await?;
+    let plain = cpu_per_read(&cluster, &Client::connect(&cluster.addresses(), timeouts)?, duration).await?;
     drop(cluster);
 
     let ours = TestAuthority::new("ours")?;
@@ -73,8 +76,7 @@ async fn test(settings: TlsSelftestSettings, folder: &Path) -> anyhow::Result<Ch
     let certificates = folder.join("certificates");
     let own = ours.issue_files(&certificates, &[&ours], NODE, false)?;
     let cluster = begin("tls", Some(own.clone())).await?;
-    let connect =
-        || Ok(NodeDialer::new(Some(TlsContext::load(own.clone())?)).client(&cluster.addresses(), CLIENT_TIMEOUTS)?);
+    let connect = || Ok(NodeDialer::new(Some(TlsContext::load(own.clone())?)).client(&cluster.addresses(), timeouts)?);
     let tls = cpu_per_read(&cluster, &connect()?, duration).await?;
 
     let address = cluster.addresses().swap_remove(0);
@@ -101,7 +103,9 @@ async fn test(settings: TlsSelftestSettings, folder: &Path) -> anyhow::Result<Ch
         ("does not use TLS", None, "it requires TLS"),
     ] {
         let dial = NodeDialer::new(settings.map(TlsContext::load).transpose()?);
-        let node = dial.connect_lazy(&Endpoint::from_shared(format!("http://{address}"))?.timeout(REJECTION_TIMEOUT));
+        let node = dial.connect_lazy(
+            &Endpoint::from_shared(format!("http://{address}"))?.timeout(deadline.max(REJECTION_TIMEOUT)),
+        );
         let reason = probe_tls_failure(&node).await.unwrap_or_else(|| "nothing".to_owned());
         (refused, unnamed) = (refused + 1, unnamed + u32::from(!reason.contains(part)));
         if prints_refusals {

@@ -8,7 +8,7 @@ use featuregrid_server::disk::WorkFolder;
 
 use super::{ReportFormat, print};
 use crate::cli::store::StoreArguments;
-use crate::cli::{INTERRUPTED, shutdown_signal};
+use crate::cli::{INTERRUPTED, millis, shutdown_signal};
 
 /// `featuregrid bench grid`
 #[derive(Debug, clap::Args)]
@@ -24,6 +24,9 @@ pub(in crate::cli) struct ClusterBenchArguments {
     /// Length of each measurement, in seconds.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
+    /// Deadline of a read.
+    #[arg(long, value_name = "TIME", value_parser = millis, default_value = "250ms")]
+    deadline: Duration,
     /// Output format.
     #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
     report: ReportFormat,
@@ -34,6 +37,7 @@ pub(super) async fn run(arguments: ClusterBenchArguments) -> anyhow::Result<Exit
         brokers: arguments.brokers,
         store: arguments.store.overrides(),
         rate: arguments.rate,
+        deadline: arguments.deadline,
         duration: Duration::from_secs(arguments.seconds),
     };
     let folder = WorkFolder::open(None)?;

@@ -61,7 +61,7 @@ pub(super) struct RetryingClients {
 
 impl RetryingClients {
     /// Starts the clients. The node does not have to be running yet.
-    pub(super) fn start(node: &Endpoint, workload: SimulatedWorkload, seed: u64) -> Self {
+    pub(super) fn start(node: &Endpoint, workload: SimulatedWorkload, seed: u64, deadline: Option<Duration>) -> Self {
         let results = Arc::default();
         let end = Arc::default();
         let mut tasks = JoinSet::new();
@@ -72,6 +72,7 @@ impl RetryingClients {
                 node: FeatureGridClient::new(node.connect_lazy()),
                 session: ReadSession::new(workload, random.fork("asked")),
                 random: random.fork("kept"),
+                deadline: deadline.unwrap_or(READ_TIMEOUT),
                 results: Arc::clone(&results),
                 end: Arc::clone(&end),
             };
@@ -105,6 +106,7 @@ struct RetryingClient {
     node: FeatureGridClient<Channel>,
     session: ReadSession,
     random: RandomStream,
+    deadline: Duration,
     results: Arc<Mutex<ClientResults>>,
     end: Arc<AtomicBool>,
 }
@@ -126,7 +128,7 @@ impl RetryingClient {
         let message = self.session.next_request();
         let begin = Instant::now();
         let mut request = Request::new(message.clone());
-        request.set_timeout(READ_TIMEOUT);
+        request.set_timeout(self.deadline);
         let answer = self.node.get_features(request).await;
         let mut results = self.results.lock();
         let reply = match answer {

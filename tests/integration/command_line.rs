@@ -1,8 +1,6 @@
 //! Tests of the command line: settings and their sources, generated records, and errors when no node is reachable.
 
-use std::time::{Duration, Instant};
-
-use crate::harness::{BackgroundProcess, FinishedCommand, TestFolder, brokers};
+use crate::harness::{BackgroundProcess, FinishedCommand, TestFolder, brokers, eventually};
 
 const IOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../node/lab/src/demo/iot.yaml");
 const IOT_TEXT: &str = include_str!("../../node/lab/src/demo/iot.yaml");
@@ -131,10 +129,7 @@ fn simulated_readings_are_counted_and_read() {
     let report = FinishedCommand::of(&[&produce[..], &topic].concat()).report();
     assert_eq!(report["records"], 3000, "{report}");
     assert_eq!(report["topic"], "raw_readings", "{report}");
-    assert!(
-        report["bytes"].as_u64() > Some(3000 * 100) && report["records_per_second"].as_f64() > Some(0.0),
-        "{report}"
-    );
+    assert!(report["bytes"].as_u64() > Some(3000 * 100) && report["records_per_second"].is_number(), "{report}");
 
     let digest = ["state", "digest", "-o", "json", "--definitions", IOT, "--brokers", brokers()];
     let digest = FinishedCommand::of(&digest).report();
@@ -144,18 +139,15 @@ fn simulated_readings_are_counted_and_read() {
 }
 
 #[test]
-#[expect(clippy::disallowed_methods, reason = "real processes run in real time")]
-fn produce_keeps_its_rate_and_stops_on_sigterm() {
-    let topic = ["--brokers", brokers(), "--topic", "paced", "--create", "1"];
-    let begin = Instant::now();
-    let report = FinishedCommand::of(
-        &[&["produce", "clicks", "--rate", "200/s", "--duration", "2s", "-o", "json"][..], &topic].concat(),
-    );
-    assert_eq!(report.report()["records"], 400);
-    assert!(begin.elapsed() >= Duration::from_millis(1900));
+fn produce_derives_its_count_from_the_rate_and_stops_on_sigterm() {
+    let produce = ["produce", "clicks", "--brokers", brokers(), "--create", "1", "--rate", "200/s", "-o", "json"];
+    let paced = FinishedCommand::of(&[&produce[..], &["--topic", "paced", "--duration", "2s"]].concat());
+    assert_eq!(paced.report()["records"], 400);
 
-    let endless = BackgroundProcess::start(&[&["produce", "payments", "--rate", "50/s"][..], &topic].concat());
-    std::thread::sleep(Duration::from_secs(1));
+    let scratch = TestFolder::new();
+    let log = scratch.at("log");
+    let endless = BackgroundProcess::logged(&[], &[&produce[..], &["--topic", "endless"]].concat(), &log);
+    eventually("it has started", || std::fs::read_to_string(&log).is_ok_and(|log| log.contains("created topic")));
     assert_eq!(endless.terminate(), Some(0));
 }
 

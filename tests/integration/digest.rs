@@ -8,7 +8,8 @@ const DEFINITIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/accept/fraud.yam
 
 fn fill(topic: &str) {
     let run = ["demo", "fraud", "--events", "60000", "--seed", "5", "--verify", "--report", "json"];
-    FinishedCommand::of(&[&run[..], &["--brokers", brokers(), "--topic", topic]].concat()).report();
+    FinishedCommand::of(&[&run[..], &["--brokers", brokers(), "--topic", topic, "--deadline", "30s"]].concat())
+        .report();
 }
 
 fn digest(arguments: &[&str]) -> (String, String) {

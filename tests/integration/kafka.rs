@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use crate::harness::{
-    BackgroundProcess, FinishedCommand, TestFolder, TestTopic, TestTopicRecord, brokers, free_address,
+    BackgroundProcess, FinishedCommand, TestFolder, TestTopic, TestTopicRecord, brokers, eventually, free_address,
 };
 use crate::telemetry;
 
@@ -288,11 +288,10 @@ fn halted_partition_does_not_block_reads_or_other_topics() {
 #[test]
 fn a_topic_may_be_created_after_the_start() {
     let mut served = KafkaNodeFixture::start("comes-later", &[]);
-    std::thread::sleep(Duration::from_secs(1));
+    eventually("it waits for the topic", || served.log().contains("waiting for missing topics"));
     let topic = TestTopic::create("comes-later", 1, &[]);
     fill(&topic, 30, 0..1, &[]);
     served.wait_for_records(30);
-    assert!(served.log().contains("waiting for missing topics"), "{}", served.log());
     served.stop();
 }
 
@@ -308,7 +307,7 @@ fn a_re_created_topic_halts_its_partitions_and_stays_halted() {
     fill(&topic, 50, 0..1, &[]);
     let status = served.wait_for_halt("deleted and created again");
     assert_eq!(sum(&status, "records"), 20, "nothing of the new topic is read: {status}");
-    let digest = FinishedCommand::of(&["state", "digest", "--address", &served.address, "--wait", "5s"]);
+    let digest = FinishedCommand::of(&["state", "digest", "--address", &served.address, "--wait", "60s"]);
     assert_eq!(digest.code, Some(1));
     assert!(digest.stderr.contains("start a new cluster"), "{}", digest.stderr);
     served.stop();
@@ -355,7 +354,6 @@ fn a_stalled_shard_pauses_consumption_and_loses_nothing() {
     let mut served = KafkaNodeFixture::start("stalled", &["--plant", "stalled_shard"]);
     for _ in 0..10 {
         fill(&topic, 20_000, 0..4, &[]);
-        std::thread::sleep(Duration::from_millis(50));
     }
     let status = served.wait_for_records(200_000);
     assert_eq!(status["accounting"], "holds");

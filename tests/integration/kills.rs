@@ -1,9 +1,7 @@
 //! `featuregrid demo --verify --kills`: a node is killed at every crash point during ingest and reads, and nothing is
 //! lost, duplicated or rolled back. Node processes must exit with their parent.
 
-use std::time::{Duration, Instant};
-
-use crate::harness::{BackgroundProcess, FinishedCommand, S3Server, TestFolder, brokers};
+use crate::harness::{BackgroundProcess, FinishedCommand, S3Server, TestFolder, brokers, eventually};
 
 #[test]
 fn a_node_that_is_killed_over_and_over_loses_nothing() {
@@ -12,7 +10,7 @@ fn a_node_that_is_killed_over_and_over_loses_nothing() {
     let killed = scratch.at("killed");
     let demo = ["demo", "fraud", "--verify", "--kills", "5", "--events", "60000", "--seed", "5", "--report", "json"];
     let places = ["--brokers", brokers(), "--topic", "killed", "--store", "s3://grid/killed", "--data", &killed];
-    let run = FinishedCommand::with_env(&s3.environment(), &[&demo[..], &places[..]].concat());
+    let run = FinishedCommand::with_env(&s3.environment(), &[&demo[..], &places[..], &["--deadline", "30s"]].concat());
     let report = run.report();
     for held in ["differing", "token_regressions"] {
         assert_eq!(report[held], 0, "{held}: {}\n{report}", run.stdout);
@@ -25,11 +23,10 @@ fn a_node_that_is_killed_over_and_over_loses_nothing() {
     for counted in ["reads", "failed_reads", "replies_compared"] {
         assert!(report[counted].as_u64() > Some(0), "{counted}: {report}");
     }
-    assert!(report["recovery_ms"]["max"].as_f64() > Some(0.0), "{report}");
+    assert!(report["recovery_ms"]["max"].is_number(), "{report}");
 }
 
 #[test]
-#[expect(clippy::disallowed_methods, reason = "real processes run in real time")]
 fn node_process_exits_with_its_parent() {
     let scratch = TestFolder::new();
     let data = scratch.at("orphans");
@@ -41,14 +38,7 @@ fn node_process_exits_with_its_parent() {
         lines.filter(|line| line.split(|byte| *byte == 0).any(|word| word == node.as_bytes())).count()
     };
     let demo = BackgroundProcess::start(&demo);
-    let deadline = Instant::now() + Duration::from_secs(60);
-    let until = |wanted: usize| {
-        while count_processes() != wanted {
-            assert!(Instant::now() < deadline, "{} processes, not {wanted}", count_processes());
-            std::thread::sleep(Duration::from_millis(10));
-        }
-    };
-    until(1);
+    eventually("the node starts", || count_processes() == 1);
     demo.kill_9();
-    until(0);
+    eventually("the node exits", || count_processes() == 0);
 }

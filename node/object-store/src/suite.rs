@@ -157,14 +157,22 @@ async fn listings(subject: &StoreUnderTest<'_>) {
     let listed = list(store, ObjectPrefix::Control).await;
     assert_eq!(listed.iter().map(|listed| &listed.key).collect::<Vec<_>>(), keys.iter().collect::<Vec<_>>());
     assert!(listed.iter().all(|listed| listed.bytes == listed.key.path().len() as u64));
-    assert!(listed.iter().all(|listed| (Span(0)..Span::seconds(120)).contains(&listed.age)), "{listed:?}");
+    // An error of the time zone or the unit would be larger.
+    assert!(listed.iter().all(|listed| (Span(0)..Span::seconds(1800)).contains(&listed.age)), "{listed:?}");
     let named = |listed: Vec<ListedObject>| listed.into_iter().map(|listed| listed.key).collect::<Vec<_>>();
     assert_eq!(named(list(store, ObjectPrefix::Leases).await), leases);
     assert_eq!(named(list(store, ObjectPrefix::LeasesOf(NodeId(2))).await), leases[1..]);
     assert_eq!(named(list(store, ObjectPrefix::LeasesOf(NodeId(9))).await), []);
-    tokio::time::sleep(std::time::Duration::from_millis(2100)).await;
-    let [part] = &list(store, ObjectPrefix::Parts).await[..] else { panic!("one part") };
-    assert!(part.age >= Span::seconds(1), "an object ages: {part:?}");
+    let aged = async {
+        loop {
+            let [part] = &list(store, ObjectPrefix::Parts).await[..] else { panic!("one part") };
+            if part.age >= Span::seconds(1) {
+                break;
+            }
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+        }
+    };
+    tokio::time::timeout(std::time::Duration::from_secs(60), aged).await.expect("an object ages");
     delete(store, &keys[3]).await;
     let left: BTreeSet<ObjectKey> = named(list(store, ObjectPrefix::Control).await).into_iter().collect();
     assert!(left.len() == keys.len() - 1 && !left.contains(&keys[3]));

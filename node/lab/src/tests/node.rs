@@ -3,6 +3,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use featuregrid_actors::host::ShardHandle;
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
 use featuregrid_base::log::{EventLog, LogError, NewRecord, OpenLog};
@@ -98,6 +99,21 @@ async fn halts(node: &Node, partition: PartitionId) -> String {
     tokio::time::timeout(TIMEOUT, halted).await.expect("it halts")
 }
 
+/// Kills a shard and waits for its successor.
+async fn restart_shard(node: &Node, at: usize) {
+    let killed = node.router.handles().swap_remove(at);
+    killed.cell().kill();
+    wait_for_successor(node, at, &killed).await;
+}
+
+async fn wait_for_successor(node: &Node, at: usize, killed: &ShardHandle) {
+    let late = Instant::now() + TIMEOUT;
+    while node.router.handles()[at].is_same_instance(killed) {
+        assert!(Instant::now() < late, "shard {at} is not restarted");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
 fn read_u1(v: OffsetVector, deadline: Instant) -> RoutedRead {
     let mut bytes = Vec::new();
     key::encode(["u1"], &mut bytes);
@@ -126,8 +142,7 @@ async fn a_killed_shard_comes_back_to_the_same_state() {
         let answer = node.router.read(read_u1(OffsetVector::default(), Instant::now() + TIMEOUT)).await;
         assert!(answer.unwrap().at(0, 0).token.covers(&before.v));
         fixture.append(3000);
-        tokio::time::sleep(Duration::from_millis(150)).await;
-        assert!(!node.router.handles()[at].is_same_instance(&killed));
+        wait_for_successor(&node, at, &killed).await;
     }
     fixture.append(3000);
     let after = fixture.digest(&node).await;
@@ -404,8 +419,7 @@ async fn partition_starts_at_its_earliest_offset_when_discovered() {
     assert!(node.reaches(&node.log_ends().unwrap(), Instant::now() + TIMEOUT).await);
     assert_eq!(records(status(&node).await), [ends[0], ends[1], ends[2] - 700]);
     // A restarted shard uses the same start offset.
-    node.router.handles().swap_remove(0).cell().kill();
-    tokio::time::sleep(Duration::from_millis(50)).await;
+    restart_shard(&node, 0).await;
     assert!(node.reaches(&node.log_ends().unwrap(), Instant::now() + TIMEOUT).await);
     assert_eq!(records(status(&node).await), [ends[0], ends[1], ends[2] - 700]);
     node.stop().await;

@@ -8,17 +8,19 @@ use featuregrid_protocol::mutations::{Mutation, enabled};
 
 use super::observer::ShardObserver;
 use crate::routing::ReadRouter;
+use crate::state::progress::IngestProgress;
 
-/// Long enough to exhaust the permits and fill the consumer's prefetch queue at full speed.
+/// The least duration: long enough to exhaust the permits and fill the consumer's prefetch queue at full speed.
 const STALL: Duration = Duration::from_secs(3);
 
-/// Stalls the first shard once, as soon as frames flow.
-pub(super) fn stall_a_shard(router: &Arc<ReadRouter>, observer: &Arc<ShardObserver>) {
+/// Stalls the first shard once, as soon as frames flow, and until a reader has paused.
+pub(super) fn stall_a_shard(router: &Arc<ReadRouter>, observer: &Arc<ShardObserver>, progress: &Arc<IngestProgress>) {
     if !enabled(Mutation::StalledShard) {
         return;
     }
     let router = Arc::clone(router);
     let observer = Arc::clone(observer);
+    let progress = Arc::clone(progress);
     tokio::spawn(async move {
         while observer.frames.load(Ordering::Relaxed) == 0 {
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -27,6 +29,9 @@ pub(super) fn stall_a_shard(router: &Arc<ReadRouter>, observer: &Arc<ShardObserv
         if let Ok(permits) = first.stall().await {
             tracing::info!(seconds = STALL.as_secs(), "fault injected: the first shard accepts no rows");
             tokio::time::sleep(STALL).await;
+            while progress.pauses() == 0 {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
             drop(permits);
         }
     });

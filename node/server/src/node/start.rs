@@ -80,7 +80,7 @@ impl Node {
         let parts = actor_parts(&settings, &context, ownership_task.ownership());
         let RunningActors { router, readers, supervisor, fatal_error } = parts.clone().start().await?;
         let watch = opened.watch(&parts, readers)?;
-        super::mutation::stall_a_shard(&router, &parts.observer);
+        super::mutation::stall_a_shard(&router, &parts.observer, &context.progress);
         ownership_task.set_liveness_check(liveness_check(&router, &context.progress, &parts.observer));
         if let Some(cluster_members) = &settings.cluster_members {
             accept_peers(cluster_members, &router, &parts);

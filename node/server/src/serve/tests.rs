@@ -4,7 +4,6 @@ mod named_keys;
 mod on_demand;
 
 use std::sync::LazyLock;
-use std::time::Duration;
 
 use featuregrid_base::log::{EventLog as _, NewRecord};
 use featuregrid_protocol::ids::SourceId;
@@ -16,7 +15,7 @@ use featuregrid_protocol::wire::v1::{
     GetFeaturesResponse, GetStatusRequest, GetStatusResponse, ListDeadLettersRequest, PushRequest, PushResponse,
     ReplayDeadLettersRequest, Status, Token,
 };
-use tonic::{Code, Request};
+use tonic::Code;
 
 use super::*;
 use crate::disk::DataDir;
@@ -112,9 +111,8 @@ async fn a_client_gets_columns_statuses_and_a_token() {
     assert_eq!(reply.features[1].value(0), Value::Int(3));
     let ahead = demanding.at_least.as_mut().unwrap().offsets.values_mut().next().unwrap();
     *ahead += 1_000;
-    let mut patient = Request::new(demanding);
-    patient.set_timeout(Duration::from_secs(2));
-    assert_eq!(client.get_features(patient).await.unwrap_err().code(), Code::DeadlineExceeded);
+    // With a deadline of its own, the client would race with the node's reply.
+    assert_eq!(client.get_features(demanding).await.unwrap_err().code(), Code::DeadlineExceeded);
 
     let unknown = GetFeaturesRequest { views: vec!["spent".to_owned()], ..request(&["u1"]) };
     let refused = client.get_features(unknown).await.unwrap_err();

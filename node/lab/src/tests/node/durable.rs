@@ -105,8 +105,7 @@ async fn killed_shard_resumes_from_its_snapshot() {
     world.append(2_000);
     let before = world.digest(&node).await;
     for at in [1, 2] {
-        node.router.handles()[at].cell().kill();
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        restart_shard(&node, at).await;
     }
     assert_eq!(world.digest(&node).await, before);
     // Snapshots of a restarted shard are complete too.

@@ -31,7 +31,7 @@ fn start_member(node: u32, cluster: u64, seed: &str) -> (GossipService, SeenMemb
 async fn until(seen: &SeenMembers, wanted: &[(u32, MemberLiveness)]) {
     let wanted: BTreeMap<NodeId, MemberLiveness> =
         wanted.iter().map(|(node, liveness)| (NodeId(*node), *liveness)).collect();
-    let late = Instant::now() + Duration::from_secs(20);
+    let late = Instant::now() + Duration::from_secs(120);
     while *seen.lock() != wanted {
         assert!(Instant::now() < late, "{:?} instead of {wanted:?}", seen.lock());
         tokio::time::sleep(Duration::from_millis(10)).await;

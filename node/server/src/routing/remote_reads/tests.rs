@@ -114,9 +114,11 @@ async fn asked(holders: &[u32]) -> (bool, Option<ReadError>, Vec<u32>) {
 }
 
 async fn asked_of(fake: &Arc<FakeNodes>, holders: &[u32]) -> (bool, Option<ReadError>, Vec<u32>) {
+    // Only a request to the silent node alone has to reach its deadline.
+    let timeout = Duration::from_millis(if holders == [2] { 300 } else { 30_000 });
     let holders = holders.iter().copied().map(NodeId).collect();
     let question = Arc::new(RemoteRequest::Pages { view: ViewId(0), range: RangeId::WHOLE, skip: 0 });
-    let deadline = Instant::now() + Duration::from_millis(300);
+    let deadline = Instant::now() + timeout;
     let answered = send_request(Arc::clone(fake) as Arc<dyn RemoteReads>, holders, question, deadline).await;
     let asked = fake.asked.lock().clone();
     (answered.is_ok(), answered.err(), asked)

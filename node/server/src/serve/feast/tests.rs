@@ -76,7 +76,7 @@ async fn reply_has_columns_of_one_evaluation_time() {
     let ahead = now + Span::seconds(200);
     node.log.append(&[payment("\"u1\"", past), payment("\"u1\"", past), payment("7", ahead)]).unwrap();
     let ends = node.log_ends().unwrap();
-    assert!(node.reaches(&ends, std::time::Instant::now() + std::time::Duration::from_secs(10)).await);
+    assert!(node.reaches(&ends, std::time::Instant::now() + std::time::Duration::from_secs(60)).await);
 
     let body = json!({
         "entities": { "user_id": ["u1", 7, "nobody"] }, "features": ["spend:count_5m", "spend:total_1h", "spend:mean_1h"],

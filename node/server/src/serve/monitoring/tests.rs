@@ -274,9 +274,14 @@ async fn running_node_exports_every_metric() {
     assert!(get(metrics.address(), "/").await.starts_with("HTTP/1.1 404"));
 
     // A killed shard is rebuilt from the log: no record is counted twice, and no counter decreases.
-    node.router.handles()[0].cell().kill();
+    let killed = node.router.handles().swap_remove(0);
+    killed.cell().kill();
     log.append(&mixed_records(clock::wall())).unwrap();
-    tokio::time::sleep(Duration::from_millis(200)).await;
+    let late = Instant::now() + Duration::from_secs(60);
+    while node.router.handles()[0].is_same_instance(&killed) {
+        assert!(Instant::now() < late, "the shard is not restarted");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
     assert!(node.reaches(&log.ends(), Instant::now() + Duration::from_secs(60)).await);
     let later = parse(&get(metrics.address(), "/metrics").await);
     let state = status(&node).await;

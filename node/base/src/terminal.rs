@@ -9,7 +9,7 @@ macro_rules! say {
     ($($text:tt)*) => { $crate::terminal::print_line(format_args!($($text)*)) };
 }
 
-/// The function behind [`say!`](featuregrid_node::say).
+/// The function behind [`say!`](crate::say).
 pub fn print_line(text: std::fmt::Arguments<'_>) {
     match writeln!(std::io::stdout(), "{text}") {
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),

@@ -1,5 +1,5 @@
 //! `featuregrid demo --verify --kills N`: kills a node repeatedly during ingest and reads, then verifies the state of a
-//! final incarnation. [`featuregrid_node::chaos::kills`] schedules the kills.
+//! final incarnation. [`crate::chaos::kills`] schedules the kills.
 //!
 //! 1. Until all kills are done, the node runs as a child process (`node_process`), while records are appended and
 //!    `clients` read.

@@ -1,6 +1,6 @@
 //! `featuregrid demo --nodes N`: a local cluster of processes on one topic and one bucket, under load from
-//! [`featuregrid_node::load`]. With `--chaos`, nodes join, leave, are killed and freeze as
-//! [`featuregrid_node::chaos::schedule`] schedules.
+//! [`crate::load`]. With `--chaos`, nodes join, leave, are killed and freeze as
+//! [`crate::chaos::schedule`] schedules.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! `featuregrid demo --verify`: ingests a whole workload and compares every value with the reference implementation,
-//! using [`featuregrid_node::demo::verify`].
+//! using [`crate::demo::verify`].
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

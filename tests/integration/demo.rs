@@ -54,8 +54,9 @@ fn iot_and_reco_demos_match_the_reference() {
 
 #[test]
 fn cluster_matches_the_reference_under_chaos() {
-    let run = ["fraud", "--nodes", "3", "--chaos", "--verify", "--for", "50s", "--report", "json"];
-    let run = demo(&[&run[..], &["--brokers", brokers(), "--topic", "chaos"]].concat());
+    // With a long deadline, reads would queue on a slow machine until the nodes lose their leases.
+    let run = ["demo", "fraud", "--nodes", "3", "--chaos", "--verify", "--for", "50s", "--report", "json"];
+    let run = FinishedCommand::of(&[&run[..], &["--brokers", brokers(), "--topic", "chaos"]].concat());
     let report = run.last_line();
     // The numbers of failed reads and injected faults depend on machine load, so they are not checked.
     assert_eq!(report["differing"], 0, "{report}");

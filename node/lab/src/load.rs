@@ -12,7 +12,7 @@ mod owners;
 mod clients;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
@@ -53,6 +53,8 @@ pub struct LoadSettings {
     pub seed: u64,
     /// Updated while the test runs.
     pub counts: Arc<ReadCounters>,
+    /// Once set, the events and reads end as if `duration` had passed.
+    pub is_interrupted: Arc<AtomicBool>,
 }
 
 #[derive(Debug, Default)]
@@ -95,7 +97,7 @@ pub async fn run(
     let asked = Arc::clone(&log);
     let partitions =
         tokio::task::spawn_blocking(move || asked.partitions()).await.context("the broker request panicked")??;
-    let LoadSettings { workload, events, seed, ref counts, .. } = settings;
+    let LoadSettings { workload, events, seed, .. } = settings;
     let total = (events as f64 * settings.duration.as_secs_f64()).ceil() as u64;
     let generator = GeneratorSettings::real_time(seed, total.max(1), partitions.len() as u32, clock::wall(), events);
     let client = settings.dial.client(&settings.addresses, settings.timeouts)?;
@@ -111,7 +113,7 @@ pub async fn run(
     )?;
     let clients = LoadClients::new(client.clone(), &settings);
     let machine = MachineCpuTimes::now();
-    let results = clients.read(settings.reads, settings.duration, Arc::clone(counts), appends).await?;
+    let results = clients.read(&settings, appends).await?;
     let stolen_percent = machine.stolen_percent();
     let produced =
         tokio::task::spawn_blocking(move || producer.stop()).await.context("the record generator panicked")?;

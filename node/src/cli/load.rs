@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::bail;
@@ -16,7 +17,7 @@ use featuregrid_server::client;
 
 use super::output::{self, OutputFormat};
 use super::produce::{ProduceWorkload, rate};
-use super::{ADDRESS, duration, millis};
+use super::{ADDRESS, INTERRUPTED, duration, millis, shutdown_signal};
 
 /// `featuregrid load`
 #[derive(Debug, clap::Args)]
@@ -43,6 +44,8 @@ pub(super) struct LoadArguments {
     #[arg(long, value_name = "N", default_value_t = ENTITIES as u64, value_parser = clap::value_parser!(u64).range(1..=READ_ENTITIES_MAX as u64))]
     entities: u64,
     /// Length of the test.
+    ///
+    /// Ctrl-C or SIGTERM ends it early, with its report and exit code 130; a second signal skips the report.
     #[arg(long = "for", value_name = "TIME", value_parser = duration, default_value = "60s")]
     lasts: Duration,
     /// Deadline of a read.
@@ -80,6 +83,7 @@ pub(super) async fn run(arguments: LoadArguments) -> anyhow::Result<ExitCode> {
     }
     let settings = KafkaSettings::parse(arguments.kafka_settings.iter().map(String::as_str))?;
     let log = KafkaLog::new(&KafkaCluster::new(&arguments.brokers, settings)?, SourceTopics::of(&plan))?;
+    let is_interrupted = Arc::new(AtomicBool::new(false));
     let settings = LoadSettings {
         workload,
         addresses: arguments.addresses,
@@ -92,12 +96,24 @@ pub(super) async fn run(arguments: LoadArguments) -> anyhow::Result<ExitCode> {
         timeouts: ClientTimeouts { deadline: arguments.deadline, hedge_after: arguments.hedge_after },
         seed: arguments.seed,
         counts: Arc::default(),
+        is_interrupted: Arc::clone(&is_interrupted),
     };
-    let (report, comparison) = load::run(settings, Arc::new(log), arguments.verify).await?;
+    let second_signal = async {
+        shutdown_signal().await;
+        is_interrupted.store(true, Ordering::Relaxed);
+        shutdown_signal().await;
+    };
+    let (report, comparison) = tokio::select! {
+        ended = load::run(settings, Arc::new(log), arguments.verify) => ended?,
+        () = second_signal => return Ok(INTERRUPTED.into()),
+    };
     for it in &comparison.mismatches {
         say!("{it}");
     }
     let passed = report.reads.failed == 0 && comparison.differing == 0;
     output::report(arguments.output, &serde_json::to_value(report)?);
+    if is_interrupted.load(Ordering::Relaxed) {
+        return Ok(INTERRUPTED.into());
+    }
     Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -60,6 +60,7 @@ pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, nodes
         timeouts: ClientTimeouts { deadline: settings.deadline.unwrap_or(timeouts.deadline), ..timeouts },
         seed: settings.seed,
         counts: Arc::clone(&counts),
+        is_interrupted: Arc::default(),
     };
     let mut chaos = ChaosRun { begin: Instant::now(), counts, fault_counts: BTreeMap::new(), recoveries: Vec::new() };
     chaos.print_event("the cluster is complete", &begun);

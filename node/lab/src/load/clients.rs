@@ -84,14 +84,9 @@ impl LoadClients {
         Self { client, workload, monotonic, sessions: (0..SESSIONS).map(session).collect(), random }
     }
 
-    /// Sends `rate` reads per second for the given time.
-    pub(super) async fn read(
-        &self,
-        rate: u64,
-        duration: Duration,
-        counts: Arc<ReadCounters>,
-        appends: Arc<AppendTimes>,
-    ) -> anyhow::Result<LoadResults> {
+    /// Sends reads at the rate and for the time of the settings.
+    pub(super) async fn read(&self, settings: &LoadSettings, appends: Arc<AppendTimes>) -> anyhow::Result<LoadResults> {
+        let LoadSettings { reads: rate, duration, counts, is_interrupted, .. } = settings.clone();
         let client = self.client.clone();
         let sessions = self.sessions.clone();
         let runtime = tokio::runtime::Handle::current();
@@ -100,7 +95,10 @@ impl LoadClients {
         let reading = tokio::task::spawn_blocking(move || {
             let mut in_flight = JoinSet::new();
             let mut turn = 0;
-            pace(rate as f64, duration, |due| {
+            let paced = pace(rate as f64, duration, |due| {
+                if is_interrupted.load(Ordering::Relaxed) {
+                    return Err(None);
+                }
                 let session = Arc::clone(&sessions[turn % SESSIONS]);
                 turn += 1;
                 let read = timed_read(client.clone(), session, monotonic, due);
@@ -113,8 +111,11 @@ impl LoadClients {
                     },
                     &runtime,
                 );
-                std::iter::from_fn(|| in_flight.try_join_next()).try_for_each(|ended| ended.context("a read panicked"))
-            })?;
+                std::iter::from_fn(|| in_flight.try_join_next()).try_for_each(|ended| ended.map_err(Some))
+            });
+            if let Err(Some(error)) = paced {
+                return Err(error).context("a read panicked");
+            }
             runtime.block_on(async {
                 while let Some(ended) = in_flight.join_next().await {
                     ended.context("a read panicked")?;

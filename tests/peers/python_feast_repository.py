@@ -1,15 +1,13 @@
 """Feast repositories and Redis, for the scenarios of the peer `python`."""
 
-import contextlib
 import re
-import subprocess
 
 import pandas as pd
 import redis
 import yaml
 from feast import FeatureStore
 from featuregrid.feast import objects
-from servers import Servers, free_address, until
+from servers import Servers
 
 import featuregrid as fg
 
@@ -38,19 +36,8 @@ def repository(servers, declared, **settings):
 
 def start_redis(servers):
     """Returns Feast's settings for the new server, and a client."""
-    address = free_address()
-    host, port = address.split(":")
-    process = subprocess.Popen(["redis-server", "--bind", host, "--port", port, "--save", ""], stdout=subprocess.DEVNULL, cwd=servers.folder)
-    servers.enter_context(process)
-    servers.callback(process.kill)
-    client = redis.Redis(host, int(port))
-
-    def answers():
-        with contextlib.suppress(redis.ConnectionError):
-            return client.ping()
-
-    until("Redis answers", answers)
-    return {"type": "redis", "connection_string": address}, client
+    address = servers.redis().address
+    return {"type": "redis", "connection_string": address}, redis.Redis.from_url(f"redis://{address}")
 
 
 def read_count(node):

@@ -16,6 +16,7 @@ from servers import PROGRAM, Servers, featuregrid, until
 
 USERS = 10_000
 VIEWS = 20
+ENDLESS = '#!/bin/sh\n[ "$1" != training-set ] || kill -STOP $$\nexec {} "$@"\n'
 
 
 def definitions():
@@ -97,6 +98,9 @@ def main(argv):
             python_seconds.append(seconds)
         means = pd.read_parquet(files["output"], columns=["mean_19"])["mean_19"]
         assert means.count() and means.equals(table["mean_19"]), "Python and the command computed different values"
+        # A program that does not end by itself, so that the interrupt cannot come too late.
+        os.environ["FEATUREGRID_PROGRAM"] = str(endless := servers.write("endless", ENDLESS.format(arguments.program)))
+        endless.chmod(0o755)
         return {
             "command_seconds": min(command_seconds),
             "python_seconds": min(python_seconds),

@@ -223,7 +223,7 @@ async fn running_node_exports_every_metric() {
 
     let samples = parse(&get(metrics.address(), "/metrics").await);
     let mut unexpected = Vec::new();
-    // tests/sinks/destinations.py has a node with sinks.
+    // tests/scenarios/sinks/test_destinations.py has a node with sinks.
     for name in ALL.iter().filter(|name| !name.labels.contains(&"sink")) {
         let family = match name.kind {
             MetricKind::Histogram => format!("{}_count", name.name),

@@ -1,0 +1,115 @@
+"""The fixtures of all scenarios, and what happens when a run is interrupted."""
+
+import os
+import re
+import signal
+import tempfile
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+pytest.register_assert_rewrite("servers", "clusters", "kafka_topics", "schema_topics", "sink_grid")
+
+from servers import ROOT, Servers, run  # noqa: E402
+from sink_grid import SinkGrid  # noqa: E402
+
+SOAK_TIMEOUT_SECONDS = 6 * 3600
+SERVERS = pytest.StashKey[Servers]()
+
+
+@pytest.fixture
+def servers(request):
+    """A temporary folder, and the nodes and servers that the test starts in it."""
+    with Servers() as servers:
+        request.node.stash[SERVERS] = servers
+        yield servers
+
+
+@pytest.fixture
+def kafka(servers):
+    """A broker of the test's own, without topics."""
+    return servers.kafka()
+
+
+@pytest.fixture
+def s3(servers):
+    """An S3 server with the empty bucket `s3.url`. Its endpoint and credentials are in the environment."""
+    return servers.s3()
+
+
+@pytest.fixture
+def redis(servers):
+    return servers.redis()
+
+
+@pytest.fixture
+def grid(servers, kafka):
+    return SinkGrid(servers, kafka)
+
+
+@pytest.fixture(scope="session")
+def released():
+    """The program of commit 02b0c23. The first use on a machine builds it."""
+    return run(ROOT / "tests/released", "02b0c23").stdout.split()[-1]
+
+
+@pytest.fixture
+def report(request):
+    """`report(name=value)` shows a timing at the end of the run and in tests/bench. No test may judge one."""
+    return lambda **figures: request.node.user_properties.extend(figures.items())
+
+
+def pytest_addoption(parser):
+    parser.addoption("--quick", action="store_true", help="only the scenarios of the gate")
+
+
+def pytest_collection_modifyitems(config, items):
+    if config.getoption("quick"):
+        items[:] = [item for item in items if item.get_closest_marker("quick")]
+    for item in items:
+        if item.get_closest_marker("soak"):
+            item.add_marker(pytest.mark.timeout(SOAK_TIMEOUT_SECONDS, func_only=True))
+
+
+def pytest_configure(config):
+    # A background job of a shell starts with SIGINT ignored.
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, signal.default_int_handler)
+    # Every process of the run inherits TMPDIR, by which it is found at the end.
+    folder = tempfile.TemporaryDirectory(ignore_cleanup_errors=True)
+    tempfile.tempdir = os.environ["TMPDIR"] = folder.name
+    config.add_cleanup(folder.cleanup)
+    config.add_cleanup(lambda: kill_processes_with(f"TMPDIR={folder.name}"))
+
+
+def kill_processes_with(variable):
+    for environment in Path("/proc").glob("[0-9]*/environ"):
+        with suppress(OSError):
+            if variable.encode() in environment.read_bytes():
+                os.kill(int(environment.parent.name), signal.SIGKILL)
+
+
+def pytest_keyboard_interrupt():
+    if test := os.environ.get("PYTEST_CURRENT_TEST"):
+        print(f"\ninterrupted in {test}", flush=True)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item):
+    result = yield
+    if result.skipped:
+        result.outcome = "failed"
+    if result.failed and SERVERS in item.stash:
+        for node in item.stash[SERVERS].nodes:
+            lines = node.log().splitlines()
+            problems = [line for line in lines[:-5] if re.search("WARN|ERROR", line)]
+            result.sections.append((f"log of {node.address}", "\n".join(problems[-10:] + lines[-5:])))
+    return result
+
+
+def pytest_terminal_summary(terminalreporter):
+    for result in terminalreporter.stats.get("passed", []):
+        if result.user_properties:
+            figures = ", ".join(f"{name} {value}" for name, value in result.user_properties)
+            terminalreporter.write_line(f"{result.head_line}: {figures}")

@@ -1,0 +1,98 @@
+"""The deterministic simulator. The gate runs all of this topic, with fewer seeds."""
+
+import re
+
+import pytest
+
+from servers import ROOT, featuregrid, json_lines, result_of
+
+pytestmark = pytest.mark.quick
+
+# Situations that the scenarios must reach.
+MARKS = """nacks stale_generation_frames misrouted_reads owner_changes activations recorded parts_removed unknown_applied
+unknown_lost drops shard_restarts"""
+# Mutations that random scenarios must find, too.
+FOUND_AT_RANDOM = """a2_included_from a3_old_generation a6_stale_map b3_zombie_index b5_dead_owner_ahead c1_unknown_release
+c7_v_regresses max_offset_dedup"""
+
+
+@pytest.fixture(params=["short", pytest.param("long", marks=pytest.mark.soak)])
+def seeds(request):
+    return "0..2000" if request.param == "long" else "0..50" if request.config.getoption("quick") else "0..200"
+
+
+def test_no_scenario_violates_an_invariant(seeds):
+    result = result_of("sim", "run", "all", "--seeds", seeds)
+    assert result["violations"] == result["rows_lost"] == result["differing"] == 0
+    assert all(result["marks"].values()) and result["marks"].keys() >= set(MARKS.split())
+    assert all(result["cas"].values())
+
+
+def test_recovery_meets_every_outcome_of_a_conditional_write(seeds):
+    result = result_of("sim", "run", "durable", "--seeds", seeds)
+    assert result["violations"] == 0
+    assert all(result["cas"][it] > 0 for it in ("done", "lost", "conflict409", "unknown_applied", "unknown_lost"))
+
+
+def test_sinks_deliver(seeds):
+    result = result_of("sim", "run", "sinks", "--seeds", seeds)
+    assert result["violations"] == 0
+    assert all(result["marks"][it] > 0 for it in ("sink_fetches", "sink_corrections", "sink_records_fenced"))
+
+
+def test_equal_seeds_give_equal_traces():
+    once, twice = (result_of("sim", "run", "all", "--seeds", "0..3")["trace_hash"] for _ in range(2))
+    assert once == twice
+
+
+def test_every_mutation_is_found():
+    output = featuregrid("sim", "plants").stdout
+    result = json_lines(output)[-1]
+    assert result["uncaught"] == 0 and result["plants"] >= 30
+    replicas = "read_while_catching_up effects_before_restore owned_range_drains drop_before_detach lost_shard_serves"
+    sinks = [f"s{trace}_[a-z_]+" for trace in (1, 2, 4, 6, 7, 9, 10, 11, 12, 16, 18)]
+    for name in [*replicas.split(), *sinks]:
+        assert re.search(f"^{name} +detected", output, re.MULTILINE), name
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("mutation", FOUND_AT_RANDOM.split())
+def test_mutation_is_found_among_1000_seeds(report, mutation):
+    result = result_of("sim", "plants", mutation, "--seeds", "0..1000")
+    assert result["uncaught"] == 0
+    report(median_seed=result["median_seed"])
+
+
+def test_random_definitions_cover_the_operators():
+    result = result_of("sim", "windows", "--compare", 300_000, "--seed", 1)
+    assert result["compared"] >= 300_000 and result["differing"] == 0
+    assert len(result["drawn"]["operators"]) >= 60 and result["drawn"]["events"]["restores from bytes"] > 50
+
+
+@pytest.mark.parametrize("moves, processes", [(0, 3), pytest.param(1, 2, marks=pytest.mark.soak)])
+def test_no_sequence_of_ownership_changes_has_two_owners(moves, processes):
+    result = result_of("sim", "model", "--troubles", 1, "--moves", moves, "--processes", processes)
+    assert result["is_complete"] and result["violations"] == 0 and result["marks"]["takeover"] > 0
+
+
+# Each with the smallest size at which the model finds it.
+@pytest.mark.parametrize(
+    "mutation, moves, processes",
+    [
+        ("c1_unknown_release", 1, 2),
+        ("c8_equal_clocks", 0, 2),
+        ("c9_old_incarnation", 0, 3),
+        ("claim_without_waiting", 0, 2),
+        ("lost_taken_as_retry", 0, 2),
+        ("s16_no_fencing", 0, 2),
+    ],
+)
+def test_model_finds_a_mutation(mutation, moves, processes):
+    size = ["--troubles", 1, "--moves", moves, "--processes", processes]
+    done = featuregrid("sim", "model", *size, "--plant", mutation, check=False)
+    assert json_lines(done.stdout)[-1]["violations"] == 1
+
+
+@pytest.mark.parametrize("file", sorted(ROOT.glob("tests/golden/windows.*.jsonl")), ids=lambda file: file.name)
+def test_golden_file_holds(file):
+    featuregrid("sim", "golden", "--check", file)

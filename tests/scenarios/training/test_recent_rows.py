@@ -1,0 +1,45 @@
+"""A training set of rows that were just served."""
+
+import shutil
+import subprocess
+import sys
+import time
+
+from served_payments import SERVICE, ServedPayments, differing, entity
+from servers import PROGRAM, ROOT, WAIT, featuregrid, json_lines, run
+
+ROWS = 240
+
+
+def import_package(folder):
+    package = shutil.copytree(ROOT / "protocol/python/src/featuregrid", folder / "featuregrid")
+    protoc = [sys.executable, "-m", "grpc_tools.protoc", f"-I{ROOT}/protocol/proto", "--include_imports"]
+    run(*protoc, f"--descriptor_set_out={package}/descriptors.binpb", "featuregrid/v1/admin.proto")
+    sys.path.insert(0, str(folder))
+    return __import__("featuregrid")
+
+
+def test_rows_newer_than_the_history_are_refused_and_exact_after_waiting(servers):
+    package = import_package(servers.path("site"))
+    payments = ServedPayments(servers, 100, history_every="1h")
+    client = servers.enter_context(package.Client(payments.address, timeout=60))
+    served = []
+    for number in range(ROWS):
+        time.sleep(0.02)
+        served.append(client.get(SERVICE, entity(number)))
+    spine = servers.write_lines("spine.jsonl", (row.spine()[0] for row in served))
+    output = servers.path("training.jsonl")
+    command = ["training-set", payments.definitions, "--events", payments.store, "--spine", spine, "-o", output]
+
+    early = featuregrid(*command, "--report", "json", check=False)
+    assert early.returncode == 1 and not output.exists()
+    assert json_lines(early.stdout)[-1]["error"]["code"] == "incomplete_history"
+
+    waiting = servers.spawn(PROGRAM, *command, *WAIT, stdout=subprocess.DEVNULL)
+    for node in payments.nodes:
+        node.flags[node.flags.index("1h")] = "2s"
+        payments.nodes.restart(node)
+    assert waiting.wait() == 0
+    trained = json_lines(output.read_text())
+    assert [row["status"] for row in trained] == [row.status for row in served]
+    assert differing(served, [row["features"] for row in trained]) == 0

@@ -1,0 +1,85 @@
+"""What 02b0c23 stores and computes stays the same."""
+
+import re
+import shutil
+
+import pytest
+
+from forms import sizes
+from input_cases import each_case, evaluate
+from servers import FRAUD, PROGRAM, ROOT, WAIT, featuregrid, json_lines, result_of, run
+
+ADDED = "      above_50: { count: true, where: amount > 50, windows: [1h, 7d] }\n"
+REASON = re.compile(
+    r"events\.jsonl:\d+: .+ \((?:late|future|too_large|undecodable|no_timestamp|rejected): (\d+) of \d+ records\)"
+)
+
+
+def state(node):
+    result = node.json("state", "digest", *WAIT)[-1]
+    assert result["pages"] > 0
+    return result["sha256"], result["v"]
+
+
+@pytest.mark.parametrize("place", ["folder", "bucket"])
+def test_stored_state_opens_with_the_same_digest(servers, kafka, released, place):
+    """The old node leaves snapshots, a change of definitions, and events after the last snapshot."""
+    store = ["--store", servers.s3().url] if place == "bucket" else []
+    produce = ["produce", "payments", "--brokers", kafka.address, "--count", 20_000]
+    featuregrid(*produce, "--create", 4)
+    flags = ["--definitions", FRAUD, "--brokers", kafka.address, "--ranges", 8, "--snapshot-interval", "1h", *store]
+    node = servers.node(*flags, program=released).ready()
+    node.command("apply", servers.write("second.yaml", FRAUD.read_text() + ADDED), *WAIT)
+    featuregrid(*produce, "--seed", 1)
+    node.command("snapshot", "wait", *WAIT)
+    featuregrid(*produce, "--seed", 2)
+    before = state(node)
+    node.kill()
+    if store:
+        shutil.rmtree(node.data)
+    node.program = PROGRAM
+    assert state(node.start().ready()) == before
+    # A node that ignored the snapshots would compute the same digest from the log.
+    assert node.status()["recovery"]["from"] == "manifest"
+
+
+@sizes("events", 20_000, soak=2_000_000)
+def test_digest_of_a_topic_is_the_same_with_any_number_of_shards(kafka, released, events):
+    featuregrid("produce", "payments", "--brokers", kafka.address, "--create", 4, "--count", events)
+    digest = ["state", "digest", "--definitions", FRAUD, "--brokers", kafka.address]
+    expected = result_of(*digest, program=released)["sha256"]
+    for shards in (1, 7, 256):
+        assert result_of(*digest, "--shards", shards)["sha256"] == expected
+
+
+def test_definitions_keep_their_column_ids(servers):
+    recordings = json_lines((ROOT / "tests/golden/column_ids.1.jsonl").read_text())
+    assert recordings
+    for recorded in recordings:
+        done = featuregrid("validate", servers.write("recorded.yaml", recorded["definitions"]), "-o", "json")
+        today = {view["name"]: view["column_ids"] for view in json_lines(done.stdout)[-1]["views"]}
+        assert today.items() >= recorded["column_ids"].items()
+
+
+def test_no_golden_file_has_changed():
+    assert (
+        run("git", "diff", "--name-only", "--diff-filter=MD", "d23609d6", "--", "tests/golden", cwd=ROOT).stdout == ""
+    )
+
+
+@each_case
+def test_old_definitions_give_the_old_values_and_each_refused_record_a_reason(released, case):
+    old, old_rows = evaluate(case, "definitions.yaml", released)
+    new, new_rows = evaluate(case, "definitions.yaml")
+    # Where the release found no entity, exit code 1 may replace its empty table.
+    was_empty = all(status == "NOT_FOUND" for row in old_rows for status in row["status"].values())
+    is_refused = was_empty and new.returncode == 1 and not new_rows and "events.jsonl:" in new.stderr
+    assert old.returncode == 0 and (new_rows == old_rows or is_refused)
+    not_taken = sum(int(re.search(rf"\b{counter} (\d+)", old.stderr)[1]) for counter in ("late", "dead_lettered"))
+    assert sum(map(int, REASON.findall(new.stderr))) >= not_taken
+
+
+@sizes("seeds", "0..100", soak="0..2000")
+def test_simulator_still_reaches_every_situation(released, seeds):
+    old, new = (result_of("sim", "run", "all", "--seeds", seeds, program=it) for it in (released, PROGRAM))
+    assert new["violations"] == 0 and new["marks"].keys() >= old["marks"].keys()

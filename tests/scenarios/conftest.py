@@ -66,6 +66,7 @@ def pytest_addoption(parser):
 
 def pytest_collection_modifyitems(config, items):
     if config.getoption("quick"):
+        config.hook.pytest_deselected(items=[item for item in items if not item.get_closest_marker("quick")])
         items[:] = [item for item in items if item.get_closest_marker("quick")]
     for item in items:
         if item.get_closest_marker("soak"):

@@ -79,7 +79,8 @@ def test_old_definitions_give_the_old_values_and_each_refused_record_a_reason(re
     assert sum(map(int, REASON.findall(new.stderr))) >= not_taken
 
 
-@sizes("seeds", "0..100", soak="0..2000")
-def test_simulator_still_reaches_every_situation(released, seeds):
-    old, new = (result_of("sim", "run", "all", "--seeds", seeds, program=it) for it in (released, PROGRAM))
+@pytest.mark.soak
+def test_simulator_still_reaches_every_situation(released):
+    """Rare situations need this many seeds. The topic `simulation` names the frequent ones."""
+    old, new = (result_of("sim", "run", "all", "--seeds", "0..2000", program=it) for it in (released, PROGRAM))
     assert new["violations"] == 0 and new["marks"].keys() >= old["marks"].keys()

@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 from typing import NamedTuple
 from xml.etree import ElementTree
 
-from servers import FRAUD, ROOT, Servers, featuregrid, json_lines, run, until
+from servers import DEADLINE, FRAUD, ROOT, Servers, json_lines, run, until
 
 EVENTS = 1_000_000
 
@@ -56,8 +56,14 @@ class Bench:
         return [*command, "--topic", self.topics[events, record_format]]
 
 
+def has_flag(program, command, flag):
+    return flag in run(program, *command, "--help", check=False).stdout
+
+
 def result(program, *arguments):
-    report = json_lines(featuregrid(*arguments, "--report", "json", program=program).stdout)[-1]
+    # A late read must not end a measurement.
+    deadline = DEADLINE if has_flag(program, arguments[:2], "--deadline") else []
+    report = json_lines(run(program, *arguments, *deadline, "--report", "json").stdout)[-1]
     for count in ("differing", "violations"):
         assert not report.get(count), f"wrong values: `{' '.join(map(str, arguments))}` reports {count} {report[count]}"
     return report
@@ -117,7 +123,7 @@ def instructions(bench, program):
         assert json_lines(run(*callgrind, program, *command, "--stage", stage).stdout)[-1]["events"] == records
         return int(re.search(r"^(?:summary|totals): (\d+)", out.with_name(f"{out.name}-01").read_text(), re.M)[1])
 
-    has_formats = "--format" in featuregrid("bench", "ingest", "--help", program=program).stdout
+    has_formats = has_flag(program, ["bench", "ingest"], "--format")
     for name in ("json", "avro", "protobuf") if has_formats else ("json",):
         command = bench.ingest(records, name)
         figures[f"per record of {name}"] = (count(command, "decode") - count(command, "poll")) / records

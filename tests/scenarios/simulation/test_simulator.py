@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from forms import sizes
 from servers import ROOT, featuregrid, json_lines, result_of
 
 pytestmark = pytest.mark.quick
@@ -34,6 +35,7 @@ def test_recovery_meets_every_outcome_of_a_conditional_write(seeds):
     assert all(result["cas"][it] > 0 for it in ("done", "lost", "conflict409", "unknown_applied", "unknown_lost"))
 
 
+@sizes("seeds", "0..40", soak="0..2000")
 def test_sinks_deliver(seeds):
     result = result_of("sim", "run", "sinks", "--seeds", seeds)
     assert result["violations"] == 0

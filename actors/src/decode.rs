@@ -9,6 +9,7 @@
 //! parses payloads, `typed` converts fields, `project` builds rows, a [`DecodedChunk`] collects them, `explain`
 //! describes what could not be used, and [`LogEndHistory`] bounds staleness.
 
+mod connect;
 mod encoding;
 mod explode;
 mod explain;
@@ -24,7 +25,7 @@ mod project;
 pub mod trigger;
 mod typed;
 
-pub use explain::InputReport;
+pub use explain::{InputReport, SchemaComparison};
 pub use extract::FieldExtractor;
 pub use fault::FieldFault;
 pub use featuregrid_protocol::frame::DecodedChunk;

@@ -5,19 +5,25 @@
 //! [`SchemaLookup`] does that for one id; its caller performs the requests.
 
 mod lookup;
+mod stored;
 
+use featuregrid_protocol::format_level::{FormatLevel, LevelTooLow};
 use featuregrid_protocol::ids::SourceId;
-use featuregrid_protocol::schema::{KnownSchema, SchemaId};
+use featuregrid_protocol::schema::{KnownSchema, SchemaId, SchemaSubject};
 use featuregrid_protocol::time::Timestamp;
 
 pub use self::lookup::SchemaLookup;
+pub use self::stored::{SchemaPlace, StoredSchema};
 use crate::ports::StoreRequest;
 
 /// A schema without which a record cannot be decoded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NeededSchema {
     pub source: SourceId,
     pub id: SchemaId,
+    pub subject: SchemaSubject,
+    /// The format level in force at the record.
+    pub level: FormatLevel,
     /// The record's log timestamp. `None` for a record that is not in the log: it never makes an id unknown.
     pub logged_at: Option<Timestamp>,
 }
@@ -25,6 +31,7 @@ pub struct NeededSchema {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LookupRequest {
     Store(StoreRequest),
+    /// To be asked with [`NeededSchema::subject`].
     Registry(SchemaId),
 }
 
@@ -44,6 +51,8 @@ pub enum LookupDelay {
     UnprovenRegistry,
     #[error("the registry's schema cannot be used: {0}")]
     Unusable(String),
+    #[error(transparent)]
+    Level(LevelTooLow),
     #[error("an object under `schema/` in the object store cannot be read: {0}")]
     Damaged(String),
 }

@@ -50,7 +50,7 @@
   {{- end }}
 {{- end }}
 {{- range $name, $connection := .Values.config.connections | default dict }}
-  {{- if or $connection.password $connection.token (contains "@" ($connection.url | default "")) (regexMatch "password|secret|jaas" ($connection.settings | default "")) }}
+  {{- if or $connection.password $connection.token $connection.headers (contains "@" (print $connection.url $connection.proxy)) (regexMatch "password|secret|jaas" ($connection.settings | default "")) }}
     {{- fail (printf "the credentials in config.connections.%s would be readable in a ConfigMap: put them into a Secret under %s__KEY, and its name into secrets.connections" $name (upper $name)) }}
   {{- end }}
 {{- end }}

@@ -213,7 +213,7 @@ pub fn main() -> ExitCode {
     match run(arguments.command) {
         Ok(code) => code,
         Err(error) => {
-            eprintln!("{error:#}");
+            eprintln!("{}", featuregrid_base::terminal::escaped(&format!("{error:#}")));
             ExitCode::FAILURE
         }
     }

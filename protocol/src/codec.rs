@@ -15,7 +15,7 @@ use crate::lease::Lease;
 use crate::limits::OBJECT_BYTES_MAX;
 use crate::log_ends::LogEnds;
 use crate::manifest::Manifest;
-use crate::schema::KnownSchema;
+use crate::schema::{KnownSchema, SubjectSchema};
 use crate::sinks::{SinkDeadLetters, SinkPositions};
 use crate::topics::KnownTopic;
 
@@ -57,6 +57,7 @@ stored! {
     18 1 LogEnds, "ends of the log";
     19 1 HistoryCoverage, "coverage of the event history";
     21 1 KnownSchema, "schema";
+    22 1 SubjectSchema, "schema";
     40 1 SinkPositions, "positions of sinks";
     41 1 SinkDeadLetters, "dead letters of a sink";
 }
@@ -104,6 +105,9 @@ pub enum CodecError {
     /// The body does not decode, or is larger than allowed.
     #[error("{0}: the object is damaged and cannot be decoded")]
     Body(&'static str),
+    /// Another object refers to it, but it is absent or has another length.
+    #[error("{0}: the object is missing or truncated")]
+    Incomplete(&'static str),
 }
 
 /// Encodes a record with its header.

@@ -1,7 +1,7 @@
 //! Format levels: which stored formats, peer messages and definitions a cluster may use.
 //!
-//! A release reads and writes its own level and the one before. Nothing above the level in force is written, so nodes
-//! of two neighbouring releases work in one cluster, and each can go back until `featuregrid upgrade` raises the level.
+//! A release reads and writes its own level and all before it. Nothing above the level in force is written, so nodes
+//! of several releases work in one cluster, and each can go back until `featuregrid upgrade` raises the level.
 
 use std::fmt;
 
@@ -16,12 +16,19 @@ impl FormatLevel {
     /// What release 0.1 reads and writes.
     pub const ONE: Self = Self(1);
     pub const TWO: Self = Self(2);
+    pub const THREE: Self = Self(3);
     /// The newest level of this release, at which a new cluster begins.
-    pub const NEWEST: Self = Self::TWO;
+    pub const NEWEST: Self = Self::THREE;
 
     /// Checks that a cluster at this level may use `what`.
     pub fn require(self, needed: Self, what: impl fmt::Display) -> Result<(), LevelTooLow> {
         if self >= needed { Ok(()) } else { Err(LevelTooLow { what: what.to_string(), needed, in_force: self }) }
+    }
+}
+
+impl Default for FormatLevel {
+    fn default() -> Self {
+        Self::NEWEST
     }
 }
 

@@ -214,7 +214,7 @@ pub const PART_BYTES_MAX: usize = 1 << 30;
 pub const VISIBILITY_SAMPLES_MAX: usize = 1 << 16;
 /// Size of an event history file, which is buffered and read as a whole.
 pub const HISTORY_FILE_BYTES: usize = 64 << 20;
-/// Largest definitions file, bytes.
+/// Largest file of definitions or settings, bytes.
 pub const DEFINITIONS_BYTES_MAX: usize = 1 << 20;
 /// Nesting depth of a definitions file. A window is at depth six; the limit bounds recursion.
 pub const DEFINITIONS_DEPTH_MAX: usize = 16;
@@ -243,6 +243,8 @@ pub const REQUEST_VALUES_PER_VIEW_MAX: usize = 256;
 /// Request values of one read, columns times entities: with [`READ_ENTITIES_MAX`] entities 64 columns, and then 10 MB
 /// in memory for each view that declares all of them.
 pub const REQUEST_VALUES_MAX: usize = 1 << 18;
+/// Keys, names and texts of one read, counted before it is decoded. It is above what the other limits allow together.
+pub const REQUEST_PARTS_MAX: usize = 2 * REQUEST_VALUES_MAX;
 /// Length of a text request value. Each is copied and scanned during a read; literals in expressions are shorter.
 pub const REQUEST_TEXT_BYTES_MAX: usize = 4096;
 /// Total size of the texts in the request values of one read; gRPC's usual message limit.
@@ -277,7 +279,9 @@ pub const FILE_LINE_BYTES_MAX: usize = 7 * RECORD_BYTES_MAX;
 /// machine is cheaper than the time.
 pub const TRAINING_PARTS_MAX: u64 = 64;
 
-/// Nesting of an Avro or Protobuf record.
+/// Length of the delimiter of a CSV source.
+pub const CSV_DELIMITER_BYTES_MAX: usize = 8;
+/// Nesting of an Avro or Protobuf record, and of the text of a Protobuf schema.
 pub const RECORD_DEPTH_MAX: usize = 64;
 /// Parsed schemas in the cache of a node or a decoder.
 pub const SCHEMAS_CACHED_MAX: usize = 1024;
@@ -292,6 +296,10 @@ pub const SCHEMA_RETRY_AFTER: Span = Span::millis(500);
 pub const SINKS_MAX: usize = 64;
 /// Event fields that a sink lists.
 pub const SINK_FIELDS_MAX: usize = 64;
+/// Headers that the definitions add to the requests of a sink.
+pub const SINK_HEADERS_MAX: usize = 64;
+/// Expressions in the `body` of a sink: each runs for every record.
+pub const SINK_BODY_VALUES_MAX: usize = 1024;
 /// A longer field makes the record a dead letter.
 pub const SINK_FIELD_BYTES_MAX: usize = 1024;
 /// An encoded record of a sink, and an answer of a model or an HTTP destination.

@@ -25,7 +25,7 @@ pub use coverage::CoverageStart;
 pub use derived::{DerivedFeature, FormulaInput, RequestValue};
 pub use entity_size::{LargestEntity, LargestPage};
 pub use field::{ErrorPolicy, FieldEncoding, FieldPlan, FieldRules, PathStep, ReadingVersion, RecordPart};
-pub use format::{BinaryFormat, RecordFormat};
+pub use format::{BinaryFormat, CsvFormat, RecordFormat, SchemaIdKind};
 pub use operator::{
     AccumulatorSet, AnomalyBaseline, Operator, OperatorArgument, PercentileLevel, ResultType, SECONDS, SigmaThreshold,
     VarianceKind,
@@ -35,6 +35,7 @@ pub use session::SessionWindow;
 pub use undated::UndatedPolicy;
 
 use crate::expression::{Expression, ValueType};
+use crate::format_level::FormatLevel;
 use crate::ids::{ColumnId, ControlIndex, SourceId, ViewId};
 use crate::limits;
 use crate::number::NumericDomain;
@@ -112,6 +113,14 @@ impl Plan {
         self.sources.iter().map(|source| source.name.as_str()).collect::<Vec<_>>().join(", ")
     }
 
+    /// A feature of the source that keeps its last value for ever, as a profile would, and its view.
+    #[must_use]
+    pub fn lifetime_last(&self, source: SourceId) -> Option<(&ViewPlan, &FeaturePlan)> {
+        let views = self.views.iter().filter(|view| view.source == source);
+        let mut features = views.flat_map(|view| view.features.iter().map(move |feature| (view, feature)));
+        features.find(|(_, feature)| feature.operator == Operator::Last && feature.window == Window::Lifetime)
+    }
+
     /// The result names of each of `views` (indexes into the plan). A name that occurs in several of them is prefixed
     /// with the view's name.
     ///
@@ -162,6 +171,10 @@ pub struct SourcePlan {
     pub slack: Span,
     pub late_policy: LatePolicy,
     pub undated: UndatedPolicy,
+    /// The level in force from the plan's activation on. A correction of how records are decoded belongs to a level, so
+    /// that nodes of different releases agree on every record.
+    #[serde(default)]
+    pub level: FormatLevel,
 }
 
 /// The reference time against which lateness is measured.
@@ -401,6 +414,10 @@ pub struct LadderPlan {
     pub lifetime: bool,
     /// Whether its windows are exact. If so, a tile also stores its rows, up to [`limits::EXACT_ROWS_MAX`].
     pub exact: bool,
+    /// Set for the ladder of the calendar quarters and years of a zone. The tiles of its last level are then these
+    /// quarters, since tiles of one hop would be too many.
+    #[serde(default)]
+    pub quarters: Option<CalendarWindow>,
     /// Column 0 is always measure 0, the view's rows. A measure has several columns if a later feature needed
     /// additional accumulators.
     pub columns: Vec<ColumnPlan>,
@@ -417,15 +434,15 @@ impl LadderPlan {
     #[must_use]
     pub fn reach(&self) -> Option<Span> {
         let LadderLevel { hop, span } = self.levels.last().copied().filter(|_| !self.lifetime)?;
-        Some(span + hop + limits::EVALUATION_TIME_STEP)
+        Some(span + self.quarters.map_or(hop, CalendarWindow::longest) + limits::EVALUATION_TIME_STEP)
     }
 
     /// Whether its levels can separate the rows of a window from all other rows. Exact ladders serve only exact
-    /// windows.
+    /// windows, and those of quarters only their quarters and years.
     #[must_use]
     pub fn covers(&self, window: Window, shift: WindowShift) -> bool {
         match window.tail() {
-            _ if window.is_exact() != self.exact => false,
+            _ if window.is_exact() != self.exact || window.quarters() != self.quarters => false,
             Some(LadderLevel { hop, span }) => self.levels.iter().any(|level| level.covers(shift.reach(span), hop)),
             None => self.lifetime,
         }
@@ -436,10 +453,18 @@ impl LadderPlan {
         // The tiles within the level's span, plus a partial tile at each end.
         let slack = slack + limits::EVALUATION_TIME_STEP;
         let mut finer = Span(-slack.0);
-        self.levels.iter().map(move |level| {
+        self.nominal_levels().map(move |level| {
             let held = level.span.0.saturating_sub(finer.0);
             finer = level.span;
             (held / level.hop.0).saturating_add(2)
+        })
+    }
+
+    /// The levels with the length of their tiles as the hop. For quarters, that is the length of the shortest one.
+    pub fn nominal_levels(&self) -> impl Iterator<Item = LadderLevel> {
+        self.levels.iter().enumerate().map(|(at, level)| match self.quarters {
+            Some(_) if at + 1 == self.levels.len() => LadderLevel { hop: Span::seconds(90 * 86_400), ..*level },
+            _ => *level,
         })
     }
 }
@@ -582,6 +607,14 @@ impl Window {
     #[must_use]
     pub fn is_exact(self) -> bool {
         matches!(self, Self::Exact { .. })
+    }
+
+    /// For a calendar quarter or year, the quarters of its zone.
+    #[must_use]
+    pub fn quarters(self) -> Option<CalendarWindow> {
+        let Self::Calendar { calendar, .. } = self else { return None };
+        let is_long = matches!(calendar.unit, CalendarUnit::Quarter | CalendarUnit::Year);
+        is_long.then_some(CalendarWindow { unit: CalendarUnit::Quarter, ..calendar })
     }
 
     /// The accumulators needed over all rows of the view: sessions need the row times to find their boundaries.

@@ -4,11 +4,15 @@ pub mod avro;
 mod id;
 pub mod protobuf;
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
 use self::avro::AvroSchema;
 pub use self::id::{SchemaId, uuid_text};
 use self::protobuf::ProtobufSchema;
+use crate::format_level::FormatLevel;
+use crate::plan::PathStep;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SchemaKind {
@@ -46,6 +50,26 @@ pub struct KnownSchema {
     pub document: Option<SchemaDocument>,
 }
 
+/// Where a registry files the schemas of a topic. Each of its contexts has its own ids, and the subject selects one.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct SchemaSubject {
+    pub topic: String,
+    pub is_key: bool,
+}
+
+impl fmt::Display for SchemaSubject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.topic, if self.is_key { "key" } else { "value" })
+    }
+}
+
+/// From format level 3 on, a stored answer holds only for the topic that it was asked for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SubjectSchema {
+    pub subject: SchemaSubject,
+    pub known: KnownSchema,
+}
+
 /// What an id means to a decoder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ParsedSchema {
@@ -54,6 +78,45 @@ pub enum ParsedSchema {
     Other,
     /// The id has no schema.
     Unknown,
+}
+
+impl ParsedSchema {
+    /// The lowest level whose releases can all compile the schema.
+    #[must_use]
+    pub fn needed_level(&self) -> FormatLevel {
+        match self {
+            Self::Protobuf(schema) if schema.has_new_import => FormatLevel::THREE,
+            _ => FormatLevel::TWO,
+        }
+    }
+
+    /// The schema as format level 2 reads it.
+    #[must_use]
+    pub fn at_level_two(&self) -> Self {
+        match self.clone() {
+            Self::Avro(schema) => Self::Avro(schema.at_level_two()),
+            Self::Protobuf(schema) => Self::Protobuf(schema.at_level_two()),
+            other => other,
+        }
+    }
+
+    /// The full name of each record or message that a payload can be, and whether it has each of the paths.
+    #[must_use]
+    pub fn paths_by_record(&self, paths: &[&[PathStep]]) -> Vec<(String, Vec<bool>)> {
+        let each =
+            |name: &str, has: &dyn Fn(&[PathStep]) -> bool| (name.to_owned(), paths.iter().map(|it| has(it)).collect());
+        match self {
+            Self::Avro(schema) => {
+                let records = schema.branches(&schema.root).iter();
+                records.map(|of| each(schema.type_name(*of), &|path| schema.has_path(*of, path))).collect()
+            }
+            Self::Protobuf(schema) => {
+                let messages = schema.own.iter().copied();
+                messages.map(|of| each(&schema.messages[of].full_name, &|path| schema.has_path(of, path))).collect()
+            }
+            Self::Other | Self::Unknown => Vec::new(),
+        }
+    }
 }
 
 impl SchemaDocument {

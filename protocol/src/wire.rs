@@ -2,6 +2,7 @@
 //! request values, and `description` plans. `codec` turns messages into bytes.
 
 pub(crate) mod codec;
+mod request_size;
 mod column;
 mod description;
 mod request;

@@ -14,6 +14,8 @@ pub struct YamlFile {
     pub documents: Vec<YamlNode>,
     /// In the order in which they were found.
     pub problems: Vec<LocatedValue<YamlProblem>>,
+    /// The first tab that separates a key from its value, if the parser needed help with it.
+    pub separating_tab: Option<TextLocation>,
     /// The lists and maps that are not complete yet, each map with the key that waits for its value.
     open: Vec<(YamlNode, Option<LocatedText>)>,
 }
@@ -67,6 +69,15 @@ pub enum YamlProblem {
 impl YamlFile {
     #[must_use]
     pub fn parse(text: &str) -> Self {
+        let file = Self::parse_unchanged(text);
+        let is_about_tab = |why: &str| why.starts_with("':' must be followed");
+        match file.problems.iter().find(|it| matches!(&it.value, YamlProblem::Syntax(why) if is_about_tab(why))) {
+            Some(tab) => Self { separating_tab: Some(tab.at), ..Self::parse_unchanged(&spaces_after_colons(text)) },
+            None => file,
+        }
+    }
+
+    fn parse_unchanged(text: &str) -> Self {
         let mut file = Self::default();
         let ended = file.read_events(text);
         file.problems.extend(ended.err());
@@ -123,6 +134,18 @@ impl YamlProblem {
     fn at(self, at: TextLocation) -> LocatedValue<Self> {
         LocatedValue { at, value: self }
     }
+}
+
+/// YAML allows a tab after a colon, but the parser does not. Replaces those that are not inside a value.
+fn spaces_after_colons(text: &str) -> String {
+    let all_replaced = text.replace(":\t", ": ");
+    let events = Parser::new_from_str(&all_replaced).map_while(Result::ok);
+    let mut scalars = events.filter(|(event, _)| matches!(event, Event::Scalar(..))).map(|(_, span)| span).peekable();
+    let choose = |(at, (own, replaced))| {
+        while scalars.next_if(|span| span.end.index() <= at).is_some() {}
+        if scalars.peek().is_some_and(|span| span.start.index() <= at) { own } else { replaced }
+    };
+    text.chars().zip(all_replaced.chars()).enumerate().map(choose).collect()
 }
 
 fn as_key(YamlNode { at, value }: YamlNode) -> Result<LocatedText, LocatedValue<YamlProblem>> {

@@ -244,7 +244,12 @@ fn save_plan(folder: &Path, plan: &RunPlan) -> Result<(), CliError> {
 
 #[expect(clippy::disallowed_methods, reason = "the command line's own files")]
 fn write(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
-    std::fs::write(path, bytes).map_err(|error| CliError::File { path: path.to_owned(), error })
+    // A file appears complete or not at all. A link may lead to a pipe.
+    let is_replaced = path.symlink_metadata().ok().is_none_or(|earlier| earlier.is_file());
+    let part = if is_replaced { path.with_added_extension("part") } else { path.to_owned() };
+    std::fs::write(&part, bytes)
+        .and_then(|()| if is_replaced { std::fs::rename(&part, path) } else { Ok(()) })
+        .map_err(|error| CliError::File { path: path.to_owned(), error })
 }
 
 #[expect(clippy::disallowed_methods, reason = "the command line's own files")]

@@ -545,7 +545,7 @@ impl<'p, 't> SimWorld<'p, 't> {
                 self.observer.mark_many("sink_dead_letters", dead.len() as u64);
                 self.sink_dead_letters.entry(sink.clone()).or_default().extend(dead);
             }
-            ObjectKey::Schema(id) => {
+            ObjectKey::Schema(id) | ObjectKey::TopicSchema(id, _) => {
                 self.registry.stored.insert(*id);
             }
             ObjectKey::SchemaUse(..)

@@ -5,7 +5,8 @@ use std::borrow::Cow;
 use base64::Engine as _;
 use base64::alphabet::{STANDARD, URL_SAFE};
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use featuregrid_protocol::plan::{FieldEncoding, FieldKind, FieldPlan};
+use featuregrid_protocol::plan::{FieldEncoding, FieldKind, FieldPlan, RecordPart};
+use featuregrid_protocol::schema::{SchemaId, uuid_text};
 use serde::Deserialize;
 
 use super::field::{DecodedField, decimal_text};
@@ -25,6 +26,9 @@ struct VariableScaleDecimal {
 /// The decoded value, or `None` if it stays as it is: null, empty, or already a number.
 pub(super) fn decode(value: &DecodedField<'_>, field: &FieldPlan) -> Option<DecodedField<'static>> {
     let encoding = field.rules.encoding?;
+    if encoding == FieldEncoding::Uuid {
+        return uuid(value, field);
+    }
     let bytes = match value {
         DecodedField::Text(text) if !text.is_empty() => match bytes_of(text, encoding) {
             Some(bytes) => bytes,
@@ -46,9 +50,28 @@ pub(super) fn decode(value: &DecodedField<'_>, field: &FieldPlan) -> Option<Deco
     Some(DecodedField::Number(decimal_text(&signed, field.scale().unwrap_or(0)).into()))
 }
 
+/// A UUID that is text already, as in a file of events, is accepted too.
+fn uuid(value: &DecodedField<'_>, field: &FieldPlan) -> Option<DecodedField<'static>> {
+    let is_raw = matches!((field.from, field.path.len()), (RecordPart::Key, 0) | (RecordPart::Headers, 1));
+    let bytes = match value {
+        DecodedField::Missing | DecodedField::Null | DecodedField::Invalid(_) => return None,
+        DecodedField::Bytes(bytes) => (*bytes).try_into().ok(),
+        DecodedField::Text(text) => match SchemaId::parse(text) {
+            Some(SchemaId::Guid(bytes)) => Some(bytes),
+            _ => text.as_bytes().try_into().ok().filter(|_| is_raw),
+        },
+        _ => None,
+    };
+    let invalid = || match value {
+        DecodedField::Bytes(bytes) => DecodedField::invalid(bytes),
+        other => DecodedField::invalid(other.text().unwrap_or_default().as_bytes()),
+    };
+    Some(bytes.map_or_else(invalid, |bytes| DecodedField::Text(uuid_text(bytes).into())))
+}
+
 pub(super) fn bytes_of(text: &str, encoding: FieldEncoding) -> Option<Cow<'_, [u8]>> {
     match encoding {
-        FieldEncoding::Binary => Some(text.as_bytes().into()),
+        FieldEncoding::Binary | FieldEncoding::Uuid => Some(text.as_bytes().into()),
         FieldEncoding::Base64 => BASE64.iter().find_map(|engine| engine.decode(text).ok()).map(Cow::Owned),
         FieldEncoding::Hex => {
             let digits = text.strip_prefix("0x").or(text.strip_prefix("0X")).unwrap_or(text);

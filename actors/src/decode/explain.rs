@@ -1,23 +1,23 @@
 //! Puts into words why a record, or a value in it, was not used, with the setting that helps.
 //!
 //! `value` describes bad values, `search` looks for what a missing path may have meant, and `report` summarizes many
-//! records. None of this affects the outcome of a record.
+//! records. `renames` compares the schemas in use. None of this affects the outcome of a record.
 
+mod renames;
 mod report;
 mod search;
 mod value;
 
 use featuregrid_protocol::limits::{RECORD_BYTES_MAX, RECORD_ROW_BYTES_MAX, RECORD_ROWS_MAX};
-use featuregrid_protocol::plan::{
-    FieldPlan, FieldRules, FieldSlot, LatenessClock, ReadingVersion, RecordFormat, TimeUnit,
-};
+use featuregrid_protocol::plan::{FieldPlan, FieldRules, FieldSlot, LatenessClock, ReadingVersion, TimeUnit};
 use featuregrid_protocol::time::{Timestamp, epoch};
+pub use renames::SchemaComparison;
 pub use report::InputReport;
 use serde::de::IgnoredAny;
 
 use super::fault::FieldFault;
 use super::field::{DecodedField, excerpt};
-use super::formats::explain_binary;
+
 use super::json::JsonDecoder;
 use super::record_decoder::{DeadReason, RawRecord, RecordDecoder, RecordOutcome};
 
@@ -52,16 +52,9 @@ impl RecordDecoder {
                 format!("the payload has {} bytes; the limit is {RECORD_BYTES_MAX}", payload.len())
             }
             RecordOutcome::Dead(reason @ (DeadReason::Undecodable | DeadReason::UnknownSchema)) => {
-                match self.payload_format() {
-                    RecordFormat::Json => undecodable_json(payload),
-                    RecordFormat::Text => "the payload is not UTF-8".to_owned(),
-                    RecordFormat::Csv { columns, delimiter } => format!(
-                        "the payload `{}` is not one CSV row of {} columns; check `columns`, and `delimiter` ({:?})",
-                        one_line(&excerpt(payload)),
-                        columns.len(),
-                        char::from(*delimiter)
-                    ),
-                    RecordFormat::Binary(format) => explain_binary(format, record, reason),
+                match self.format_decoder() {
+                    None => undecodable_json(payload),
+                    Some(decoder) => decoder.explain(record, reason),
                 }
             }
             RecordOutcome::Dead(DeadReason::TooLarge) => format!(
@@ -114,23 +107,35 @@ impl RecordDecoder {
         format!("{}: no event has {}{}", field.name, field.location(), self.path_advice(field, record))
     }
 
-    /// `None` unless the event time is before 1980.
+    /// `None` unless the event time is before 1980 or far in the future.
     #[must_use]
-    pub fn explain_early_time(&self) -> Option<String> {
+    pub fn explain_implausible_time(&self) -> Option<String> {
         let time = self.last_event_time();
-        if time == Timestamp::MIN || time >= epoch::PLAUSIBLE_FROM {
-            return None;
-        }
+        let when = epoch::implausibility(time).filter(|_| time != Timestamp::MIN)?;
         let field = &self.source_plan().event_timestamp;
-        let default = if field.rules.reading == ReadingVersion::One { TimeUnit::Millis } else { TimeUnit::Seconds };
-        let count = match field.rules.unit.unwrap_or(default).timestamp(1) {
-            Some(Timestamp(micros @ 1..)) => time.0 / micros,
-            _ => time.0.saturating_mul(1_000),
+        let count_in = |unit: TimeUnit| {
+            let [zero, one] = [0, 1].map(|count| unit.timestamp(count).unwrap_or_default());
+            (time - zero).0.checked_div((one - zero).0).unwrap_or(time.0.saturating_mul(1_000))
         };
-        let unit = value::likely_unit(count.into()).name();
-        let place = field.place_settings();
+        let fixed = field.rules.unit.or((field.rules.reading == ReadingVersion::One).then_some(TimeUnit::Millis));
+        let was_used = |unit: &TimeUnit| *unit == fixed.unwrap_or(TimeUnit::of_size(count_in(*unit).into()));
+        let mut counts = TimeUnit::ALL.into_iter().filter(was_used).map(count_in);
+        let advice = match counts.find_map(epoch::plausible_settings) {
+            Some(settings) => {
+                format!("write, for example, event_timestamp: {{ {}, {settings} }}", field.place_settings())
+            }
+            None => "name that unit in `type`".to_owned(),
+        };
+        Some(format!("event_timestamp: {time} is {when}; if it is a number in another unit, {advice}"))
+    }
+
+    /// `None` unless a feature looks like the current value of a profile.
+    #[must_use]
+    pub fn explain_tombstone(&self) -> Option<String> {
+        let (view, feature) = self.plan().lifetime_last(self.partition().source())?;
         Some(format!(
-            "event_timestamp: {time} is before 1980; if it is a number in another unit, write, for example, event_timestamp: {{ {place}, type: timestamp({unit}) }}"
+            "a tombstone deletes nothing: {}:{} keeps its last value, as it does after a null",
+            view.name, feature.name
         ))
     }
 }
@@ -157,6 +162,6 @@ fn undecodable_json(payload: &[u8]) -> String {
 }
 
 /// Keeps the control characters of a record out of terminals and logs.
-fn one_line(text: &str) -> String {
+pub(super) fn one_line(text: &str) -> String {
     text.replace(|c: char| c.is_control() || c == '\u{feff}', " ").trim().to_owned()
 }

@@ -31,6 +31,11 @@ impl<'a> ExplodedRows<'a> {
         self.cells.len() / self.slots
     }
 
+    /// Visits the value of a slot in each row.
+    pub(super) fn update(&mut self, slot: FieldSlot, mut visit: impl FnMut(&mut DecodedField<'a>)) {
+        self.cells.chunks(self.slots).for_each(|row| visit(&mut self.values[row[slot]]));
+    }
+
     /// Replaces `fields` by those of a row.
     pub(super) fn load<'r>(&'r self, row: usize, fields: &mut Vec<DecodedField<'r>>) {
         fields.clear();

@@ -6,6 +6,7 @@ use featuregrid_protocol::plan::{
 };
 use featuregrid_protocol::time::Timestamp;
 
+use super::connect::{ConnectDecimals, apply_scale};
 use super::encoding;
 use super::explode::{ExplodedRows, JsonExploder};
 use super::field::DecodedField;
@@ -25,6 +26,8 @@ pub struct FieldExtractor {
     outside: Vec<(FieldSlot, OutsideValue)>,
     /// The slots whose values may have to be rewritten before expressions can borrow them.
     rewritten: Vec<(FieldSlot, FieldPlan)>,
+    payload_decimals: Option<Box<ConnectDecimals>>,
+    key_decimals: Option<Box<ConnectDecimals>>,
 }
 
 /// A value outside the payload. It has a decoder if its path continues inside the key or header.
@@ -54,6 +57,8 @@ impl FieldExtractor {
             slots: slots().count(),
             outside: outside.collect(),
             rewritten: rewritten.map(|(slot, field)| (slot, field.clone())).collect(),
+            payload_decimals: ConnectDecimals::new(source, RecordPart::Payload).map(Box::new),
+            key_decimals: ConnectDecimals::new(source, RecordPart::Key).map(Box::new),
         }
     }
 
@@ -62,7 +67,13 @@ impl FieldExtractor {
     pub fn payload<'a>(&self, record: &RawRecord<'a>, fields: &mut Vec<DecodedField<'a>>) -> Result<(), DeadReason> {
         let payload = record.payload.unwrap_or_default();
         let Some(format) = &self.format else {
-            return self.payload.decode(payload, fields).then_some(()).ok_or(DeadReason::Undecodable);
+            if !self.payload.decode(payload, fields) {
+                return Err(DeadReason::Undecodable);
+            }
+            if let Some(decimals) = &self.payload_decimals {
+                decimals.for_each(payload, |slot, scale| apply_scale(&mut fields[slot], scale));
+            }
+            return Ok(());
         };
         fields.clear();
         fields.resize(self.slots, DecodedField::Missing);
@@ -77,7 +88,11 @@ impl FieldExtractor {
     pub(super) fn rows<'a>(&self, record: &RawRecord<'a>) -> Result<ExplodedRows<'a>, DeadReason> {
         let payload = record.payload.unwrap_or_default();
         let Some(format) = &self.format else {
-            return self.exploder.as_ref().and_then(|json| json.rows(payload)).ok_or(DeadReason::Undecodable);
+            let mut rows = self.exploder.as_ref().and_then(|json| json.rows(payload)).ok_or(DeadReason::Undecodable)?;
+            if let Some(decimals) = &self.payload_decimals {
+                decimals.for_each(payload, |slot, scale| rows.update(slot, |value| apply_scale(value, scale)));
+            }
+            return Ok(rows);
         };
         let mut values = vec![DecodedField::Missing; self.slots];
         let cells = format.decode(payload, record.headers, &mut values)?;
@@ -94,6 +109,9 @@ impl FieldExtractor {
             decoder.read_key(record, fields);
         }
         if self.rewrites() {
+            if let Some((decimals, key)) = self.key_decimals.as_ref().zip(record.key) {
+                decimals.for_each(key, |slot, scale| apply_scale(&mut fields[slot], scale));
+            }
             self.rewrite(fields);
         }
     }
@@ -130,7 +148,7 @@ impl OutsideValue {
         let inside =
             |path: &[PathStep]| (!path.is_empty()).then(|| JsonDecoder::new([Some(path)], field.rules.reading));
         Some(match (field.from, field.path.first().and_then(PathStep::name)) {
-            (RecordPart::Payload, _) => return None,
+            (RecordPart::Payload | RecordPart::Schema, _) => return None,
             (RecordPart::Key, _) => Self::Key(inside(&field.path)),
             (RecordPart::Headers, name) => Self::Header(name?.to_owned(), inside(&field.path[1..])),
             (RecordPart::Record, Some("partition")) => Self::Partition(partition.number()),

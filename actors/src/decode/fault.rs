@@ -11,6 +11,8 @@ pub struct FieldFault {
     pub(super) kind: FaultKind,
     /// Shortened to the length that a message shows.
     pub(super) value: DecodedField<'static>,
+    /// Whether the value is 16 bytes.
+    pub(super) may_be_uuid: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +47,7 @@ impl FieldFaults {
             }
             short => short.clone().into_owned(),
         };
-        self.0.push(FieldFault { slot, kind, value });
+        let may_be_uuid = matches!(fields.get(slot), Some(DecodedField::Bytes(bytes)) if bytes.len() == 16);
+        self.0.push(FieldFault { slot, kind, value, may_be_uuid });
     }
 }

@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 
 use ethnum::I256;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::number::{NumericDomain, ParsedNumber, parse_wide};
 use featuregrid_protocol::plan::{FieldPlan, FieldRules, ReadingVersion, TimeUnit};
 use featuregrid_protocol::time::{Timestamp, civil, epoch};
@@ -180,19 +181,31 @@ impl<'a> DecodedField<'a> {
     /// The value as the time of its event.
     #[must_use]
     #[inline]
-    pub fn event_time(&self, rules: &FieldRules) -> Option<Timestamp> {
-        self.time(rules, rules.unit.is_some() || rules.reading == ReadingVersion::Two)
+    pub fn event_time(&self, rules: &FieldRules, level: FormatLevel) -> Option<Timestamp> {
+        let has_unit = rules.unit.is_some() || rules.reading == ReadingVersion::Two;
+        self.time(rules, has_unit).or_else(|| self.exported_time(rules, level))
     }
 
     /// The value as any other time. It may be a birthday, so its size does not tell its unit.
     #[must_use]
-    pub fn timestamp(&self, rules: &FieldRules) -> Option<Timestamp> {
-        self.time(rules, rules.unit.is_some())
+    pub fn timestamp(&self, rules: &FieldRules, level: FormatLevel) -> Option<Timestamp> {
+        self.time(rules, rules.unit.is_some()).or_else(|| self.exported_time(rules, level))
+    }
+
+    #[cold]
+    fn exported_time(&self, rules: &FieldRules, level: FormatLevel) -> Option<Timestamp> {
+        civil::parse_exported(&self.text().filter(|_| level >= FormatLevel::THREE && rules.pattern.is_none())?)
     }
 
     /// `has_unit`: the unit of a number is declared, or follows from its size.
     fn time(&self, rules: &FieldRules, has_unit: bool) -> Option<Timestamp> {
         let zone = || rules.zone.as_ref().map(|zone| zone.name());
+        if rules.unit == Some(TimeUnit::Excel) {
+            let Some(time) = epoch::parse(&self.text()?, rules.unit) else {
+                return DecodedField::Text(self.text()?).time(&FieldRules { unit: None, ..rules.clone() }, false);
+            };
+            return zone().map_or(Some(time), |zone| civil::as_local(time, zone));
+        }
         match (self, &rules.pattern) {
             (Self::Time { count, unit }, _) => rules.unit.unwrap_or(*unit).timestamp(*count),
             (_, Some(pattern)) => civil::parse_pattern(&self.text()?, pattern, zone()),

@@ -11,17 +11,22 @@ mod framing;
 mod protobuf;
 mod selection;
 
-use featuregrid_protocol::plan::{FieldKind, FieldSlot, ReadingVersion, RecordFormat, RecordPart, SourcePlan};
+use featuregrid_protocol::plan::{
+    CsvFormat, FieldKind, FieldSlot, ReadingVersion, RecordFormat, RecordPart, SourcePlan,
+};
 
+pub(super) use self::binary::decimal;
 use self::by_schema::SchemaDecoder;
-pub(super) use self::by_schema::explain_binary;
+
 use self::csv::CsvValue;
 use self::selection::PathTree;
-use super::{DeadReason, DecodedField, RecordHeaders};
+use super::explain::one_line;
+use super::field::excerpt;
+use super::{DeadReason, DecodedField, RawRecord, RecordHeaders};
 
 #[derive(Debug)]
 pub(super) enum FormatDecoder {
-    Textual(TextDecoder),
+    Textual(Box<TextDecoder>),
     Binary(Box<SchemaDecoder>),
 }
 
@@ -29,18 +34,16 @@ impl FormatDecoder {
     /// `None` for JSON.
     pub(super) fn new(source: &SourcePlan) -> Option<Self> {
         let tree = || {
-            let slots = source.slots().enumerate().filter(|(_, field)| field.from == RecordPart::Payload);
-            let paths = slots.map(|(slot, field)| (slot, field.path.as_slice()));
-            PathTree::new(paths, source.explode.as_deref(), source.reading == ReadingVersion::Two)
+            let slots = source
+                .slots()
+                .enumerate()
+                .filter(|(_, field)| matches!(field.from, RecordPart::Payload | RecordPart::Schema));
+            PathTree::new(slots, source.explode.as_deref(), source.reading == ReadingVersion::Two)
         };
         Some(match &source.format {
             RecordFormat::Json => return None,
-            RecordFormat::Text => {
-                Self::Textual(TextDecoder::new(source, tree(), &[RecordFormat::TEXT_PATH.to_owned()], None))
-            }
-            RecordFormat::Csv { columns, delimiter } => {
-                Self::Textual(TextDecoder::new(source, tree(), columns, Some(char::from(*delimiter))))
-            }
+            RecordFormat::Text => Self::Textual(Box::new(TextDecoder::new(source, tree(), None))),
+            RecordFormat::Csv(csv) => Self::Textual(Box::new(TextDecoder::new(source, tree(), Some(csv.clone())))),
             RecordFormat::Binary(format) => Self::Binary(Box::new(SchemaDecoder::new(source, format, tree()))),
         })
     }
@@ -58,30 +61,45 @@ impl FormatDecoder {
             Self::Binary(decoder) => decoder.decode(payload, headers, fields),
         }
     }
+
+    /// Why a record is undecodable or has an unknown schema, and what helps.
+    pub(super) fn explain(&self, record: &RawRecord<'_>, reason: DeadReason) -> String {
+        let csv = match self {
+            Self::Binary(decoder) => return decoder.explain(record, reason),
+            Self::Textual(decoder) => &decoder.csv,
+        };
+        let Some(csv) = csv else { return "the payload is not UTF-8".to_owned() };
+        let payload = record.payload.unwrap_or_default();
+        let advice = match CsvValue::validate(payload, &CsvFormat { has_quotes: false, ..csv.clone() }) {
+            Some(_) => "if its quotes are ordinary characters, write `quote: none`".to_owned(),
+            None => format!("check `columns`, and `delimiter` ({:?})", csv.delimiter),
+        };
+        let shown = one_line(&excerpt(payload));
+        format!("the payload `{shown}` is not one CSV row of {} columns; {advice}", csv.columns.len())
+    }
 }
 
 #[derive(Debug)]
 pub(super) struct TextDecoder {
     tree: PathTree,
-    columns: usize,
-    /// Without one, the payload is a single column.
-    delimiter: Option<char>,
+    /// Without it, the payload is a single column.
+    csv: Option<CsvFormat>,
     /// Cells have no types, but reading 1 accepts neither milliseconds nor booleans as text.
     retyped: Vec<(FieldSlot, FieldKind)>,
 }
 
 impl TextDecoder {
-    fn new(source: &SourcePlan, mut tree: PathTree, columns: &[String], delimiter: Option<char>) -> Self {
-        tree.bind(columns);
+    fn new(source: &SourcePlan, mut tree: PathTree, csv: Option<CsvFormat>) -> Self {
+        tree.bind(csv.as_ref().map_or(&[RecordFormat::TEXT_PATH.to_owned()], |csv| csv.columns.as_slice()));
         let kinds = source.fields.iter().map(|field| field.kind).chain([Some(FieldKind::Timestamp)]);
         let kinds = kinds.enumerate().filter_map(|(slot, kind)| Some((slot, kind?)));
         let retyped = kinds.filter(|_| source.reading == ReadingVersion::One).collect();
-        Self { tree, columns: columns.len(), delimiter, retyped }
+        Self { tree, csv, retyped }
     }
 
     fn decode<'a>(&self, payload: &'a [u8], fields: &mut Vec<DecodedField<'a>>) -> Option<Vec<usize>> {
-        let row = match self.delimiter {
-            Some(delimiter) => CsvValue::validate(payload, delimiter, self.columns)?,
+        let row = match &self.csv {
+            Some(csv) => CsvValue::validate(payload, csv)?,
             None => CsvValue::Row(vec![CsvValue::Cell(DecodedField::Text(str::from_utf8(payload).ok()?.into()))]),
         };
         let cells = self.tree.extract(&row, fields);

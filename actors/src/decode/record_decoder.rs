@@ -299,6 +299,12 @@ impl RecordDecoder {
         self.last_event_time
     }
 
+    #[inline]
+    fn event_time(&self, fields: &[DecodedField<'_>]) -> Option<Timestamp> {
+        let source = self.source_plan();
+        fields[source.fields.len()].event_time(&source.event_timestamp.rules, source.level)
+    }
+
     fn without_time(&mut self, fields: &[DecodedField<'_>]) -> RecordOutcome {
         self.faults.add(self.source().fields, FaultKind::EventTime, fields);
         RecordOutcome::Dead(DeadReason::NoTimestamp)
@@ -350,7 +356,7 @@ impl RecordDecoder {
             return RecordOutcome::Dead(reason);
         }
         self.extractor.complete(record, &mut fields);
-        let Some(ts) = fields[source.fields].event_time(&self.source_plan().event_timestamp.rules) else {
+        let Some(ts) = self.event_time(&fields) else {
             return self.without_time(&fields);
         };
         let RawRecord { offset, log_timestamp, admit, .. } = *record;

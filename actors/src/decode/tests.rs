@@ -124,7 +124,7 @@ proptest! {
             prop_assert_eq!(typed.number(domain), text.number(domain));
             prop_assert_eq!(typed.key(&field), text.key(&field));
             prop_assert_eq!(typed.truth(&field.rules), text.truth(&field.rules));
-            prop_assert_eq!(typed.event_time(&field.rules), text.event_time(&field.rules));
+            prop_assert_eq!(typed.event_time(&field.rules, Default::default()), text.event_time(&field.rules, Default::default()));
         }
     }
 

@@ -4,6 +4,7 @@
 //! before it runs.
 
 use featuregrid_protocol::expression::{Expression, ValueType};
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::number::{self, DEFAULT_DOMAIN, NumericDomain, ParsedNumber};
 use featuregrid_protocol::plan::{FieldRules, FieldSlot, ReadingVersion};
 use featuregrid_protocol::time::Timestamp;
@@ -66,7 +67,7 @@ impl<'r> RecordCells<'r> {
                 (ValueType::Bool, DecodedField::Bool(truth)) => Some(ExpressionCell::Bool(*truth)),
                 (ValueType::Int, _) => self.number(slot, NumericDomain::Int, event),
                 (ValueType::Decimal(scale), _) => self.number(slot, NumericDomain::Decimal(scale), event),
-                (_, field) => by_rules(field, of, &event.source.fields[slot].rules),
+                (_, field) => by_rules(field, of, &event.source.fields[slot].rules, event.source.level),
             };
             if let Some(converted) = converted {
                 self.cells[*cell] = converted;
@@ -129,7 +130,12 @@ impl<'r> RecordCells<'r> {
 }
 
 /// The conversions that depend on the rules of a field.
-fn by_rules<'r>(field: &'r DecodedField<'_>, of: ValueType, rules: &FieldRules) -> Option<ExpressionCell<'r>> {
+fn by_rules<'r>(
+    field: &'r DecodedField<'_>,
+    of: ValueType,
+    rules: &FieldRules,
+    level: FormatLevel,
+) -> Option<ExpressionCell<'r>> {
     let is_lenient = rules.reading == ReadingVersion::Two;
     Some(match (of, field) {
         (ValueType::Text, DecodedField::Bytes(bytes)) => ExpressionCell::Text(std::str::from_utf8(bytes).ok()?),
@@ -139,7 +145,7 @@ fn by_rules<'r>(field: &'r DecodedField<'_>, of: ValueType, rules: &FieldRules) 
         }
         _ if field.is_null(rules) => ExpressionCell::Null,
         (ValueType::Bool, _) => ExpressionCell::Bool(field.truth(rules)?),
-        (ValueType::Timestamp, _) => ExpressionCell::Timestamp(field.timestamp(rules)?),
+        (ValueType::Timestamp, _) => ExpressionCell::Timestamp(field.timestamp(rules, level)?),
         _ => return None,
     })
 }

@@ -106,10 +106,11 @@ impl<M: PageMemory> EntityPage<'_, M> {
         }
     }
 
-    /// The tile for time `oldest` (`None` if it is pruned) and the end of its interval.
+    /// The tile for time `oldest` (`None` if it is pruned) and the end of the hop that contains that time.
     fn tile_of(&mut self, bounds: &LadderBounds, oldest: Timestamp) -> (Option<TargetTile>, Timestamp) {
         let Some((level, start)) = bounds.place(self.shape, oldest) else { return (None, bounds.prune()) };
-        let end = start + self.shape.levels[level].hop;
+        let hop = self.shape.levels[level].hop;
+        let end = oldest.floor(hop) + hop;
         // A coarse tile ends early where a finer level begins.
         let end = level.checked_sub(1).map_or(end, |finer| end.min(bounds.levels[finer]));
         (Some(TargetTile { level, index: self.find_or_insert(level, start) }), end)

@@ -124,8 +124,10 @@ fn target_tile(
     while start < bounds.levels[level] {
         level += 1;
         let hop = shape.levels.get(level)?.hop;
-        let hop = if mutations::enabled(Mutation::FoldWrongHop) { Span(hop.0.saturating_mul(2)) } else { hop };
-        start = start.floor(hop);
+        start = match mutations::enabled(Mutation::FoldWrongHop) {
+            true => start.floor(Span(hop.0.saturating_mul(2))),
+            false => shape.tile_start(level, start),
+        };
     }
     Some((level, start))
 }

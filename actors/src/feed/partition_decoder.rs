@@ -82,13 +82,15 @@ impl PartitionDecoder {
     pub fn record_with_schemas(
         &mut self,
         record: &RawRecord<'_>,
-        schemas: impl Fn(NeededSchema) -> Option<Arc<ParsedSchema>>,
+        schemas: impl Fn(&NeededSchema) -> Option<Arc<ParsedSchema>>,
     ) -> Option<RecordOutcome> {
         if self.needed_schema.is_some() {
             return None;
         }
         self.pass_ends(record.offset);
-        if let Err(needed) = self.interpreter.load_schemas(record, |needed| schemas(needed).ok_or(needed)) {
+        if let Err(needed) =
+            self.interpreter.load_schemas(record, |needed| schemas(needed).ok_or_else(|| needed.clone()))
+        {
             self.interpreter.advance_to(record.offset);
             self.needed_schema = Some(needed);
             return None;
@@ -103,7 +105,7 @@ impl PartitionDecoder {
 
     #[must_use]
     pub fn needed_schema(&self) -> Option<NeededSchema> {
-        self.needed_schema
+        self.needed_schema.clone()
     }
 
     /// Ends the wait for a schema. The records from [`Self::next`] on must be delivered again.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use featuregrid_protocol::codec::CodecError;
 use featuregrid_protocol::lease::Lease;
 use featuregrid_protocol::limits::RECONCILE_EVERY;
 use featuregrid_protocol::manifest::Manifest;
@@ -18,6 +19,8 @@ pub struct RangeRestore {
     range: RangeId,
     requests: RequestIdAllocator,
     phase: RestorePhase,
+    /// The part that the last attempt could not read.
+    missing: Option<ObjectKey>,
 }
 
 #[derive(Clone, Debug)]
@@ -36,7 +39,7 @@ impl RangeRestore {
     /// it.
     #[must_use]
     pub fn new(range: RangeId, requests: RequestIdAllocator, manifest: Option<Manifest>) -> Self {
-        Self { range, requests, phase: manifest.map_or(RestorePhase::Due(MonotonicTime::MIN), parts_of) }
+        Self { range, requests, phase: manifest.map_or(RestorePhase::Due(MonotonicTime::MIN), parts_of), missing: None }
     }
 
     #[must_use]
@@ -69,7 +72,7 @@ impl RangeRestore {
         }
     }
 
-    fn step(&self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) -> Option<RestorePhase> {
+    fn step(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) -> Option<RestorePhase> {
         let range = self.range;
         let key = ObjectKey::Manifest(self.range);
         match &self.phase {
@@ -103,11 +106,20 @@ impl RangeRestore {
             RestorePhase::Parts(manifest, gather) => {
                 let read = gather.done()?;
                 let named = manifest.parts.iter().map(|part| {
-                    let object = read.get(&ObjectKey::Part(range, part.name.clone())).and_then(Option::as_ref);
-                    object.filter(|object| object.bytes.len() as u64 == part.bytes).map(|o| Arc::clone(&o.bytes))
+                    let key = ObjectKey::Part(range, part.name.clone());
+                    let object = read.get(&key).and_then(Option::as_ref);
+                    object.filter(|it| it.bytes.len() as u64 == part.bytes).map(|it| Arc::clone(&it.bytes)).ok_or(key)
                 });
-                // A missing part means that the manifest was replaced: read it again.
-                let Some(parts) = named.collect() else { return Some(RestorePhase::Due(now + RECONCILE_EVERY)) };
+                let parts = match named.collect() {
+                    Ok(parts) => parts,
+                    // The manifest may have been replaced, so read it again. If that one names the part too, it is lost.
+                    Err(key) => {
+                        if self.missing.replace(key.clone()).as_ref() == Some(&key) {
+                            out.push(OwnershipEffect::Damaged { key, error: CodecError::Incomplete("snapshot part") });
+                        }
+                        return Some(RestorePhase::Due(now + RECONCILE_EVERY));
+                    }
+                };
                 out.push(OwnershipEffect::Restored { range, manifest: Some(Arc::clone(manifest)), parts });
                 Some(RestorePhase::Ended)
             }

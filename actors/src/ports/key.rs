@@ -7,7 +7,8 @@
 //! topic/payments                          id of the topic when it was first read
 //! ends/log                                log end offsets over time, for the staleness of restored state
 //! schema/7                                the schema with the id 7
-//! schema-use/00002/7                      empty; source 2 has used that schema
+//! schema/7@5f1c09a2d4e3b876               the same for one topic, if `schema/7` belongs to another
+//! schema-use/00002/7                       empty; source 2 has used that schema
 //! lease/0000000002/00000000000000000005   lease of incarnation 5 of node 2
 //! manifest/1f/8                           manifest of the range 0x1f of 2^8
 //! part/1f/8/9c0f8e2a41d3b576              immutable data of a range, with a random name
@@ -44,6 +45,8 @@ pub enum ObjectKey {
     HistoryCoverage,
     /// What a schema id means.
     Schema(SchemaId),
+    /// What it means in the topic with this hash of its name.
+    TopicSchema(SchemaId, u64),
     /// Marks the first use of a schema by a source.
     SchemaUse(SourceId, SchemaId),
     /// The lease of one incarnation.
@@ -125,7 +128,10 @@ impl ObjectKey {
             "topic" if !name.contains('/') => Self::Topic(name.to_owned()),
             "ends" if name == "log" => Self::LogEnds,
             "ends" if name == "history" => Self::HistoryCoverage,
-            "schema" => Self::Schema(SchemaId::parse(name)?),
+            "schema" => match name.split_once('@') {
+                Some((id, topic)) => Self::TopicSchema(SchemaId::parse(id)?, u64::from_str_radix(topic, 16).ok()?),
+                None => Self::Schema(SchemaId::parse(name)?),
+            },
             "schema-use" => {
                 let (source, id) = name.split_once('/')?;
                 Self::SchemaUse(SourceId(source.parse().ok()?), SchemaId::parse(id)?)
@@ -169,6 +175,7 @@ impl fmt::Display for ObjectKey {
             Self::LogEnds => write!(f, "ends/log"),
             Self::HistoryCoverage => write!(f, "ends/history"),
             Self::Schema(id) => write!(f, "schema/{id}"),
+            Self::TopicSchema(id, topic) => write!(f, "schema/{id}@{topic:016x}"),
             Self::SchemaUse(source, id) => write!(f, "schema-use/{:05}/{id}", source.0),
             Self::Lease(incarnation) => write!(f, "lease/{:010}/{:020}", incarnation.node.0, incarnation.boot),
             Self::Manifest(range) => write!(f, "manifest/{range}"),
@@ -226,6 +233,7 @@ mod tests {
             any::<(u32, u64)>().prop_map(|(node, boot)| {
                 (ObjectKey::Lease(Incarnation { node: NodeId(node), boot }), ObjectPrefix::LeasesOf(NodeId(node)))
             }),
+            any::<u64>().prop_map(|n| (ObjectKey::TopicSchema(SchemaId::Number(7), n), ObjectPrefix::Schemas)),
             any::<u64>().prop_map(|n| (ObjectKey::Schema(SchemaId::Global(n)), ObjectPrefix::Schemas)),
             any::<(u16, [u8; 16])>().prop_map(|(n, guid)| {
                 (ObjectKey::SchemaUse(SourceId(n), SchemaId::Guid(guid)), ObjectPrefix::SchemaUses(SourceId(n)))

@@ -11,13 +11,12 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use featuregrid_protocol::codec;
 use featuregrid_protocol::limits::{SCHEMA_PATIENCE, SCHEMA_RETRY_AFTER};
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::schema::{KnownSchema, ParsedSchema, SchemaId};
 use featuregrid_protocol::time::Timestamp;
 
-use super::{LookupDelay, LookupRequest, NeededSchema, RegistryAnswer};
+use super::{LookupDelay, LookupRequest, NeededSchema, RegistryAnswer, SchemaPlace, StoredSchema};
 use crate::ports::{
     GetOutcome, ListOutcome, ListedObject, MonotonicTime, ObjectKey, ObjectPrefix, PutCondition, PutOutcome,
     RequestIdAllocator, StoreReply, StoreRequest,
@@ -26,6 +25,7 @@ use crate::ports::{
 #[derive(Debug)]
 pub struct SchemaLookup {
     needed: NeededSchema,
+    place: SchemaPlace,
     step: LookupStep,
     /// When the request of the step is sent; `None` while it is in flight.
     due: Option<MonotonicTime>,
@@ -39,7 +39,7 @@ enum LookupStep {
     Read,
     Ask,
     FindWitness,
-    ReadWitness(SchemaId),
+    ReadWitness(SchemaId, SchemaPlace),
     AskWitness(SchemaId, KnownSchema),
     /// The first "not found" may have come from another registry than the witness did.
     AskAgain,
@@ -52,7 +52,20 @@ impl SchemaLookup {
     #[must_use]
     pub fn new(needed: NeededSchema) -> Self {
         let step = if enabled(Mutation::RegistryBeforeStore) { LookupStep::Ask } else { LookupStep::Read };
-        Self { needed, step, due: Some(MonotonicTime::MIN), result: None, delay: None, was_absent: false }
+        Self {
+            needed,
+            place: SchemaPlace::First,
+            step,
+            due: Some(MonotonicTime::MIN),
+            result: None,
+            delay: None,
+            was_absent: false,
+        }
+    }
+
+    #[must_use]
+    pub fn needed(&self) -> &NeededSchema {
+        &self.needed
     }
 
     /// The stored meaning of the id. It is available before the lookup has finished.
@@ -82,15 +95,16 @@ impl SchemaLookup {
         self.due.take_if(|due| *due <= now)?;
         let NeededSchema { source, id: schema, .. } = self.needed;
         let id = requests.next_id();
-        let get = |schema| StoreRequest::Get { id, key: ObjectKey::Schema(schema), bytes: None };
+        let topic = &self.needed.subject.topic;
+        let get = |schema, place: SchemaPlace| StoreRequest::Get { id, key: place.key(schema, topic), bytes: None };
         let create = |key, body| StoreRequest::Put { id, key, body, condition: PutCondition::Absent };
         Some(LookupRequest::Store(match &self.step {
             LookupStep::Ask | LookupStep::AskAgain => return Some(LookupRequest::Registry(schema)),
             LookupStep::AskWitness(witness, _) => return Some(LookupRequest::Registry(*witness)),
-            LookupStep::Read => get(schema),
+            LookupStep::Read => get(schema, self.place),
             LookupStep::FindWitness => StoreRequest::List { id, prefix: ObjectPrefix::SchemaUses(source) },
-            LookupStep::ReadWitness(witness) => get(*witness),
-            LookupStep::Write(body) => create(ObjectKey::Schema(schema), Arc::clone(body)),
+            LookupStep::ReadWitness(witness, place) => get(*witness, *place),
+            LookupStep::Write(body) => create(self.place.key(schema, topic), Arc::clone(body)),
             LookupStep::NoteUse => create(ObjectKey::SchemaUse(source, schema), Arc::default()),
             LookupStep::Finished => return None,
         }))
@@ -99,17 +113,26 @@ impl SchemaLookup {
     pub fn on_store(&mut self, now: MonotonicTime, reply: &StoreReply) {
         let next = match (&self.step, reply) {
             (LookupStep::Read, StoreReply::Get { outcome: GetOutcome::Found(object), .. }) => {
-                stored(&object.bytes).and_then(|known| self.resolve(&known))
+                self.stored(&object.bytes).and_then(|known| match known {
+                    Some(known) => self.resolve(&known),
+                    None => next_place(self.place).map(|place| {
+                        self.place = place;
+                        LookupStep::Read
+                    }),
+                })
             }
             (LookupStep::Read, StoreReply::Get { outcome: GetOutcome::Absent, .. }) => {
                 self.was_absent = true;
                 Ok(LookupStep::Ask)
             }
-            (LookupStep::FindWitness, StoreReply::List { outcome: ListOutcome::Objects(uses), .. }) => {
-                latest(uses).map(LookupStep::ReadWitness).ok_or(LookupDelay::UnprovenRegistry)
-            }
-            (LookupStep::ReadWitness(id), StoreReply::Get { outcome: GetOutcome::Found(object), .. }) => {
-                stored(&object.bytes).map(|known| LookupStep::AskWitness(*id, known))
+            (LookupStep::FindWitness, StoreReply::List { outcome: ListOutcome::Objects(uses), .. }) => latest(uses)
+                .map(|id| LookupStep::ReadWitness(id, SchemaPlace::First))
+                .ok_or(LookupDelay::UnprovenRegistry),
+            (LookupStep::ReadWitness(id, place), StoreReply::Get { outcome: GetOutcome::Found(object), .. }) => {
+                self.stored(&object.bytes).and_then(|known| match known {
+                    Some(known) => Ok(LookupStep::AskWitness(*id, known)),
+                    None => next_place(*place).map(|place| LookupStep::ReadWitness(*id, place)),
+                })
             }
             // Whichever write came first, the result is what the store has.
             (LookupStep::Write(_), StoreReply::Put { outcome: PutOutcome::Done(_) | PutOutcome::Lost, .. }) => {
@@ -135,7 +158,7 @@ impl SchemaLookup {
                 if enabled(Mutation::RegistryBeforeStore) {
                     self.result = answer.parse().ok().map(Arc::new);
                 }
-                write(&answer)
+                self.write(answer)
             }
         };
         self.advance(now, next);
@@ -148,6 +171,20 @@ impl SchemaLookup {
             return Err(LookupDelay::NotFound);
         }
         Ok(if enabled(Mutation::AnyRegistryIsTrusted) { LookupStep::AskAgain } else { LookupStep::FindWitness })
+    }
+
+    /// `None` if the object belongs to another topic.
+    fn stored(&self, bytes: &[u8]) -> Result<Option<KnownSchema>, LookupDelay> {
+        let stored = StoredSchema::decode(bytes).map_err(|error| LookupDelay::Damaged(error.to_string()))?;
+        Ok(stored.for_topic(&self.needed.subject.topic))
+    }
+
+    /// A schema that does not parse is not stored: a release with a better parser would decode its records differently.
+    fn write(&self, answer: KnownSchema) -> Result<LookupStep, LookupDelay> {
+        let level = answer.parse().map_err(LookupDelay::Unusable)?.needed_level();
+        self.needed.level.require(level, "an import of the schema").map_err(LookupDelay::Level)?;
+        let body = StoredSchema::encode(&self.needed, answer);
+        Ok(LookupStep::Write(body.map_err(|_| LookupDelay::Unusable("it is larger than 4 MiB".to_owned()))?.into()))
     }
 
     fn resolve(&mut self, known: &KnownSchema) -> Result<LookupStep, LookupDelay> {
@@ -165,15 +202,11 @@ impl SchemaLookup {
     }
 }
 
-fn stored(bytes: &[u8]) -> Result<KnownSchema, LookupDelay> {
-    codec::decode(bytes).map_err(|error| LookupDelay::Damaged(error.to_string()))
-}
-
-/// A schema that does not parse is not stored: a release with a better parser would decode its records differently.
-fn write(answer: &KnownSchema) -> Result<LookupStep, LookupDelay> {
-    answer.parse().map_err(LookupDelay::Unusable)?;
-    let body = codec::encode(answer).map_err(|_| LookupDelay::Unusable("it is larger than 4 MiB".to_owned()))?;
-    Ok(LookupStep::Write(body.into()))
+fn next_place(place: SchemaPlace) -> Result<SchemaPlace, LookupDelay> {
+    match place {
+        SchemaPlace::First => Ok(SchemaPlace::Own),
+        SchemaPlace::Own => Err(LookupDelay::Damaged("it belongs to another topic".to_owned())),
+    }
 }
 
 /// Stores report ages in seconds; among equals, the higher id is the later one.

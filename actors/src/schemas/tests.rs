@@ -22,7 +22,9 @@ fn lookup(id: u64) -> SchemaLookup {
 }
 
 fn lookup_of(source: u16, id: u64, logged_at: Option<Timestamp>) -> SchemaLookup {
-    SchemaLookup::new(NeededSchema { source: SourceId(source), id: SchemaId::Number(id), logged_at })
+    let subject = SchemaSubject { topic: format!("topic-{source}"), is_key: false };
+    let level = FormatLevel::NEWEST;
+    SchemaLookup::new(NeededSchema { source: SourceId(source), id: SchemaId::Number(id), subject, level, logged_at })
 }
 
 fn has_only(known: u64) -> impl FnMut(SchemaId) -> RegistryAnswer {
@@ -126,4 +128,28 @@ fn not_found_counts_only_from_a_registry_with_the_latest_schema_of_the_source() 
     let mut during_failover = lookup(9);
     fixture.run(&mut during_failover, 2, |_| NOT_FOUND);
     assert_eq!(fixture.run(&mut during_failover, 9, |_| found("long")), parsed("long"));
+}
+
+#[test]
+fn each_topic_has_its_own_meaning_of_a_number_unless_level_two_stored_it() {
+    let mut fixture = Fixture::with_schema_1();
+    assert_eq!(fixture.run(&mut lookup_of(1, 1, None), 9, |_| found("string")), parsed("string"));
+    for (source, name) in [(0, "long"), (1, "string")] {
+        assert_eq!(fixture.run(&mut lookup_of(source, 1, None), 9, |_| panic!("asked")), parsed(name));
+    }
+
+    let mut old = SchemaLookup::new(NeededSchema { level: FormatLevel::TWO, ..lookup(2).needed().clone() });
+    fixture.run(&mut old, 9, has_only(2));
+    assert_eq!(fixture.run(&mut lookup_of(1, 2, None), 9, |_| panic!("asked")), parsed("long"));
+}
+
+#[test]
+fn schema_that_level_two_cannot_compile_is_stored_only_after_the_upgrade() {
+    let text = "syntax = 'proto3'; import 'google/type/month.proto'; message M { google.type.Month m = 1; }";
+    let answer = |_| Ok(KnownSchema { document: Some(SchemaDocument::new(SchemaKind::Protobuf, text)) });
+    let mut fixture = Fixture::default();
+    let mut old = SchemaLookup::new(NeededSchema { level: FormatLevel::TWO, ..lookup(1).needed().clone() });
+    assert_eq!(fixture.run(&mut old, 20, answer), None);
+    assert!(old.delay().unwrap().to_string().contains("featuregrid upgrade"));
+    assert!(fixture.run(&mut lookup(1), 9, answer).is_some());
 }

@@ -113,7 +113,7 @@ mod tests {
             max_age: None,
             derived: Vec::new(),
             request: Vec::new(),
-            ladders: vec![LadderPlan { levels: Vec::new(), lifetime: true, exact: false, columns }],
+            ladders: vec![LadderPlan { levels: Vec::new(), lifetime: true, exact: false, quarters: None, columns }],
             features: Vec::new(),
         }
     }

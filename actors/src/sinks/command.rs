@@ -64,6 +64,8 @@ pub type DeliveryOutcome = Result<(), SinkError>;
 pub enum SinkError {
     /// Another attempt may succeed.
     Unavailable(String),
+    /// A model has failed inside, which may be due to one of the records. Another attempt may succeed.
+    Internal(String),
     /// The record becomes a dead letter.
     Permanent(SinkFailure, String),
 }

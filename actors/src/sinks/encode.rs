@@ -1,6 +1,7 @@
-//! A record as destinations get it: its id and headers, and its columns as `json`, `avro` or `protobuf`.
+//! A record as destinations get it: its id and headers, and its columns as `json`, `avro` or `protobuf`, or a `body`.
 
 pub mod avro;
+pub mod body;
 pub mod json;
 pub mod protobuf;
 
@@ -8,6 +9,7 @@ use std::fmt::Write;
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::ids::{PartitionId, TopicId};
 use featuregrid_protocol::key;
 use featuregrid_protocol::plan::sink::SinkPlan;
@@ -16,8 +18,10 @@ use featuregrid_protocol::row::RowPlace;
 use featuregrid_protocol::sinks::SinkRecord;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{Value, ValueCounts};
+use smallvec::SmallVec;
 
 use super::SinkError;
+use crate::expression::{ExpressionCell, ExpressionInputs, ExpressionRow, of_result};
 
 /// `TOPIC-ID/PARTITION/OFFSET[/ROW]`, with the topic id as Kafka's tools print it.
 #[must_use]
@@ -53,6 +57,21 @@ pub fn revision(record: &SinkRecord) -> Option<String> {
 #[must_use]
 pub fn event_time(sink: &SinkPlan, record: &SinkRecord) -> Timestamp {
     if let Value::Int(micros) = record.values[sink.columns - 1] { Timestamp(micros as i64) } else { record.at }
+}
+
+/// Passes the slots that expressions were compiled to read.
+pub(super) fn with_row<T>(
+    sink: &SinkPlan,
+    record: &SinkRecord,
+    inputs: &ExpressionInputs,
+    read: impl FnOnce(&ExpressionRow<'_>) -> T,
+) -> T {
+    let cell = |(slot, of): &(usize, ValueType)| match (&record.values[*slot], of) {
+        (Value::Int(micros), ValueType::Timestamp) => ExpressionCell::Timestamp(Timestamp(*micros as i64)),
+        (value, _) => of_result(value),
+    };
+    let cells: SmallVec<[_; 8]> = inputs.cells().iter().map(cell).collect();
+    read(&ExpressionRow { cells: &cells, event_time: event_time(sink, record) })
 }
 
 /// The join key; several form a JSON array.

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use featuregrid_protocol::plan::sink::{ModelPlan, SinkPlan};
 use featuregrid_protocol::row::Position;
 use featuregrid_protocol::sinks::SinkRecord;
+use featuregrid_protocol::time::Span;
 
 use super::engine::TickContext;
 use super::retry::RetryState;
@@ -14,6 +15,8 @@ use crate::ports::MonotonicTime;
 
 /// A sink that is further behind the other asks again.
 const SHARED_MAX: usize = 1 << 15;
+/// The least time after `retry_for` in which the record that makes a model fail is sought.
+const SEARCH_TIME_MIN: Span = Span::seconds(10);
 
 /// Set when the model has answered, or with the last error when `retry_for` has passed.
 pub(super) type PendingPrediction = Arc<OnceLock<Result<f64, String>>>;
@@ -25,6 +28,8 @@ struct Question {
     record: Arc<SinkRecord>,
     grant: Option<RangeGrant>,
     deadline: MonotonicTime,
+    /// How long it stays open after its deadline. It is zero unless the model has failed inside on its batch.
+    search_time: Span,
     answer: PendingPrediction,
 }
 
@@ -74,7 +79,13 @@ impl ModelPredictor {
         self.oldest_first.push_back(identity.clone());
         self.shared.insert(identity, Arc::clone(&answer));
         let deadline = now + self.model.retry_for;
-        self.waiting.push_back(Question { record: Arc::clone(record), grant, deadline, answer: Arc::clone(&answer) });
+        self.waiting.push_back(Question {
+            record: Arc::clone(record),
+            grant,
+            deadline,
+            search_time: Span(0),
+            answer: Arc::clone(&answer),
+        });
         answer
     }
 
@@ -84,7 +95,7 @@ impl ModelPredictor {
         let error = self.retry.error.as_deref().unwrap_or("the model is too slow; raise `batch` or `in_flight`");
         let is_open = |question: &Question| {
             let is_owned = question.grant.is_none_or(|grant| rights.epoch_if_leased(grant.range) == Some(grant.epoch));
-            if !is_owned || question.deadline <= now {
+            if !is_owned || question.deadline + question.search_time <= now {
                 question.answer.get_or_init(|| Err(error.to_owned()));
             }
             question.answer.get().is_none()
@@ -113,19 +124,27 @@ impl ModelPredictor {
 
     pub(super) fn on_reply(&mut self, now: MonotonicTime, ticket: SinkTicket, reply: &Result<Vec<f64>, SinkError>) {
         let Some(mut questions) = self.in_flight.remove(&ticket) else { return };
+        let is_internal = matches!(reply, Err(SinkError::Internal(_)));
+        let is_searching = is_internal && questions.iter().any(|question| question.deadline <= now);
+        if !matches!(reply, Err(SinkError::Permanent(..))) {
+            let search_time = if is_internal { self.model.retry_for.max(SEARCH_TIME_MIN) } else { Span(0) };
+            questions.iter_mut().for_each(|question| question.search_time = search_time);
+        }
         match reply {
             Ok(predictions) => {
                 debug_assert_eq!(predictions.len(), questions.len());
                 self.retry.succeed();
                 questions.iter().zip(predictions).for_each(|(question, value)| _ = question.answer.set(Ok(*value)));
             }
-            Err(SinkError::Unavailable(why)) => {
+            Err(SinkError::Unavailable(why) | SinkError::Internal(why)) if !is_searching => {
                 self.retry.fail(now, why.clone());
                 self.failed.push_back(questions);
             }
-            Err(SinkError::Permanent(_, why)) if questions.len() == 1 => _ = questions[0].answer.set(Err(why.clone())),
+            Err(SinkError::Permanent(_, why) | SinkError::Internal(why)) if questions.len() == 1 => {
+                _ = questions[0].answer.set(Err(why.clone()))
+            }
             // One bad record must not take the others with it.
-            Err(SinkError::Permanent(..)) => self.failed.extend([questions.split_off(questions.len() / 2), questions]),
+            Err(_) => self.failed.extend([questions.split_off(questions.len() / 2), questions]),
         }
     }
 }

@@ -22,8 +22,10 @@ pub(crate) struct LadderBounds {
 
 impl LadderBounds {
     pub(crate) fn at(shape: &LadderShape, t_max: Timestamp) -> Self {
-        let levels: SmallVec<[Timestamp; 4]> =
+        let mut levels: SmallVec<[Timestamp; 4]> =
             shape.levels.iter().map(|level| level.boundary(t_max, shape.slack)).collect();
+        let last = levels.len() - 1;
+        levels[last] = shape.tile_start(last, levels[last]);
         let overdue = Span(shape.levels[0].hop.0.saturating_mul(OVERDUE_TILES));
         Self { raw: t_max - shape.slack_exact, overdue: levels[0] - overdue, levels }
     }
@@ -37,6 +39,6 @@ impl LadderBounds {
     #[inline]
     pub(crate) fn place(&self, shape: &LadderShape, ts: Timestamp) -> Option<(usize, Timestamp)> {
         let level = self.levels.iter().position(|boundary| ts >= *boundary)?;
-        Some((level, ts.floor(shape.levels[level].hop)))
+        Some((level, shape.tile_start(level, ts)))
     }
 }

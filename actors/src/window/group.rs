@@ -42,6 +42,8 @@ pub(crate) enum WindowTail {
     Exact(LadderLevel),
     /// At the start of the current calendar unit, or of the previous one.
     Calendar { units: CalendarUnits, is_complete: bool },
+    /// At the start of the unit that contains `from - span`.
+    UnitAgo { units: CalendarUnits, span: Span },
 }
 
 impl WindowTail {
@@ -55,6 +57,7 @@ impl WindowTail {
             Self::Exact(LadderLevel { span, .. }) => from - *span,
             Self::Calendar { units, is_complete: false } => units.start(from),
             Self::Calendar { units, is_complete: true } => units.start_before(from),
+            Self::UnitAgo { units, span } => units.floor(from - *span),
         }
     }
 
@@ -62,7 +65,7 @@ impl WindowTail {
     pub(crate) fn hop(&self) -> Span {
         match self {
             Self::Level(level) | Self::Exact(level) => level.hop,
-            Self::Calendar { units, .. } => units.hop(),
+            Self::Calendar { units, .. } | Self::UnitAgo { units, .. } => units.hop(),
         }
     }
 

@@ -7,6 +7,7 @@ use featuregrid_protocol::plan::{
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::group::{WindowAnchor, WindowGroup, WindowTail};
+use super::units::CalendarUnits;
 use crate::aggregate::{CellShape, CellSpec, CollectionKind, TileCollections};
 
 /// Up to this many columns, the presence and bad bits share a word with the partition.
@@ -20,6 +21,8 @@ pub(crate) struct LadderShape {
     pub(crate) lifetime: bool,
     /// Whether tiles store their rows, for exact window edges.
     pub(crate) exact: bool,
+    /// The tiles of the last level, if they are calendar quarters.
+    quarters: Option<CalendarUnits>,
     /// How far before T the evaluation time may be.
     pub(crate) slack: Span,
     /// How far behind T rows stay raw.
@@ -122,8 +125,12 @@ impl LadderShape {
             let baseline = feature.operator.baseline().map(|baseline| baseline.window);
             [feature.window].into_iter().chain(baseline).map(|window| WindowAnchor::of(window, feature.shift))
         });
-        let tail = if plan.exact { WindowTail::Exact } else { WindowTail::Level };
-        let longest = plan.longest().map(tail);
+        let quarters = plan.quarters.map(CalendarUnits::new);
+        let longest = plan.longest().map(|level| match quarters.clone() {
+            Some(units) => WindowTail::UnitAgo { units, span: level.span },
+            None if plan.exact => WindowTail::Exact(level),
+            None => WindowTail::Level(level),
+        });
         for (anchor, window) in own.chain([(WindowAnchor::EVALUATION_TIME, longest.clone())]) {
             let at = groups.iter().position(|group| group.anchor == anchor).unwrap_or(groups.len());
             if at == groups.len() {
@@ -139,6 +146,7 @@ impl LadderShape {
             levels: plan.levels.clone(),
             lifetime: plan.lifetime,
             exact: plan.exact,
+            quarters,
             slack: source.slack,
             slack_exact: source.slack_exact(),
             cells: CellShape::new(spec),
@@ -179,11 +187,21 @@ impl LadderShape {
         self.longest.map(|index| &self.groups[0].windows[index])
     }
 
+    /// The start of the tile of a level that contains `ts`.
+    #[inline]
+    pub(crate) fn tile_start(&self, level: usize, ts: Timestamp) -> Timestamp {
+        match &self.quarters {
+            Some(quarters) if level + 1 == self.levels.len() => quarters.floor(ts),
+            _ => ts.floor(self.levels[level].hop),
+        }
+    }
+
     /// A T by which a page with this newest event has fully expired; never if it has a lifetime aggregate.
     pub(crate) fn expires_at(&self, newest: Timestamp) -> Timestamp {
         match self.levels.last() {
             Some(last) if !self.lifetime => {
-                newest + last.span + self.slack + last.hop + EVALUATION_TIME_STEP + Span::TICK
+                let tile = self.quarters.as_ref().map_or(last.hop, CalendarUnits::longest);
+                newest + last.span + self.slack + tile + EVALUATION_TIME_STEP + Span::TICK
             }
             _ => Timestamp::MAX,
         }

@@ -1,9 +1,9 @@
-//! Computes the start of calendar units (hour, day, week, month) in the built-in time zones.
+//! Computes the start of calendar units (hour to year) in the built-in time zones.
 
 use featuregrid_protocol::plan::{CalendarUnit, CalendarWindow};
 use featuregrid_protocol::time::{Span, Timestamp, zone};
 use jiff::Timestamp as Instant;
-use jiff::civil::Time;
+use jiff::civil::{Date, Time};
 use jiff::tz::TimeZone;
 
 const HOUR: Span = Span::seconds(3600);
@@ -32,6 +32,16 @@ impl CalendarUnits {
         self.first(t).map_or(earliest, |first| first.floor(self.calendar.hop).max(earliest))
     }
 
+    /// The last start of a unit that is not after `t`. It differs from [`Self::start`] only just after a start that was
+    /// rounded down.
+    pub(super) fn floor(&self, t: Timestamp) -> Timestamp {
+        self.start(t.floor(self.hop()) + self.hop() - Span::TICK)
+    }
+
+    pub(super) fn longest(&self) -> Span {
+        self.calendar.longest()
+    }
+
     /// The start of the previous unit.
     pub(super) fn start_before(&self, t: Timestamp) -> Timestamp {
         self.start(self.start(t) - Span::TICK)
@@ -52,6 +62,8 @@ impl CalendarUnits {
                 date.checked_sub(jiff::Span::new().days(days)).ok()?
             }
             CalendarUnit::Month => date.first_of_month(),
+            CalendarUnit::Quarter => Date::new(date.year(), (date.month() - 1) / 3 * 3 + 1, 1).ok()?,
+            CalendarUnit::Year => date.first_of_year(),
         };
         let midnight = self.zone.to_timestamp(first.to_datetime(Time::midnight())).ok()?;
         Some(Timestamp(midnight.as_microsecond()))

@@ -1,6 +1,8 @@
 //! An HTTP client for the services that a node calls. Every call is bounded in time and size. Redirects are not
 //! followed, so credentials reach only the configured host.
 
+mod proxy;
+
 use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,15 +10,22 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
+use hyper::header::{HeaderValue, PROXY_AUTHORIZATION, USER_AGENT};
 use hyper::{Request, Response};
 use hyper_rustls::{ConfigBuilderExt as _, HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
+
 use hyper_util::rt::TokioExecutor;
 use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+
+pub use self::proxy::HttpProxy;
+use self::proxy::ProxyConnector;
+
+/// Web application firewalls block requests without one.
+pub const AGENT: &str = concat!("featuregrid/", env!("CARGO_PKG_VERSION"));
 
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {
@@ -26,16 +35,19 @@ pub enum HttpError {
     Connection(String),
     #[error("no answer within {0:?}")]
     Timeout(Duration),
-    #[error("the answer is larger than {0} bytes")]
-    TooLarge(usize),
+    #[error("the answer is larger than {max_bytes} bytes")]
+    TooLarge { max_bytes: usize, head: Box<Response<()>> },
 }
 
 #[derive(Clone, Debug)]
-pub struct HttpClient(Client<HttpsConnector<HttpConnector>, Full<Bytes>>);
+pub struct HttpClient {
+    client: Client<HttpsConnector<ProxyConnector>, Full<Bytes>>,
+    proxy: Option<HttpProxy>,
+}
 
 impl HttpClient {
     /// Trusts the authorities in `ca_file`, or else those of the system.
-    pub fn new(ca_file: Option<&Path>) -> Result<Self, HttpError> {
+    pub fn new(ca_file: Option<&Path>, proxy: Option<HttpProxy>) -> Result<Self, HttpError> {
         let tls = ClientConfig::builder_with_provider(Arc::new(default_provider()));
         let tls = tls.with_safe_default_protocol_versions().map_err(|error| connection_error(&error))?;
         let tls = match ca_file {
@@ -49,22 +61,31 @@ impl HttpClient {
             }
         };
         let connector = HttpsConnectorBuilder::new().with_tls_config(tls.with_no_client_auth());
-        Ok(Self(Client::builder(TokioExecutor::new()).build(connector.https_or_http().enable_http1().build())))
+        let connector = connector.https_or_http().enable_http1().wrap_connector(ProxyConnector(proxy.clone()));
+        Ok(Self { client: Client::builder(TokioExecutor::new()).build(connector), proxy })
     }
 
     /// Sends the request one time. Any status is a success; `timeout` includes connecting and the whole body.
     pub async fn send(
         &self,
-        request: Request<Bytes>,
+        mut request: Request<Bytes>,
         timeout: Duration,
         max_bytes: usize,
     ) -> Result<Response<Bytes>, HttpError> {
+        request.headers_mut().entry(USER_AGENT).or_insert(HeaderValue::from_static(AGENT));
+        // In a tunnel, the header would reach the host.
+        if let Some(proxy) = self.proxy.as_ref().filter(|_| proxy::is_plain(request.uri())) {
+            request.headers_mut().extend(proxy.authorization.clone().map(|value| (PROXY_AUTHORIZATION, value)));
+        }
         let exchange = async {
-            let response = self.0.request(request.map(Full::new)).await.map_err(|error| connection_error(&error))?;
+            let response =
+                self.client.request(request.map(Full::new)).await.map_err(|error| connection_error(&error))?;
             let (head, body) = response.into_parts();
             match Limited::new(body, max_bytes).collect().await {
                 Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),
-                Err(error) if error.is::<LengthLimitError>() => Err(HttpError::TooLarge(max_bytes)),
+                Err(error) if error.is::<LengthLimitError>() => {
+                    Err(HttpError::TooLarge { max_bytes, head: Box::new(Response::from_parts(head, ())) })
+                }
                 Err(error) => Err(connection_error(&*error)),
             }
         };
@@ -105,20 +126,20 @@ mod tests {
             .route("/moved", get(async || Redirect::to("/five")))
             .route("/never", get(std::future::pending::<()>));
         tokio::spawn(axum::serve(listener, routes).into_future());
-        let client = HttpClient::new(None).unwrap();
+        let client = HttpClient::new(None, None).unwrap();
         let call = |path: &str, millis, max_bytes| {
             let request = Request::get(format!("http://{address}/{path}")).body(Bytes::new()).unwrap();
             client.send(request, Duration::from_millis(millis), max_bytes)
         };
         assert_eq!(call("five", 60_000, 5).await.unwrap().body(), "12345");
-        assert!(matches!(call("five", 60_000, 4).await, Err(HttpError::TooLarge(4))));
+        assert!(matches!(call("five", 60_000, 4).await, Err(HttpError::TooLarge { max_bytes: 4, .. })));
         assert_eq!(call("moved", 60_000, 5).await.unwrap().status(), 303);
         assert!(matches!(call("never", 10, 5).await, Err(HttpError::Timeout(_))));
     }
 
     #[test]
     fn a_file_without_certificates_is_named() {
-        let error = HttpClient::new(Some(Path::new("Cargo.toml"))).unwrap_err().to_string();
+        let error = HttpClient::new(Some(Path::new("Cargo.toml")), None).unwrap_err().to_string();
         assert!(error.starts_with("Cargo.toml: no certificate"), "{error}");
     }
 }

@@ -7,6 +7,7 @@
 //! | [`http_client`] | bounded calls of HTTP services |
 //! | [`background`] | threads of low priority |
 //! | [`crash`] | crash points for durability tests |
+//! | [`output_file`] | files that appear complete or not at all |
 //! | [`terminal`] | standard output of commands |
 //! | [`clock`], [`entropy`] | time and random bytes |
 
@@ -17,4 +18,5 @@ pub mod entropy;
 pub mod http_client;
 pub mod log;
 pub mod obstacles;
+pub mod output_file;
 pub mod terminal;

@@ -81,6 +81,11 @@ pub struct TopicIdentity {
 
 /// The topics of a project's sources, or an embedded substitute.
 pub trait EventLog: Send + Sync {
+    /// Whether it is a file that only this node appends to.
+    fn is_embedded(&self) -> bool {
+        false
+    }
+
     /// The name of a partition's topic or log file.
     fn name(&self, partition: PartitionId) -> &str;
     /// The id of a partition's topic; the default id if it is unknown.

@@ -57,6 +57,12 @@ impl TerminalStyle {
     }
 }
 
+/// Escapes the control characters with which a text from a file or a user could command a terminal.
+pub fn escaped(text: &str) -> String {
+    let is_command = |c: char| c.is_control() && !matches!(c, '\n' | '\t');
+    text.chars().map(|c| if is_command(c) { c.escape_default().to_string() } else { c.to_string() }).collect()
+}
+
 /// `1234567` as `1,234,567`.
 pub fn thousands(number: u64) -> String {
     let digits = number.to_string();

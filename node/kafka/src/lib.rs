@@ -53,7 +53,7 @@ pub use self::settings::HIDDEN;
 pub use self::settings::{KafkaSettings, KafkaSettingsError};
 pub use self::topic::create_if_missing;
 pub use self::topic::{create_topic, ensure_topic, missing_topics, wait_for_topics};
-pub use self::topic_config::check_topics;
+pub use self::topic_config::{batch_limit, check_topics};
 pub use self::whole_topic::read_topic;
 
 /// Timeout of broker requests; long enough for a broker restart.

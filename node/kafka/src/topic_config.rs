@@ -1,8 +1,8 @@
-//! Fetches the configuration of topics at startup and runs the checks on it.
+//! Fetches the configuration of topics, and runs the checks on it at startup.
 
 use std::collections::BTreeMap;
 
-use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::plan::Plan;
 use rdkafka::admin::{AdminOptions, ConfigResource, ResourceSpecifier};
 
 use super::append_time::{AppendTimeError, check_append_time};
@@ -19,7 +19,7 @@ pub(super) type TopicConfigResult = Result<TopicConfig, String>;
 
 /// Rejects topics that do not meet their source's requirements, and warns about risky settings.
 pub async fn check_topics(cluster: &KafkaCluster, plan: &Plan) -> Result<(), AppendTimeError> {
-    let described = match describe(cluster, &plan.sources).await {
+    let described = match describe(cluster, plan.sources.iter().map(|source| source.topic.as_str()).collect()).await {
         Ok(described) => described,
         Err(error) => vec![Err(error.to_string()); plan.sources.len()],
     };
@@ -28,11 +28,16 @@ pub async fn check_topics(cluster: &KafkaCluster, plan: &Plan) -> Result<(), App
     Ok(())
 }
 
-/// Fetches the topic settings of `sources`, in their order.
-async fn describe(cluster: &KafkaCluster, sources: &[SourcePlan]) -> anyhow::Result<Vec<TopicConfigResult>> {
+/// `max.message.bytes`, which bounds a whole batch of records. `None` if this user may not read it. Blocks.
+pub fn batch_limit(cluster: &KafkaCluster, topic: &str) -> Option<usize> {
+    let described = tokio::runtime::Handle::current().block_on(describe(cluster, vec![topic]));
+    described.ok()?.pop()?.ok()?.get("max.message.bytes")?.parse().ok()
+}
+
+/// Fetches the settings of the topics, in their order.
+async fn describe(cluster: &KafkaCluster, topics: Vec<&str>) -> anyhow::Result<Vec<TopicConfigResult>> {
     let admin = cluster.admin_client()?;
-    let topics: Vec<ResourceSpecifier<'_>> =
-        sources.iter().map(|source| ResourceSpecifier::Topic(&source.topic)).collect();
+    let topics: Vec<ResourceSpecifier<'_>> = topics.into_iter().map(ResourceSpecifier::Topic).collect();
     let options = AdminOptions::new().request_timeout(Some(REQUEST_TIMEOUT));
     // librdkafka returns results in request order.
     let answers = admin.describe_configs(&topics, &options).await?;

@@ -1,9 +1,11 @@
 //! A certificate authority for trials and tests. Its key exists only in memory.
 
 use std::fs;
+use std::io::Write as _;
 use std::path::Path;
 
 use anyhow::Context;
+use featuregrid_base::output_file;
 use featuregrid_server::tls::{TlsIdentity, TlsSettings};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
 
@@ -51,7 +53,7 @@ impl TestAuthority {
         let (certificate_pem, secret) = self.sign(name, is_expired)?;
         let trusted: String = trusted.iter().map(|authority| authority.pem.as_str()).collect();
         for (path, text) in [(&ca, &trusted), (&certificate, &certificate_pem), (&key, &secret)] {
-            fs::write(path, text).with_context(|| path.display().to_string())?;
+            output_file::write(path, |mut file| Ok(file.write_all(text.as_bytes())?))?;
         }
         Ok(TlsSettings { ca, identity: Some(TlsIdentity { certificate, key }), name: NODE.to_owned() })
     }

@@ -1,7 +1,7 @@
 //! Exports a simulated run as input files and expected results for training sets.
 
 use std::collections::BTreeSet;
-use std::fs::{File, create_dir_all};
+use std::fs::create_dir_all;
 use std::io::{BufWriter, Write as _};
 use std::path::Path;
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use arrow_array::{
 };
 use arrow_schema::{Field, Schema};
 use featuregrid_actors::decode;
+use featuregrid_base::output_file;
 use featuregrid_oracle::ReferenceRecord;
 use featuregrid_protocol::history::HistoryLink;
 use featuregrid_protocol::ids::PartitionId;
@@ -86,13 +87,13 @@ pub fn write_history(run: &ServingRun, history: &HistoryReader) -> anyhow::Resul
 }
 
 fn lines(folder: &Path, name: &str, lines: impl Iterator<Item = String>) -> anyhow::Result<()> {
-    let path = folder.join(name);
-    let name = || path.display().to_string();
-    let mut out = BufWriter::new(File::create(&path).with_context(name)?);
-    for line in lines {
-        writeln!(out, "{line}").with_context(name)?;
-    }
-    out.flush().with_context(name)
+    output_file::write(&folder.join(name), |file| {
+        let mut out = BufWriter::new(file);
+        for line in lines {
+            writeln!(out, "{line}")?;
+        }
+        Ok(out.flush()?)
+    })
 }
 
 fn spine(plan: &Plan, query: &ServedRead) -> Json {
@@ -147,8 +148,10 @@ fn events(log: &[AppliedRecord], path: &Path) -> anyhow::Result<()> {
     let fields = columns.iter().map(|(name, array)| Field::new(*name, array.data_type().clone(), true));
     let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
     let batch = RecordBatch::try_new(Arc::clone(&schema), columns.into_iter().map(|(_, array)| array).collect())?;
-    let mut writer = ArrowWriter::try_new(File::create(path)?, schema, None)?;
-    writer.write(&batch)?;
-    writer.close()?;
-    Ok(())
+    output_file::write(path, |file| {
+        let mut writer = ArrowWriter::try_new(file, schema, None)?;
+        writer.write(&batch)?;
+        writer.close()?;
+        Ok(())
+    })
 }

@@ -40,8 +40,6 @@ use crate::tls::{TlsIdentity, TlsSettings};
 pub const RANGES: u32 = 256;
 /// The default of `serve.listen`, and the address that commands connect to.
 pub const ADDRESS: &str = "127.0.0.1:7450";
-/// Largest configuration file, bytes: a hundred times the reference.
-pub const CONFIG_BYTES_MAX: usize = 1 << 20;
 
 /// All errors in the settings.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

@@ -9,8 +9,9 @@
 //! (unnamed files)        evicted entities, for the lifetime of the process
 //! DIR/objects/           the default object store: control log, start offsets, leases, manifests
 //! ```
-//! [`eviction`] stores the evicted entities.
+//! `database` opens the redb files, and [`eviction`] stores the evicted entities.
 
+pub(crate) mod database;
 pub mod eviction;
 
 use std::fs::{File, OpenOptions, TryLockError};
@@ -83,6 +84,10 @@ pub enum DataDirError {
     InUse(String),
     #[error("{path}: {error}; choose a folder with write permission")]
     Disk { path: String, error: io::Error },
+    #[error(
+        "{0} is missing, but the folder has the state of an earlier start; restore the file from a backup, set --brokers if the node read from Kafka, or start a new cluster with another --data"
+    )]
+    LostLog(String),
 }
 
 impl DataDir {
@@ -115,6 +120,13 @@ impl DataDir {
     #[must_use]
     pub fn log(&self) -> PathBuf {
         self.path("log.redb")
+    }
+
+    /// Checks that the embedded log exists, unless no node has started here.
+    pub fn require_log(&self) -> Result<(), DataDirError> {
+        let is_lost =
+            !self.log().exists() && self.definitions_hash().exists() && self.objects().join("control").exists();
+        if is_lost { Err(DataDirError::LostLog(self.log().display().to_string())) } else { Ok(()) }
     }
 
     #[must_use]

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Read as _};
 use std::path::Path;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::limits::{DEFINITIONS_BYTES_MAX, FILE_LINE_BYTES_MAX};
@@ -12,16 +12,37 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
 use serde_json::Value as Json;
 
+use crate::input::utf16_unit;
+
 /// The text of a definitions file.
 ///
 /// # Errors
 /// When it cannot be read, or is too large.
 pub fn definitions(path: &Path) -> anyhow::Result<String> {
-    let length = std::fs::metadata(path).with_context(|| format!("{}", path.display()))?.len();
-    if length > DEFINITIONS_BYTES_MAX as u64 {
-        bail!("{}: the file has {length} bytes; the limit is {DEFINITIONS_BYTES_MAX}", path.display());
+    small_text(path)
+}
+
+/// The text of a file of settings, in UTF-8 or UTF-16. No more than the limit is read, also from a device or a pipe.
+pub(crate) fn small_text(path: &Path) -> anyhow::Result<String> {
+    let name = path.display();
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(DEFINITIONS_BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
+    if read.with_context(|| name.to_string())? > DEFINITIONS_BYTES_MAX {
+        let length = path.metadata().map_or(0, |file| file.len());
+        let length = if length > 0 { length.to_string() } else { format!("more than {DEFINITIONS_BYTES_MAX}") };
+        bail!("{name}: the file has {length} bytes; the limit is {DEFINITIONS_BYTES_MAX}");
     }
-    std::fs::read_to_string(path).with_context(|| format!("{}", path.display()))
+    if let Some(unit) = utf16_unit(&bytes) {
+        let (units, odd) = bytes.as_chunks();
+        let text = char::decode_utf16(units.iter().copied().map(unit)).collect::<Result<String, _>>().ok();
+        let text = text.filter(|text| odd.is_empty() && !text.contains('\0'));
+        let text = text.with_context(|| format!("{name}: the text is UTF-32 or damaged UTF-16; save it as UTF-8"))?;
+        return Ok(text.trim_start_matches('\u{feff}').to_owned());
+    }
+    String::from_utf8(bytes).map_err(|error| {
+        let line = error.as_bytes()[..error.utf8_error().valid_up_to()].split(|byte| *byte == b'\n').count();
+        anyhow!("{name}:{line}: this line is not UTF-8 text; save the file as UTF-8")
+    })
 }
 
 /// Compiles a definitions file as the first plan of a cluster.

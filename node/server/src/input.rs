@@ -1,7 +1,8 @@
 //! Reads files of rows, such as events and spines, and detects their format from their content.
 //!
 //! Parts: `folder` lists the files, `stream` decompresses and transcodes one, and `json`, `csv` and `parquet` split it
-//! into rows. `cell` and `column` read the values of a table, and `names` finds its columns.
+//! into rows. `cell` and `column` read the values of a table, and `names` finds its columns. `notation` rewrites the
+//! numbers and dates of spreadsheets.
 
 pub(crate) mod cell;
 pub(crate) mod column;
@@ -9,6 +10,7 @@ mod csv;
 mod folder;
 mod json;
 pub(crate) mod names;
+mod notation;
 mod parquet;
 mod stream;
 
@@ -23,8 +25,11 @@ use self::csv::CsvLayout;
 pub(crate) use self::csv::CsvTable;
 pub(crate) use self::folder::{InputFile, list_files};
 pub(crate) use self::json::{JsonLayout, JsonRows, members};
+pub(crate) use self::notation::ColumnKind;
+pub use self::notation::{DateOrder, DecimalMark, TableNotation};
 pub(crate) use self::parquet::{ParquetTable, ParquetTypes};
 use self::stream::PeekedStream;
+pub(crate) use self::stream::utf16_unit;
 
 /// Rows per batch, chosen so that a few columns fit in the L2 cache.
 pub(crate) const BATCH_ROWS: usize = 8192;
@@ -99,7 +104,7 @@ fn detect(path: &Path, expected: &ExpectedRows<'_>) -> anyhow::Result<FileRows> 
             || head.starts_with(b"[")
             || head.windows(2).any(|pair| pair == b"\n{");
         if csv.known_columns > 1 || !has_lines {
-            return Ok(FileRows::Csv(Box::new(CsvTable::open(path, text.into_reader(), csv)?)));
+            return Ok(FileRows::Csv(Box::new(CsvTable::open(path, text.into_reader(), csv, is_marked)?)));
         }
     }
     Ok(FileRows::Json(JsonRows::new(path, text.into_reader(), layout, is_marked)))

@@ -15,7 +15,7 @@ use featuregrid_kafka::KafkaCluster;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::StoreTimeoutError;
 use featuregrid_object_store::write_once::WriteOnceError;
-use featuregrid_protocol::ids::{Incarnation, PartitionId};
+use featuregrid_protocol::ids::{Incarnation, Offset, PartitionId};
 use featuregrid_protocol::position::{OffsetVector, PartitionPositions};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
@@ -28,6 +28,7 @@ use crate::cluster::ownership::{OwnershipHandle, OwnershipTask, OwnershipTaskErr
 use crate::cluster::peers::ClusterMembers;
 use crate::cluster::replicas::ReplicaTask;
 use crate::cluster::snapshots::SnapshotTasks;
+use crate::cluster::snapshots::inventory::InventoryError;
 use crate::cluster::snapshots::offsets::durable;
 use crate::disk::{DataDir, DataDirError};
 use crate::history::{HistorySettings, HistoryWriter};
@@ -141,6 +142,12 @@ pub enum NodeStartError {
     /// Loading the definitions, acquiring the lease or claiming ranges failed.
     #[error(transparent)]
     Ownership(#[from] OwnershipTaskError),
+    #[error(transparent)]
+    Snapshots(#[from] InventoryError),
+    #[error(
+        "log file {file} has lost records: {partition} ends at offset {end}, and the state includes those before {needed}; restore the file from a backup, or start a new cluster with another --data and --store"
+    )]
+    ShortLog { file: String, partition: PartitionId, end: Offset, needed: Offset },
     /// A thread or folder could not be created.
     #[error("{0}: {1}")]
     System(&'static str, std::io::Error),

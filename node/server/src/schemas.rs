@@ -11,4 +11,4 @@ mod registry;
 pub use self::audit::{SchemaAudit, SchemaCensus};
 pub use self::catalog::{PendingSchema, SchemaCatalog};
 pub use self::offline::OfflineSchemas;
-pub use self::registry::{RegistryClient, RegistrySettings};
+pub use self::registry::{RegistryClient, RegistryLogin, RegistrySettings};

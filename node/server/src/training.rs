@@ -38,6 +38,7 @@ use self::progress::TrainingProgress;
 use self::results::TrainingResults;
 use self::spine::Spine;
 use self::warnings::KeyMatches;
+pub use crate::input::{DateOrder, DecimalMark, TableNotation};
 use crate::schemas::RegistryClient;
 
 /// A spine with its feature values.
@@ -67,6 +68,7 @@ pub struct TrainingOptions {
     pub memory: usize,
     /// For files of Avro or Protobuf records with schema ids.
     pub registry: Option<RegistryClient>,
+    pub notation: TableNotation,
 }
 
 /// Computes the features of every row of a spine from events.
@@ -217,6 +219,7 @@ impl TrainingJob<'_> {
         }
         lines.extend(warnings::about_counts(&totals.counters));
         lines.extend(warnings::about_spine(spine));
+        lines.extend_from_slice(spine.warnings());
         if totals.counters.records > 0 {
             lines.extend(totals.matches.warnings(self.plan, spine));
         }

@@ -33,7 +33,7 @@ pub(super) struct EvalArguments {
 pub(super) fn run(arguments: &EvalArguments) -> anyhow::Result<ExitCode> {
     let plan = Arc::new(files::plan(&arguments.definitions)?);
     let options = arguments.files.options(&plan, TrainingMode::AsHappened)?;
-    let spine = Spine::read_without_cutoffs(&arguments.spine, &plan, options.memory)?;
+    let spine = Spine::read_without_cutoffs(&arguments.spine, &plan, options.memory, &options.notation)?;
     let events: Vec<EventInput> = arguments.events.iter().cloned().map(EventInput::File).collect();
     let set = evaluate(&plan, spine, &events, options)?;
     table::print(&plan, &set, std::io::stdout().lock())?;

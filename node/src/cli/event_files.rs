@@ -2,17 +2,30 @@
 
 use clap::ValueEnum;
 use featuregrid_actors::training::{EventOrder, TrainingMode};
+use featuregrid_base::terminal::escaped;
 use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::time::zone;
 use featuregrid_server::config::{FlagValue, effective, registry_settings};
 use featuregrid_server::machine::memory_budget;
 use featuregrid_server::schemas::RegistryClient;
-use featuregrid_server::training::{TrainingOptions, TrainingSet};
+use featuregrid_server::training::{DateOrder, DecimalMark, TableNotation, TrainingOptions, TrainingSet};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct EventFileArguments {
     /// Order in which events count [default: time for CSV, Parquet and JSON arrays without `offset`, else arrival].
     #[arg(long, value_enum)]
     order: Option<OrderArgument>,
+    /// Zone of times without an offset in the spine and in CSV files of events, for example UTC or Europe/Berlin.
+    ///
+    /// The `zone` of a field in the definitions takes precedence.
+    #[arg(long, value_parser = known_zone)]
+    zone: Option<String>,
+    /// Decimal mark of the numbers in CSV files [default: what each column shows].
+    #[arg(long, value_enum)]
+    decimal_mark: Option<DecimalMark>,
+    /// Order of dates such as 3/5/2026 in CSV files [default: what each column shows].
+    #[arg(long, value_enum)]
+    date_order: Option<DateOrder>,
     /// Memory to use, for example 8GiB [default: half of the memory].
     ///
     /// If the events of all keys do not fit, the files are read several times, each time for another part of the keys.
@@ -41,7 +54,9 @@ impl EventFileArguments {
         });
         let is_binary = plan.sources.iter().any(|source| source.format.is_binary());
         let registry = if is_binary { self.registry()? } else { None };
-        Ok(TrainingOptions { known, order, memory: memory_budget(self.memory), registry })
+        let notation =
+            TableNotation { decimal_mark: self.decimal_mark, date_order: self.date_order, zone: self.zone.clone() };
+        Ok(TrainingOptions { known, order, memory: memory_budget(self.memory), registry, notation })
     }
 
     fn registry(&self) -> anyhow::Result<Option<RegistryClient>> {
@@ -51,8 +66,12 @@ impl EventFileArguments {
     }
 }
 
+fn known_zone(name: &str) -> Result<String, &'static str> {
+    zone::find(name).map(|_| name.to_owned()).ok_or("write UTC or a name of the IANA database, such as Europe/Berlin")
+}
+
 pub(super) fn print_warnings(set: &TrainingSet) {
     for warning in &set.warnings {
-        eprintln!("warning: {warning}");
+        eprintln!("warning: {}", escaped(warning));
     }
 }

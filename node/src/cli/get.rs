@@ -101,7 +101,7 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
     let features = first_entity(&response);
     match arguments.output {
         OutputFormat::Table => {
-            let keys = arguments.keys.join(" ");
+            let keys = featuregrid_base::terminal::escaped(&arguments.keys.join(" "));
             let index = response.control_index;
             let age = staleness_ms.map_or_else(String::new, |ms| format!(", from state at most {ms} ms old"));
             say!("{keys} at {evaluation_time}, control index {index}{age}");

@@ -109,7 +109,10 @@ impl<'c> PreparedNode<'c> {
         }
         let log: Box<OpenLog> = match &cluster {
             Some(cluster) => KafkaLog::for_plans(cluster, config.group.clone()),
-            None => EmbeddedLog::open(&data.log(), plan.sources.len())?.for_plans(),
+            None => {
+                data.require_log()?;
+                EmbeddedLog::open(&data.log(), plan.sources.len())?.for_plans()
+            }
         };
         // Before the node joins its cluster, because this may wait for the brokers.
         let dead_letters = dead_letter_topic(config, cluster.clone(), outage_policy).await?;

@@ -107,12 +107,13 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
     match arguments.output {
         OutputFormat::Json => {
             let event_time = Timestamp(reply.event_micros).to_string();
-            let report = json!({"partition": reply.partition, "offset": reply.offset, "event_time": event_time});
+            let report = json!({"partition": reply.partition, "offset": reply.offset, "event_time": event_time, "late": reply.late});
             say!("{}", with_values(&report, &[("before", &before), ("after", &after)])?);
         }
         OutputFormat::Table => {
             let at = Timestamp(reply.event_micros);
-            say!("partition {} offset {}, event time {at}", reply.partition, reply.offset);
+            let late = if reply.late { ", late" } else { "" };
+            say!("partition {} offset {}, event time {at}{late}", reply.partition, reply.offset);
             let text = |shown: &DisplayedFeature<'_>| match shown.value.as_str() {
                 "null" => shown.status.as_str_name().to_owned(),
                 value => value.to_owned(),

@@ -91,9 +91,12 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
         KnownArgument::AsHappened => TrainingMode::AsHappened,
     };
     let options = arguments.files.options(&plan, known)?;
-    let spine = Spine::read(&arguments.spine, &plan, options.memory)?.with_views(&plan, &arguments.views)?;
+    let spine =
+        Spine::read(&arguments.spine, &plan, options.memory, &options.notation)?.with_views(&plan, &arguments.views)?;
     table::check(&plan, &spine, &arguments.output)?;
     let events = arguments.events.iter().map(|given| events(given)).collect::<anyhow::Result<Vec<_>>>()?;
+    let inputs = [&arguments.definitions, &arguments.spine].into_iter().chain(&arguments.compare).map(PathBuf::as_path);
+    table::check_is_no_input(&arguments.output, inputs.chain(events.iter().filter_map(|events| events.path(&plan))))?;
     let findings = arguments.history.check(&plan, &spine, &events, known)?;
     let set = build_with_progress(&plan, spine, &events, options, &progress)?;
     print_warnings(&set);

@@ -22,6 +22,7 @@ use self::fields::FieldResolver;
 use super::draft::{DefinitionsDraft, SourceDraft, ViewDraft};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, TextLocation};
+use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, SourceId};
 use crate::limits;
 use crate::plan::{Plan, SourcePlan};
@@ -147,5 +148,6 @@ fn source_plan(draft: &SourceDraft) -> Option<SourcePlan> {
         lateness_clock: draft.lateness_clock.value,
         late_policy: draft.late_policy,
         undated: draft.undated,
+        level: FormatLevel::NEWEST,
     })
 }

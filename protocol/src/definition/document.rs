@@ -4,12 +4,16 @@ use std::collections::BTreeMap;
 
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, TextLocation};
+use crate::format_level::FormatLevel;
 use crate::limits;
 use crate::yaml::{YamlFile, YamlNode, YamlProblem, YamlValue};
 
 /// The root of the document, or `None` after an error that leaves nothing to check.
 pub(super) fn parse(text: &str, errors: &mut ErrorCollector) -> Option<YamlNode> {
     let file = YamlFile::parse(text);
+    if let Some(at) = file.separating_tab {
+        errors.require_level(FormatLevel::THREE, at, "a tab after a colon");
+    }
     let problem = file.problems.first();
     let mut root = file.documents.into_iter().next();
     if let Some(root) = &mut root {

@@ -2,6 +2,7 @@
 
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, TextLocation, YamlStyle};
+use crate::format_level::FormatLevel;
 use crate::limits;
 use crate::time::Span;
 use crate::yaml::{YamlNode, YamlScalar, YamlValue};
@@ -152,6 +153,15 @@ pub(super) fn check_name(word: &LocatedText, what: &str, errors: &mut ErrorColle
         return true;
     }
     false
+}
+
+/// A boolean in one of YAML's spellings.
+pub(super) fn truth(word: &LocatedText, errors: &mut ErrorCollector) -> Option<bool> {
+    if matches!(word.value.as_str(), "True" | "TRUE" | "False" | "FALSE") {
+        errors.require_level(FormatLevel::THREE, word.at, format!("`{}` with a capital letter", word.value));
+        return Some(word.value.starts_with('T'));
+    }
+    word.value.parse().ok()
 }
 
 /// A duration within bounds.

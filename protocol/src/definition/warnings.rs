@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::expression::Expression;
-use crate::plan::{FieldPlan, JoinKey, PathStep, Plan, ViewPlan};
+use crate::expression::{CompareOp, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral};
+use crate::plan::{FieldPlan, FieldSlot, JoinKey, PathStep, Plan, SourcePlan, ViewPlan};
 
 /// One sentence for each doubtful field.
 #[must_use]
@@ -11,6 +11,7 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
     let mut found = BTreeSet::new();
     for view in &plan.views {
         let source = plan.source_of(view);
+        found.extend(counted_snapshot(source, view));
         for (slot, of) in expressions(view).flat_map(Expression::inputs) {
             let field = &source.fields[slot];
             if field.kind.is_none() && of.domain().is_some() {
@@ -39,6 +40,47 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
         }
     }
     found.into_iter().collect()
+}
+
+/// Debezium dates the rows of a snapshot (`op` is `r`) with the time of the snapshot, and each snapshot repeats them.
+fn counted_snapshot(source: &SourcePlan, view: &ViewPlan) -> Option<String> {
+    let [.., PathStep::Name(parent), PathStep::Name(time)] = source.event_timestamp.path.as_slice() else {
+        return None;
+    };
+    if parent != "source" || !matches!(time.as_str(), "ts_ms" | "ts_us" | "ts_ns") {
+        return None;
+    }
+    let op = source.fields.iter().position(|field| field.path.last().and_then(PathStep::name) == Some("op"))?;
+    (view.filter.as_ref().and_then(|filter| truth_for_snapshot(filter, op)) != Some(false)).then(|| format!(
+        "feature view `{}` counts the rows of Debezium's snapshot as new events, at the time of each snapshot; write `where: {} == \"c\"`",
+        view.name, source.fields[op].name
+    ))
+}
+
+/// The value of a condition if the field `op` is `r`; `None` if that depends on more.
+fn truth_for_snapshot(condition: &Expression, op: FieldSlot) -> Option<bool> {
+    let ExpressionKind::Call(function, arguments) = &condition.kind else { return None };
+    let truths = || arguments.iter().map(|argument| truth_for_snapshot(argument, op));
+    let decided_by = |decisive: bool| match truths().any(|truth| truth == Some(decisive)) {
+        true => Some(decisive),
+        false => truths().all(|truth| truth.is_some()).then_some(!decisive),
+    };
+    let is_among = || {
+        let texts = arguments.iter().map(|argument| match &argument.kind {
+            ExpressionKind::Input(slot) if *slot == op => Some("r"),
+            ExpressionKind::Literal(ExpressionLiteral::Text(text)) => Some(text.as_str()),
+            _ => None,
+        });
+        texts.collect::<Option<Vec<_>>>()?.split_first().map(|(first, others)| others.contains(first))
+    };
+    match function {
+        ExpressionFunction::And => decided_by(false),
+        ExpressionFunction::Or => decided_by(true),
+        ExpressionFunction::Not => truths().next()?.map(|truth| !truth),
+        ExpressionFunction::In | ExpressionFunction::Compare(CompareOp::Eq) => is_among(),
+        ExpressionFunction::Compare(CompareOp::Ne) => is_among().map(|truth| !truth),
+        _ => None,
+    }
 }
 
 /// The line that declares an untyped field with a type.

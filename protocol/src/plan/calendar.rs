@@ -1,4 +1,4 @@
-//! Calendar windows: hours, days, weeks and months in a time zone.
+//! Calendar windows: hours, days, weeks, months, quarters and years in a time zone.
 
 use std::fmt;
 
@@ -39,6 +39,8 @@ impl CalendarWindow {
             CalendarUnit::Day => DAY,
             CalendarUnit::Week => Span(7 * DAY.0),
             CalendarUnit::Month => Span(31 * DAY.0),
+            CalendarUnit::Quarter => Span(92 * DAY.0),
+            CalendarUnit::Year => Span(366 * DAY.0),
         };
         // A zone with a hop of one day has no clock changes.
         if self.hop == DAY { usual } else { usual + SET_BACK }
@@ -62,10 +64,15 @@ pub enum CalendarUnit {
     Week,
     /// From the first.
     Month,
+    /// From the first of January, April, July or October.
+    Quarter,
+    Year,
 }
 
 impl CalendarUnit {
-    pub const ALL: [Self; 4] = [Self::Hour, Self::Day, Self::Week, Self::Month];
+    pub const ALL: [Self; 6] = [Self::Hour, Self::Day, Self::Week, Self::Month, Self::Quarter, Self::Year];
+    /// The units that share their tiles with other windows.
+    pub const SHORT: [Self; 4] = [Self::Hour, Self::Day, Self::Week, Self::Month];
 
     /// The name in definitions.
     #[must_use]
@@ -75,6 +82,8 @@ impl CalendarUnit {
             Self::Day => "day",
             Self::Week => "week",
             Self::Month => "month",
+            Self::Quarter => "quarter",
+            Self::Year => "year",
         }
     }
 }

@@ -22,10 +22,11 @@ pub struct CoverageStart {
 }
 
 impl Plan {
-    /// Records where the plan was activated. At level 1 that has no effect, because nodes of the previous release
+    /// Records where and at which level the plan was activated. Level 1 has no coverage, because nodes of its release
     /// must return the same flags.
     #[must_use]
     pub fn activated_at(mut self, level: FormatLevel, at: &ActivationPoint) -> Self {
+        self.sources.iter_mut().for_each(|source| source.level = level);
         if level >= FormatLevel::TWO && self.index > ControlIndex(0) {
             let since = self.index;
             let start = |source| Some(CoverageStart { since, source, newest_missing: at.max_event_time(source)? });

@@ -114,7 +114,7 @@ impl LargestPage {
         let rows = if ladder.exact { TILE_ROWS_BYTES + tile_rows * row_bytes } else { 0 };
         let tiles = ladder.tiles_max(slack).map(|tiles| u64::try_from(tiles).unwrap_or(0));
         Self {
-            levels: ladder.levels.iter().copied().zip(tiles).collect(),
+            levels: ladder.nominal_levels().zip(tiles).collect(),
             // The tile's start time and its cells.
             tile_bytes: bytes(1 + cells) + collected + rows,
             tile_rows,

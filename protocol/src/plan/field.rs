@@ -112,10 +112,12 @@ pub enum RecordPart {
     Headers,
     /// The only step is `timestamp`, `partition` or `offset`.
     Record,
+    /// The name of what the payload holds at the path: a record, a message, a branch of a union or a member of a `oneof`.
+    Schema,
 }
 
 impl RecordPart {
-    pub const ALL: [Self; 4] = [Self::Payload, Self::Key, Self::Headers, Self::Record];
+    pub const ALL: [Self; 5] = [Self::Payload, Self::Key, Self::Headers, Self::Record, Self::Schema];
 
     /// The name in definitions.
     #[must_use]
@@ -125,6 +127,7 @@ impl RecordPart {
             Self::Key => "key",
             Self::Headers => "headers",
             Self::Record => "record",
+            Self::Schema => "schema",
         }
     }
 }
@@ -205,10 +208,12 @@ pub enum FieldEncoding {
     Hex,
     /// The bytes themselves, as Kafka's `LongSerializer` writes them.
     Binary,
+    /// The 16 bytes of a UUID, which become its usual text.
+    Uuid,
 }
 
 impl FieldEncoding {
-    pub const ALL: [Self; 3] = [Self::Base64, Self::Hex, Self::Binary];
+    pub const ALL: [Self; 4] = [Self::Base64, Self::Hex, Self::Binary, Self::Uuid];
 
     /// The name in definitions.
     #[must_use]
@@ -217,6 +222,7 @@ impl FieldEncoding {
             Self::Base64 => "base64",
             Self::Hex => "hex",
             Self::Binary => "binary",
+            Self::Uuid => "uuid",
         }
     }
 }

@@ -11,9 +11,17 @@ pub enum RecordFormat {
     /// The whole payload is one text, at the path [`RecordFormat::TEXT_PATH`].
     Text,
     /// One row per record.
-    Csv { columns: Vec<String>, delimiter: u8 },
+    Csv(CsvFormat),
     /// Avro or Protobuf.
     Binary(BinaryFormat),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CsvFormat {
+    pub columns: Vec<String>,
+    pub delimiter: String,
+    /// Without it, a quote is an ordinary character.
+    pub has_quotes: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +33,36 @@ pub struct BinaryFormat {
     pub message: Option<String>,
     /// Schemas that take precedence over stored ones.
     pub overrides: Vec<(SchemaId, ParsedSchema)>,
+    /// What the number in a prefix is. Default: a content id if it has four bytes, and a global id if it has eight.
+    pub prefix_id: Option<SchemaIdKind>,
+}
+
+/// The two ways in which Apicurio numbers schemas. Confluent's ids are content ids.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SchemaIdKind {
+    Content,
+    Global,
+}
+
+impl SchemaIdKind {
+    pub const ALL: [Self; 2] = [Self::Content, Self::Global];
+
+    /// The name in definitions.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Content => "content",
+            Self::Global => "global",
+        }
+    }
+
+    #[must_use]
+    pub fn id(self, number: u64) -> SchemaId {
+        match self {
+            Self::Content => SchemaId::Number(number),
+            Self::Global => SchemaId::Global(number),
+        }
+    }
 }
 
 impl RecordFormat {
@@ -36,7 +74,7 @@ impl RecordFormat {
         match self {
             Self::Json => "json",
             Self::Text => "text",
-            Self::Csv { .. } => "csv",
+            Self::Csv(_) => "csv",
             Self::Binary(format) => format.kind.name(),
         }
     }

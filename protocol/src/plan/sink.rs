@@ -1,11 +1,14 @@
-//! Sinks: when a record is triggered and what it contains. `destination` has where it goes, `model` how it is scored.
+//! Sinks: when a record is triggered and what it contains. `destination` has where it goes, `body` its form for
+//! an endpoint, and `model` how it is scored.
 //!
-//! A record is a list of values, one per slot. The first slots are its columns; the others only serve conditions and
-//! request values.
+//! A record is a list of values, one per slot. The first slots are its columns; the others only serve conditions, a
+//! body and request values.
 
+mod body;
 mod destination;
 mod model;
 
+pub use self::body::{BodyTemplate, BodyValue};
 pub use self::destination::{
     EntityKeyType, HttpDestination, KafkaDestination, RedisDestination, RedisLayout, SinkDestination, SinkFormat,
 };

@@ -1,12 +1,13 @@
-//! Parses an Avro schema to a table of types. Defaults and aliases are ignored: a record is read with its writer's
-//! schema only.
+//! Parses an Avro schema to a table of types. Defaults are ignored: a record is read with its writer's schema only.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::SchemaDocument;
+use crate::plan::PathStep;
 use crate::time::epoch::TimeUnit;
 
 /// Types refer to each other by their index in `types`, so they may be recursive.
@@ -14,8 +15,59 @@ use crate::time::epoch::TimeUnit;
 pub struct AvroSchema {
     pub types: Vec<AvroType>,
     pub root: usize,
-    /// The names of the fields of all records.
+    /// The names and aliases of the fields of all records.
     pub field_names: Vec<String>,
+    /// The full names of the records, enums and fixed types, and the names of the others, such as `long`.
+    type_names: Vec<String>,
+}
+
+impl AvroSchema {
+    #[must_use]
+    pub fn type_name(&self, of: usize) -> &str {
+        &self.type_names[of]
+    }
+
+    /// The branches of a union, or else the type itself.
+    pub(super) fn branches<'s>(&'s self, of: &'s usize) -> &'s [usize] {
+        if let AvroType::Union(branches) = &self.types[*of] { branches } else { std::slice::from_ref(of) }
+    }
+
+    /// Whether a value of the type can have something at the path. Lists on the way may be exploded.
+    pub(super) fn has_path(&self, of: usize, path: &[PathStep]) -> bool {
+        let mut reached = BTreeSet::new();
+        let mut left = vec![(of, 0)];
+        while let Some((of, steps)) = left.pop() {
+            let Some(step) = path.get(steps) else { return true };
+            if !reached.insert((of, steps)) {
+                continue;
+            }
+            match (&self.types[of], step.name()) {
+                (AvroType::Text, _) => return true,
+                (AvroType::Union(branches), _) => left.extend(branches.iter().map(|branch| (*branch, steps))),
+                (AvroType::Array(item), name) => left.push((*item, steps + usize::from(name.is_none()))),
+                (AvroType::Map(value), Some(_)) => left.push((*value, steps + 1)),
+                (AvroType::Record(fields), Some(name)) => {
+                    let is_named =
+                        |field: &&AvroField| self.field_names[field.names.clone()].iter().any(|it| it == name);
+                    left.extend(fields.iter().find(is_named).map(|field| (field.of, steps + 1)));
+                }
+                _ => {}
+            }
+        }
+        false
+    }
+
+    /// Level 2 knows neither aliases nor `big-decimal`.
+    pub(super) fn at_level_two(mut self) -> Self {
+        for of in &mut self.types {
+            match of {
+                AvroType::BigDecimal => *of = AvroType::Bytes { size: None, scale: None },
+                AvroType::Record(fields) => fields.iter_mut().for_each(|it| it.names.end = it.names.start + 1),
+                _ => {}
+            }
+        }
+        self
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +85,8 @@ pub enum AvroType {
         scale: Option<u8>,
     },
     Uuid,
+    /// Bytes that hold the bytes of a decimal, and then its scale.
+    BigDecimal,
     /// Debezium's record of a scale and the bytes of a decimal.
     VariableDecimal,
     Enum(Vec<String>),
@@ -42,10 +96,10 @@ pub enum AvroType {
     Record(Vec<AvroField>),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AvroField {
-    /// An index into [`AvroSchema::field_names`].
-    pub name: usize,
+    /// Indexes into [`AvroSchema::field_names`]: its name, then the aliases that no other field of the record has.
+    pub names: Range<usize>,
     pub of: usize,
 }
 
@@ -71,7 +125,8 @@ impl Parser {
         self.any_type(&json, "")
     }
 
-    fn add(&mut self, new: AvroType) -> usize {
+    fn add(&mut self, name: &str, new: AvroType) -> usize {
+        self.schema.type_names.push(name.to_owned());
         self.schema.types.push(new);
         self.schema.types.len() - 1
     }
@@ -82,7 +137,7 @@ impl Parser {
             Value::Array(branches) => {
                 let branches = branches.iter().map(|branch| self.any_type(branch, namespace));
                 let union = AvroType::Union(branches.collect::<Result<_, _>>()?);
-                return Ok(self.add(union));
+                return Ok(self.add("union", union));
             }
             _ => match member(json, "type", Some)? {
                 Value::String(name) => name,
@@ -96,6 +151,7 @@ impl Parser {
             "float" => AvroType::Float,
             "double" => AvroType::Double,
             "string" => AvroType::Text,
+            "bytes" if json["logicalType"] == "big-decimal" => AvroType::BigDecimal,
             "bytes" => AvroType::Bytes { size: None, scale: scale(json) },
             "array" if json.is_object() => AvroType::Array(self.any_type(member(json, "items", Some)?, namespace)?),
             "map" if json.is_object() => AvroType::Map(self.any_type(member(json, "values", Some)?, namespace)?),
@@ -105,13 +161,13 @@ impl Parser {
                 return found.copied().ok_or_else(|| format!("the type `{name}` is not defined before it is used"));
             }
         };
-        Ok(self.add(new))
+        Ok(self.add(name, new))
     }
 
     fn named(&mut self, kind: &str, json: &Value, namespace: &str) -> Result<usize, String> {
         let name = full_name(member(json, "name", Value::as_str)?, json["namespace"].as_str().unwrap_or(namespace));
         // The name is registered first, because a record may contain itself.
-        let index = self.add(AvroType::Null);
+        let index = self.add(&name, AvroType::Null);
         self.by_full_name.insert(name.clone(), index);
         self.schema.types[index] = match kind {
             "enum" => AvroType::Enum(member(json, "symbols", |list| serde_json::from_value(list.clone()).ok())?),
@@ -126,19 +182,30 @@ impl Parser {
 
     fn record(&mut self, name: &str, json: &Value) -> Result<AvroType, String> {
         let namespace = name.rsplit_once('.').map_or("", |(namespace, _)| namespace);
+        let declared = member(json, "fields", Value::as_array)?;
+        let mut uses: BTreeMap<&str, usize> = BTreeMap::new();
+        for name in declared.iter().flat_map(|field| field["name"].as_str().into_iter().chain(aliases(field))) {
+            *uses.entry(name).or_default() += 1;
+        }
         let mut fields = Vec::new();
-        for field in member(json, "fields", Value::as_array)? {
+        for field in declared {
             let name = member(field, "name", Value::as_str)?;
             let of = member(field, "type", Some).and_then(|of| self.any_type(of, namespace));
             let of = of.map_err(|why| format!("field `{name}`: {why}"))?;
-            fields.push(AvroField { name: self.schema.field_names.len(), of });
-            self.schema.field_names.push(name.to_owned());
+            let all = &mut self.schema.field_names;
+            let first = all.len();
+            all.extend([name].into_iter().chain(aliases(field).filter(|alias| uses[alias] == 1)).map(str::to_owned));
+            fields.push(AvroField { names: first..all.len(), of });
         }
         let types = fields.iter().map(|field| &self.schema.types[field.of]);
         let is_decimal = name == "io.debezium.data.VariableScaleDecimal"
             && types.eq(&[AvroType::Integer(None), AvroType::Bytes { size: None, scale: None }]);
         Ok(if is_decimal { AvroType::VariableDecimal } else { AvroType::Record(fields) })
     }
+}
+
+fn aliases(field: &Value) -> impl Iterator<Item = &str> {
+    field["aliases"].as_array().into_iter().flatten().filter_map(Value::as_str)
 }
 
 fn member<'j, T>(json: &'j Value, key: &str, read: impl FnOnce(&'j Value) -> Option<T>) -> Result<T, String> {

@@ -1,13 +1,18 @@
-//! Compiles a `.proto` file to tables of messages and enums. `imports` supplies the files.
+//! Compiles a `.proto` file to tables of messages and enums. `imports` supplies the files, also the `implied`
+//! ones, and `selection` finds the message that a record names.
 
+mod implied;
 mod imports;
+mod selection;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 use serde::{Deserialize, Serialize};
 
+pub use self::selection::MessageChoice;
 use super::SchemaDocument;
+use crate::plan::PathStep;
 
 /// Messages and enums are referred to by their index.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,9 +20,15 @@ pub struct ProtobufSchema {
     pub messages: Vec<ProtobufMessage>,
     /// The names of each enum by number.
     pub enums: Vec<BTreeMap<i32, String>>,
-    /// The names of the fields of all messages.
+    /// The names of the fields and `oneof`s of all messages.
     pub field_names: Vec<String>,
     top_level: Vec<usize>,
+    /// The messages that the file declares, at any depth, without the entries of maps.
+    pub(super) own: Vec<usize>,
+    /// Whether it needs an import that releases supply from format level 3 on.
+    pub(super) has_new_import: bool,
+    /// Level 2 counts no map entries among the messages, and finds no message by name and no boolean key.
+    pub is_level_two: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,8 +36,13 @@ pub struct ProtobufMessage {
     /// In order of number.
     pub fields: Vec<ProtobufField>,
     pub meaning: MessageMeaning,
-    full_name: String,
+    pub full_name: String,
+    /// For each `oneof`, an index into [`ProtobufSchema::field_names`].
+    pub oneofs: Vec<usize>,
+    /// In order of declaration, with the entries of maps.
     nested: Vec<usize>,
+    /// Whether it is the entry of a map that the schema writes as `map<...>`, and not as a message.
+    is_implied: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,10 +99,38 @@ impl ProtobufSchema {
         }
     }
 
-    /// The messages that are declared in `parent`, or in the file, in their order.
-    #[must_use]
-    pub fn declared_in(&self, parent: Option<usize>) -> &[usize] {
-        parent.map_or(&self.top_level, |parent| &self.messages[parent].nested)
+    fn find_own(&self) -> Vec<usize> {
+        let mut all = Vec::new();
+        let mut left = self.top_level.clone();
+        while let Some(message) = left.pop() {
+            all.push(message);
+            left.extend(self.messages[message].nested.iter().filter(|nested| !self.is_map_entry(**nested)));
+        }
+        all
+    }
+
+    fn is_map_entry(&self, message: usize) -> bool {
+        self.messages[message].meaning == MessageMeaning::MapEntry
+    }
+
+    /// Whether a message can have something at the path. Lists on the way may be exploded.
+    pub(super) fn has_path(&self, message: usize, path: &[PathStep]) -> bool {
+        let mut of = ProtobufType::Message(message);
+        for name in path.iter().filter_map(PathStep::name) {
+            let ProtobufType::Message(index) = of else { return of == ProtobufType::Text };
+            let mut fields = self.messages[index].fields.iter();
+            let field = match self.is_map_entry(index) {
+                true => fields.next_back(),
+                false => fields.find(|field| self.field_names[field.name] == name),
+            };
+            let Some(field) = field else { return false };
+            of = field.of;
+        }
+        true
+    }
+
+    pub(super) fn at_level_two(self) -> Self {
+        Self { is_level_two: true, ..self }
     }
 
     /// The full names of the top-level messages.
@@ -96,20 +140,25 @@ impl ProtobufSchema {
 }
 
 pub(super) fn parse(document: &SchemaDocument) -> Result<ProtobufSchema, String> {
-    let file = imports::compile(document)?;
+    let imports::CompiledFile { file, is_text, has_new_import } = imports::compile(document)?;
+    let text = String::from_utf8_lossy(&document.content);
+    let words: Vec<&str> = text.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|it| !it.is_empty()).collect();
+    let written: BTreeSet<&str> = words.windows(2).filter(|pair| pair[0] == "message").map(|pair| pair[1]).collect();
     let mut builder = TableBuilder::default();
+    builder.schema.has_new_import = has_new_import;
     builder.schema.top_level = file.messages().map(|message| builder.message_index(message)).collect();
     while let Some(next) = builder.discovered.get(builder.schema.messages.len()).cloned() {
-        let nested = next.child_messages().filter(|child| !child.is_map_entry());
         let message = ProtobufMessage {
-            nested: nested.map(|child| builder.message_index(child)).collect(),
+            nested: next.child_messages().map(|child| builder.message_index(child)).collect(),
             fields: next.fields().map(|field| builder.field(&field)).collect(),
             meaning: meaning(&next),
             full_name: next.full_name().to_owned(),
+            oneofs: next.oneofs().map(|oneof| builder.name_index(oneof.name())).collect(),
+            is_implied: is_text && next.is_map_entry() && !written.contains(next.name()),
         };
         builder.schema.messages.push(message);
     }
-    Ok(builder.schema)
+    Ok(ProtobufSchema { own: builder.schema.find_own(), ..builder.schema })
 }
 
 #[derive(Default)]
@@ -129,11 +178,15 @@ impl TableBuilder {
         })
     }
 
+    fn name_index(&mut self, name: &str) -> usize {
+        self.schema.field_names.push(name.to_owned());
+        self.schema.field_names.len() - 1
+    }
+
     fn field(&mut self, field: &FieldDescriptor) -> ProtobufField {
-        self.schema.field_names.push(field.name().to_owned());
         ProtobufField {
             number: field.number(),
-            name: self.schema.field_names.len() - 1,
+            name: self.name_index(field.name()),
             of: self.field_type(field.kind()),
             is_repeated: field.is_list() || field.is_map(),
             has_presence: field.supports_presence(),

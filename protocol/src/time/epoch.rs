@@ -2,11 +2,15 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Timestamp;
+use super::{Span, Timestamp, civil};
 use crate::number;
 
 /// 1980-01-01. An earlier event time almost always is a number that was read in too small a unit.
 pub const PLAUSIBLE_FROM: Timestamp = Timestamp(315_532_800_000_000);
+/// 2070-01-01. A later one almost always is a date in digits, or a day of a spreadsheet from the year 2000 on.
+pub const PLAUSIBLE_UNTIL: Timestamp = Timestamp(3_155_760_000_000_000);
+/// From 1899-12-30 to 1970-01-01.
+const EXCEL_EPOCH_DAYS: i64 = 25_569;
 /// Digits after the point that are read; 10^-18 days are far less than a microsecond.
 const FRACTION_DIGITS: usize = 18;
 
@@ -17,10 +21,12 @@ pub enum TimeUnit {
     Millis,
     Micros,
     Nanos,
+    /// Days since 1899-12-30 on the local clock, as spreadsheets count them.
+    Excel,
 }
 
 impl TimeUnit {
-    pub const ALL: [Self; 5] = [Self::Seconds, Self::Millis, Self::Micros, Self::Nanos, Self::Days];
+    pub const ALL: [Self; 6] = [Self::Seconds, Self::Millis, Self::Micros, Self::Nanos, Self::Days, Self::Excel];
 
     /// The name in `timestamp(...)`.
     #[must_use]
@@ -31,6 +37,7 @@ impl TimeUnit {
             Self::Millis => "ms",
             Self::Micros => "us",
             Self::Nanos => "ns",
+            Self::Excel => "excel",
         }
     }
 
@@ -47,7 +54,7 @@ impl TimeUnit {
 
     fn nanos(self) -> i64 {
         match self {
-            Self::Days => 86_400_000_000_000,
+            Self::Days | Self::Excel => 86_400_000_000_000,
             Self::Seconds => 1_000_000_000,
             Self::Millis => 1_000_000,
             Self::Micros => 1_000,
@@ -60,6 +67,7 @@ impl TimeUnit {
     pub fn timestamp(self, count: i64) -> Option<Timestamp> {
         match self {
             Self::Nanos => printable(count.div_euclid(1_000)),
+            Self::Excel => Self::Days.timestamp(count.checked_sub(EXCEL_EPOCH_DAYS)?),
             _ => printable(count.checked_mul(self.nanos() / 1_000)?),
         }
     }
@@ -77,6 +85,11 @@ pub fn parse(text: &str, unit: Option<TimeUnit>) -> Option<Timestamp> {
     if let Ok(count) = text.parse::<i64>() {
         return unit.unwrap_or(TimeUnit::of_size(count.into())).timestamp(count);
     }
+    if unit == Some(TimeUnit::Excel) {
+        // Spreadsheets keep milliseconds, and print the fraction of the day rounded.
+        let time = parse(text, Some(TimeUnit::Days))? - Span::seconds(EXCEL_EPOCH_DAYS * 86_400);
+        return printable((time + Span(500)).floor(Span::millis(1)).0);
+    }
     let text = number::shortest(text)?;
     let (whole, fraction) = text.split_once('.').unwrap_or((&text, "0"));
     let whole: i128 = whole.parse().ok()?;
@@ -85,6 +98,25 @@ pub fn parse(text: &str, unit: Option<TimeUnit>) -> Option<Timestamp> {
     let sign = if text.starts_with('-') { -1 } else { 1 };
     let part = (sign * fraction.parse::<i128>().ok()? * nanos).div_euclid(10i128.pow(fraction.len() as u32));
     printable(whole.checked_mul(nanos)?.checked_add(part)?.div_euclid(1_000).try_into().ok()?)
+}
+
+/// `before 1980` or `after 2069`, unless the time is plausible.
+#[must_use]
+pub fn implausibility(time: Timestamp) -> Option<&'static str> {
+    if time < PLAUSIBLE_FROM { Some("before 1980") } else { (time >= PLAUSIBLE_UNTIL).then_some("after 2069") }
+}
+
+/// The settings of a field with which the number is a plausible time.
+#[must_use]
+pub fn plausible_settings(count: i64) -> Option<String> {
+    let is_plausible = |time: Option<Timestamp>| time.is_some_and(|time| implausibility(time).is_none());
+    let digits = count.to_string();
+    let pattern = "%Y%m%d%H%M%S".get(..digits.len().saturating_sub(2)).filter(|_| matches!(digits.len(), 8 | 12 | 14));
+    if let Some(pattern) = pattern.filter(|pattern| is_plausible(civil::parse_pattern(&digits, pattern, Some("UTC")))) {
+        return Some(format!("pattern: \"{pattern}\", zone: UTC"));
+    }
+    let unit = TimeUnit::ALL.into_iter().find(|unit| is_plausible(unit.timestamp(count)))?;
+    Some(format!("type: timestamp({})", unit.name()))
 }
 
 fn printable(micros: i64) -> Option<Timestamp> {

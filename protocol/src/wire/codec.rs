@@ -3,12 +3,15 @@
 //! A reply of features consists of varints. tonic's own codec passes each of their bytes through its buffer types, which
 //! costs more than one copy of the whole message.
 
+use std::any::TypeId;
 use std::marker::PhantomData;
 
 use prost::Message;
 use prost::bytes::{Buf, BufMut, Bytes};
 use tonic::Status;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+
+use super::{request_size, v1};
 
 #[derive(Debug)]
 pub(crate) struct SliceCodec<Sent, Received>(PhantomData<fn(Sent) -> Received>);
@@ -44,13 +47,19 @@ impl<Sent: Message, Received> Encoder for SliceCodec<Sent, Received> {
     }
 }
 
-impl<Sent, Received: Message + Default> Decoder for SliceCodec<Sent, Received> {
+impl<Sent, Received: Message + Default + 'static> Decoder for SliceCodec<Sent, Received> {
     type Item = Received;
     type Error = Status;
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Received>, Status> {
         // Shares the buffer's memory.
         let bytes = buffer.copy_to_bytes(buffer.remaining());
+        let is_read = TypeId::of::<Received>() == TypeId::of::<v1::GetFeaturesRequest>();
+        if (is_read || TypeId::of::<Received>() == TypeId::of::<v1::PushRequest>())
+            && let Some(why) = request_size::refusal(&bytes, is_read)
+        {
+            return Err(Status::invalid_argument(why));
+        }
         // gRPC prescribes this code for a message that cannot be parsed.
         Received::decode(&bytes[..]).map(Some).map_err(|error| Status::internal(error.to_string()))
     }

@@ -44,6 +44,8 @@ fn longest(CalendarWindow { unit, hop, .. }: CalendarWindow) -> Span {
         CalendarUnit::Day => DAY,
         CalendarUnit::Week => 7 * DAY,
         CalendarUnit::Month => 31 * DAY,
+        CalendarUnit::Quarter => 92 * DAY,
+        CalendarUnit::Year => 366 * DAY,
     };
     Span::seconds(if hop == Span::seconds(DAY) { usual } else { usual + 3 * 3600 })
 }
@@ -62,6 +64,8 @@ fn local_unit(unit: CalendarUnit, zone: &TimeZone, t: Timestamp) -> Option<Local
             (week.year().into(), week.week().into())
         }
         CalendarUnit::Month => (date.year().into(), date.month().into()),
+        CalendarUnit::Quarter => (date.year().into(), i64::from(date.month() - 1) / 3),
+        CalendarUnit::Year => (date.year().into(), 0),
     })
 }
 

@@ -423,7 +423,10 @@ fn without_value(status: ValueStatus, partial_coverage: bool) -> FeatureReading 
 fn longest_tail(ladder: &LadderPlan, rows: &[&ReferenceRow], t: Timestamp) -> Timestamp {
     match ladder.levels.last() {
         Some(level) if ladder.exact => window::begin_exact((level.span, level.hop), t, rows.iter().map(|row| row.ts)).0,
-        Some(level) if !ladder.lifetime => crate::timestamp::floor(t - level.span, level.hop),
+        Some(level) if !ladder.lifetime => {
+            let edge = crate::timestamp::floor(t - level.span, level.hop);
+            ladder.quarters.map_or(edge, |quarters| crate::calendar::begin(quarters, edge + level.hop - Span::TICK))
+        }
         _ => Timestamp::MIN,
     }
 }

@@ -260,7 +260,7 @@ impl SimStore {
             | ObjectKey::HistoryCoverage
             | ObjectKey::Bookmark(_) => WriteClass::Decision,
             ObjectKey::Part(..) | ObjectKey::History(_) => WriteClass::Part,
-            ObjectKey::Schema(_) | ObjectKey::SchemaUse(..) => WriteClass::Schema,
+            ObjectKey::Schema(_) | ObjectKey::TopicSchema(..) | ObjectKey::SchemaUse(..) => WriteClass::Schema,
             ObjectKey::Lease(_) => match codec::decode::<Lease>(body) {
                 Ok(lease) if lease.state == LeaseState::Fenced => WriteClass::Fence,
                 _ => WriteClass::Lease,

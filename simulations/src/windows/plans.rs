@@ -155,6 +155,7 @@ fn source(at: u64, extent: &CaseParameters, random: &mut RandomStream) -> Source
         lateness_clock: LatenessClock::ALL[random.below(2) as usize],
         late_policy: LatePolicy::default(),
         undated: UndatedPolicy::default(),
+        level: Default::default(),
     }
 }
 
@@ -336,7 +337,7 @@ fn add_ladder(view: &mut ViewPlan, index: ControlIndex, extent: &CaseParameters,
     let lifetime = !exact && (levels.len() == 1 && random.chance(800) || random.chance(300));
     let column = |(measure, of)| ColumnPlan { measure, accumulators: keeps(of, random), since: index };
     let columns = (0..).zip(&view.measures).map(column).collect();
-    let mut ladder = LadderPlan { levels, lifetime, exact, columns };
+    let mut ladder = LadderPlan { levels, lifetime, exact, quarters: None, columns };
     for (measure, of) in (0..).zip(&view.measures) {
         let decayed = decayed(&ladder, of, random);
         ladder.columns.extend(decayed.map(|keeps| ColumnPlan { measure, accumulators: keeps, since: index }));
@@ -654,7 +655,7 @@ fn calendar(random: &mut RandomStream) -> Window {
     const PLACES: [&str; 6] =
         ["UTC", "Europe/Berlin", "America/New_York", "Asia/Kolkata", "Asia/Kathmandu", "Pacific/Auckland"];
     let place = random.pick(&PLACES);
-    let unit = random.pick(&CalendarUnit::ALL);
+    let unit = random.pick(&CalendarUnit::SHORT);
     let calendar = place.zip(unit).and_then(|(place, unit)| CalendarWindow::new(*unit, place));
     let Some(calendar) = calendar else { unreachable!("every place of the list is there") };
     Window::Calendar { calendar, is_complete: random.chance(500) }

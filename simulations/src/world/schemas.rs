@@ -23,8 +23,13 @@ impl SimSchemas {
         Self { lookups: RefCell::default(), in_flight: BTreeMap::new(), requests: RequestIdAllocator::new(0, u32::MAX) }
     }
 
-    pub(super) fn get(&self, needed: NeededSchema) -> Option<Arc<ParsedSchema>> {
-        self.lookups.borrow_mut().entry(needed.id).or_insert_with(|| SchemaLookup::new(needed)).result().cloned()
+    pub(super) fn get(&self, needed: &NeededSchema) -> Option<Arc<ParsedSchema>> {
+        self.lookups
+            .borrow_mut()
+            .entry(needed.id)
+            .or_insert_with(|| SchemaLookup::new(needed.clone()))
+            .result()
+            .cloned()
     }
 
     pub(super) fn on_tick(&mut self, context: &mut SimNodeContext<'_>) {

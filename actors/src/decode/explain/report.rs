@@ -6,8 +6,9 @@ use std::mem::{Discriminant, discriminant};
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::FieldSlot;
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::time::epoch::PLAUSIBLE_FROM;
+use featuregrid_protocol::time::epoch;
 
+use super::SchemaComparison;
 use crate::decode::fault::{FaultKind, FieldFault};
 use crate::decode::field::DecodedField;
 use crate::decode::record_decoder::{ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
@@ -24,8 +25,11 @@ pub struct InputReport {
     records: u64,
     routed: u64,
     unmatched: u64,
-    /// Routed events from before 1980.
-    early: u64,
+    /// Routed events with an implausible time, and what is wrong with the last one.
+    implausible: (u64, &'static str),
+    /// For each source, its first tombstone, if a user may expect it to delete something.
+    tombstones: BTreeMap<SourceId, Option<String>>,
+    schemas: SchemaComparison,
 }
 
 #[derive(Debug)]
@@ -55,7 +59,7 @@ impl InputReport {
         self.records += 1;
         let source = decoder.partition().source();
         let refusal = outcome.refusal();
-        for fault @ FieldFault { slot, kind, value } in decoder.faults() {
+        for fault @ FieldFault { slot, kind, value, .. } in decoder.faults() {
             let effect = refusal.unwrap_or(if *kind == FaultKind::Rounded { "rounded" } else { "partly used" });
             let kind = ProblemKind { source, effect, fault: Some((*slot, *kind, discriminant(value))) };
             self.count(kind, &place, || Some(decoder.explain_fault(record, fault)));
@@ -70,12 +74,16 @@ impl InputReport {
         self.unmatched += u64::from(outcome == RecordOutcome::Unmatched);
         if let RecordOutcome::Routed(_) = outcome {
             self.routed += 1;
-            if decoder.last_event_time() < PLAUSIBLE_FROM {
-                self.early += 1;
-                let kind = ProblemKind { source, effect: "before 1980", fault: None };
-                self.count(kind, &place, || decoder.explain_early_time());
+            if let Some(effect) = epoch::implausibility(decoder.last_event_time()) {
+                self.implausible = (self.implausible.0 + 1, effect);
+                self.count(ProblemKind { source, effect, fault: None }, &place, || decoder.explain_implausible_time());
             }
         }
+        if outcome == RecordOutcome::Tombstone {
+            let explain = || decoder.explain_tombstone().map(|text| format!("{}: {text}", place()));
+            self.tombstones.entry(source).or_insert_with(explain);
+        }
+        self.schemas.add(decoder);
         if outcome.is_accepted() && decoder.last_event_time() > Timestamp::MIN {
             let slots = decoder.unseen_slots();
             let explain_all = || slots.iter().map(|slot| (*slot, decoder.explain_unseen(record, *slot))).collect();
@@ -111,7 +119,7 @@ impl InputReport {
         }
     }
 
-    /// One line for each kind of problem, then one for each path that no event has.
+    /// One line for each kind of problem, then one for each path that no event has, then other warnings.
     #[must_use]
     pub fn lines(&self) -> Vec<String> {
         let problems = self.problems.iter().map(|RepeatedProblem { kind, first, count }| {
@@ -120,6 +128,8 @@ impl InputReport {
         problems
             .chain(self.missing_lists().cloned())
             .chain(self.unseen.values().flatten().map(|(_, message)| message.clone()))
+            .chain(self.tombstones.values().flatten().cloned())
+            .chain(self.schemas.lines().cloned())
             .collect()
     }
 
@@ -131,7 +141,8 @@ impl InputReport {
     #[must_use]
     pub fn failure(&self) -> Option<String> {
         if self.routed > 0 {
-            return (self.early == self.routed).then(|| "all event times are before 1980".to_owned());
+            let (count, when) = self.implausible;
+            return (count == self.routed).then(|| format!("all event times are {when}"));
         }
         (self.unmatched < self.records && !self.problems.is_empty() || self.missing_lists().next().is_some())
             .then(|| format!("none of the {} records could be used", self.records))

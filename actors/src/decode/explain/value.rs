@@ -3,8 +3,8 @@
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
 use featuregrid_protocol::number::{self, SCALE_MAX, WIDE_DIGITS};
-use featuregrid_protocol::plan::{FieldEncoding, FieldPlan, FieldRules, ReadingVersion, TimeUnit};
-use featuregrid_protocol::time::civil;
+use featuregrid_protocol::plan::{FieldEncoding, FieldPlan, FieldRules, ReadingVersion};
+use featuregrid_protocol::time::{civil, epoch};
 
 use super::one_line;
 use crate::decode::encoding::bytes_of;
@@ -15,6 +15,8 @@ pub(super) fn describe(field: &FieldPlan, fault: &FieldFault) -> String {
     let value = &fault.value;
     let problem = match (fault.kind, value) {
         (_, DecodedField::Invalid(text)) => match field.rules.encoding {
+            Some(FieldEncoding::Uuid) => "is not the 16 bytes of a UUID".to_owned(),
+            _ if fault.may_be_uuid => "is not UTF-8; the 16 bytes of a UUID need type: text, encoding: uuid".to_owned(),
             _ if text.contains(char::REPLACEMENT_CHARACTER) => {
                 "is not UTF-8; a big-endian number needs type: int, encoding: binary".to_owned()
             }
@@ -38,11 +40,6 @@ pub(super) fn describe(field: &FieldPlan, fault: &FieldFault) -> String {
         }
     };
     format!("{} {problem}", show(value))
-}
-
-/// Like [`TimeUnit::of_size`], but takes five digits for days.
-pub(super) fn likely_unit(count: i128) -> TimeUnit {
-    if (10_000..100_000).contains(&count) { TimeUnit::Days } else { TimeUnit::of_size(count) }
 }
 
 fn suffix(advice: Option<String>) -> String {
@@ -102,8 +99,8 @@ fn time_advice(value: &DecodedField<'_>, rules: &FieldRules) -> Option<String> {
     Some(if let Some(pattern) = &rules.pattern {
         format!("it does not match the pattern {pattern:?}")
     } else if let Some(number) = number::shortest(&text) {
-        let unit = likely_unit(number.split('.').next()?.parse().ok()?);
-        format!("name its unit, for example type: timestamp({})", unit.name())
+        let settings = epoch::plausible_settings(number.split('.').next()?.parse().ok()?);
+        format!("name its unit, for example {}", settings.as_deref().unwrap_or("type: timestamp(s)"))
     } else if civil::parse(&text, "UTC").is_some() {
         "it has no offset: name its zone, for example zone: UTC".to_owned()
     } else {

@@ -11,6 +11,8 @@ use crate::decode::DecodedField;
 /// Never a union: the branch has been read.
 pub(super) struct AvroValue<'s, 'a> {
     of: &'s AvroType,
+    /// The index of that type.
+    index: usize,
     /// At the first byte of the value.
     cursor: Cursor<'s, 'a>,
 }
@@ -18,7 +20,7 @@ pub(super) struct AvroValue<'s, 'a> {
 impl<'s, 'a> AvroValue<'s, 'a> {
     /// `None` unless the payload is exactly one value of the schema.
     pub(super) fn validate(schema: &'s AvroSchema, payload: &'a [u8]) -> Option<Self> {
-        let mut cursor = Cursor { types: &schema.types, input: payload, steps_left: RECORD_BYTES_MAX };
+        let mut cursor = Cursor { schema, input: payload, steps_left: RECORD_BYTES_MAX };
         let start = cursor;
         cursor.skip(schema.root, 0)?;
         cursor.input.is_empty().then(|| start.value(schema.root))?
@@ -41,6 +43,13 @@ impl<'s, 'a> AvroValue<'s, 'a> {
                 let scale = signed(input)?;
                 decimal(cursor.bytes(None)?, scale)
             }
+            AvroType::BigDecimal => {
+                let whole = cursor.bytes(None)?;
+                let mut inner = Cursor { input: whole, ..cursor };
+                let parts = inner.bytes(None).and_then(|unscaled| Some((unscaled, signed(&mut inner.input)?)));
+                let parts = parts.filter(|_| inner.input.is_empty());
+                parts.map_or_else(|| DecodedField::invalid(whole), |(unscaled, scale)| decimal(unscaled, scale))
+            }
             AvroType::Uuid => DecodedField::Text(uuid_text(*input.first_chunk()?).into()),
             AvroType::Enum(symbols) => DecodedField::Text(symbols.get(index(input)?)?.clone().into()),
             AvroType::Array(_) | AvroType::Map(_) | AvroType::Record(_) | AvroType::Union(_) => DecodedField::COMPOSITE,
@@ -51,6 +60,13 @@ impl<'s, 'a> AvroValue<'s, 'a> {
 impl<'a> EncodedValue<'a> for AvroValue<'_, 'a> {
     fn field(&self) -> DecodedField<'a> {
         self.read().unwrap_or_default()
+    }
+
+    fn name(&self) -> DecodedField<'a> {
+        match self.of {
+            AvroType::Null => DecodedField::Null,
+            _ => DecodedField::Text(self.cursor.schema.type_name(self.index).to_owned().into()),
+        }
     }
 
     fn is_list(&self) -> bool {
@@ -73,11 +89,12 @@ impl<'a> EncodedValue<'a> for AvroValue<'_, 'a> {
                 // Fields are skipped only on the way to a wanted one.
                 let mut passed = 0;
                 for (at, field) in fields.iter().enumerate() {
-                    let Some(child) = node.child_of_field(field.name) else { continue };
-                    let skipped = fields[passed..at].iter().try_for_each(|field| cursor.skip(field.of, 0));
-                    let Some(value) = skipped.and_then(|()| cursor.value(field.of)) else { return };
-                    passed = at;
-                    visit(child, &value);
+                    for child in field.names.clone().filter_map(|name| node.child_of_field(name)) {
+                        let skipped = fields[passed..at].iter().try_for_each(|field| cursor.skip(field.of, 0));
+                        let Some(value) = skipped.and_then(|()| cursor.value(field.of)) else { return };
+                        passed = at;
+                        visit(child, &value);
+                    }
                 }
             }
             AvroType::Map(of) => {
@@ -95,7 +112,7 @@ impl<'a> EncodedValue<'a> for AvroValue<'_, 'a> {
 
 #[derive(Clone, Copy)]
 struct Cursor<'s, 'a> {
-    types: &'s [AvroType],
+    schema: &'s AvroSchema,
     input: &'a [u8],
     /// Nulls and empty records take no bytes, so the size of a payload does not bound the number of its values.
     steps_left: usize,
@@ -104,15 +121,15 @@ struct Cursor<'s, 'a> {
 impl<'s, 'a> Cursor<'s, 'a> {
     #[inline]
     fn value(mut self, of: usize) -> Option<AvroValue<'s, 'a>> {
-        let of = self.branch(of)?;
-        Some(AvroValue { of, cursor: self })
+        let index = self.branch(of)?;
+        Some(AvroValue { of: &self.schema.types[index], index, cursor: self })
     }
 
     #[inline]
-    fn branch(&mut self, of: usize) -> Option<&'s AvroType> {
-        match &self.types[of] {
-            AvroType::Union(branches) => Some(&self.types[*branches.get(index(&mut self.input)?)?]),
-            other => Some(other),
+    fn branch(&mut self, of: usize) -> Option<usize> {
+        match &self.schema.types[of] {
+            AvroType::Union(branches) => branches.get(index(&mut self.input)?).copied(),
+            _ => Some(of),
         }
     }
 
@@ -125,14 +142,15 @@ impl<'s, 'a> Cursor<'s, 'a> {
 
     fn skip(&mut self, of: usize, depth: usize) -> Option<()> {
         self.steps_left = self.steps_left.checked_sub(1)?;
-        match self.branch(of)? {
+        let schema = self.schema;
+        match &schema.types[self.branch(of)?] {
             AvroType::Null => Some(()),
             AvroType::Boolean => (*self.input.split_off_first()? <= 1).then_some(()),
             AvroType::Integer(_) => signed(&mut self.input).map(drop),
             AvroType::Float => self.bytes(Some(4)).map(drop),
             AvroType::Double => self.bytes(Some(8)).map(drop),
             AvroType::Uuid => self.bytes(Some(16)).map(drop),
-            AvroType::Text => self.bytes(None).map(drop),
+            AvroType::Text | AvroType::BigDecimal => self.bytes(None).map(drop),
             AvroType::Bytes { size, .. } => self.bytes(*size).map(drop),
             AvroType::VariableDecimal => signed(&mut self.input).and_then(|_| self.bytes(None)).map(drop),
             AvroType::Enum(symbols) => symbols.get(index(&mut self.input)?).map(drop),

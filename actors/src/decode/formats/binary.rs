@@ -38,7 +38,7 @@ pub(super) fn single_precision(value: f32) -> DecodedField<'static> {
 }
 
 /// A decimal that carries its own scale. Java writes 1000 as 1 with the scale -3.
-pub(super) fn decimal(unscaled: &[u8], scale: i64) -> DecodedField<'_> {
+pub(in crate::decode) fn decimal(unscaled: &[u8], scale: i64) -> DecodedField<'_> {
     if let Ok(scale) = scale.try_into() {
         return DecodedField::Decimal { unscaled, scale };
     }

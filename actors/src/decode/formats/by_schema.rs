@@ -2,9 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::Mutex;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::limits::{RECORD_BYTES_MAX, SCHEMAS_CACHED_MAX};
-use featuregrid_protocol::plan::{BinaryFormat, FieldPlan, FieldSlot, ReadingVersion, RecordPart, SourcePlan};
+use featuregrid_protocol::plan::{
+    BinaryFormat, FieldPlan, FieldSlot, ReadingVersion, RecordPart, SchemaIdKind, SourcePlan,
+};
+use featuregrid_protocol::schema::protobuf::MessageChoice;
 use featuregrid_protocol::schema::{ParsedSchema, SchemaId, SchemaKind};
 
 use super::avro::AvroValue;
@@ -16,7 +23,9 @@ use crate::decode::{DeadReason, DecodedField, RawRecord, RecordHeaders};
 #[derive(Debug)]
 pub(in crate::decode) struct SchemaDecoder {
     kind: SchemaKind,
+    level: FormatLevel,
     message: Option<String>,
+    prefix_id: Option<SchemaIdKind>,
     payload: PathTree,
     key: PathTree,
     key_slots: Vec<FieldSlot>,
@@ -24,6 +33,10 @@ pub(in crate::decode) struct SchemaDecoder {
     fixed: Option<Box<BoundSchema>>,
     overrides: BTreeMap<SchemaId, BoundSchema>,
     loaded: BTreeMap<SchemaId, BoundSchema>,
+    /// The schema that was used for the first time most recently.
+    new_id: Mutex<Option<SchemaId>>,
+    /// Whether that was for the last payload.
+    is_new: AtomicBool,
 }
 
 /// A schema with the declared paths resolved against it.
@@ -31,8 +44,11 @@ pub(in crate::decode) struct SchemaDecoder {
 struct BoundSchema {
     schema: Arc<ParsedSchema>,
     default_message: Option<usize>,
+    /// The same, if the definitions name it.
+    declared_message: Option<usize>,
     payload: PathTree,
     key: PathTree,
+    is_used: AtomicBool,
 }
 
 impl SchemaDecoder {
@@ -43,16 +59,20 @@ impl SchemaDecoder {
             field.from == RecordPart::Key && !is_plain && format.schema.is_none()
         };
         let in_key = || source.slots().enumerate().filter(|(_, field)| is_in_key(field));
-        let key_paths = in_key().map(|(slot, field)| (slot, field.path.as_slice()));
+
         let mut decoder = Self {
             kind: format.kind,
             message: format.message.clone(),
+            level: source.level,
+            prefix_id: format.prefix_id,
             payload,
-            key: PathTree::new(key_paths, None, source.reading == ReadingVersion::Two),
+            key: PathTree::new(in_key(), None, source.reading == ReadingVersion::Two),
             key_slots: in_key().map(|(slot, _)| slot).collect(),
             fixed: None,
             overrides: BTreeMap::new(),
             loaded: BTreeMap::new(),
+            new_id: Mutex::default(),
+            is_new: AtomicBool::default(),
         };
         decoder.fixed = format.schema.clone().map(|schema| Box::new(decoder.bind(schema.into())));
         decoder.overrides = format.overrides.iter().map(|(id, it)| (*id, decoder.bind(it.clone().into()))).collect();
@@ -60,6 +80,7 @@ impl SchemaDecoder {
     }
 
     fn bind(&self, schema: Arc<ParsedSchema>) -> BoundSchema {
+        let schema = if self.level < FormatLevel::THREE { Arc::new(schema.at_level_two()) } else { schema };
         let (names, default_message) = match &*schema {
             ParsedSchema::Avro(avro) => (&avro.field_names[..], None),
             ParsedSchema::Protobuf(protobuf) => (&protobuf.field_names[..], protobuf.message(self.message.as_deref())),
@@ -69,7 +90,8 @@ impl SchemaDecoder {
         let mut key = self.key.clone();
         payload.bind(names);
         key.bind(names);
-        BoundSchema { schema, default_message, payload, key }
+        let declared_message = default_message.filter(|_| self.message.is_some());
+        BoundSchema { schema, default_message, declared_message, payload, key, is_used: AtomicBool::default() }
     }
 
     fn find(&self, id: SchemaId) -> Option<&BoundSchema> {
@@ -77,15 +99,26 @@ impl SchemaDecoder {
     }
 
     fn framed_key<'a>(&self, record: &RawRecord<'a>) -> Option<(SchemaId, FramedBytes<'a>)> {
-        FramedBytes::split(record.key.filter(|_| !self.key_slots.is_empty())?, record.headers, OF_KEY)
+        FramedBytes::split(record.key.filter(|_| !self.key_slots.is_empty())?, record.headers, OF_KEY, self.prefix_id)
     }
 
-    /// A schema that the record needs and that was not loaded.
-    pub(in crate::decode) fn missing(&self, record: &RawRecord<'_>) -> Option<SchemaId> {
+    fn framed_payload<'a>(&self, payload: &'a [u8], headers: RecordHeaders<'a>) -> Option<(SchemaId, FramedBytes<'a>)> {
+        FramedBytes::split(payload, headers, OF_PAYLOAD, self.prefix_id)
+    }
+
+    /// The schema of the last payload, if no earlier one had it.
+    #[inline]
+    pub(in crate::decode) fn new_schema(&self) -> Option<(SchemaId, &ParsedSchema)> {
+        let id = self.is_new.load(Relaxed).then(|| *self.new_id.lock().ok()?)??;
+        Some((id, &self.find(id)?.schema))
+    }
+
+    /// A schema that the record needs and that was not loaded, and whether it is that of the key.
+    pub(in crate::decode) fn missing(&self, record: &RawRecord<'_>) -> Option<(SchemaId, bool)> {
         let payload = record.payload.filter(|payload| payload.len() <= RECORD_BYTES_MAX && self.fixed.is_none())?;
-        let (id, _) = FramedBytes::split(payload, record.headers, OF_PAYLOAD)?;
-        let if_missing = |id| self.find(id).is_none().then_some(id);
-        if_missing(id).or_else(|| if_missing(self.framed_key(record)?.0))
+        let (id, _) = self.framed_payload(payload, record.headers)?;
+        let if_missing = |id, is_key| self.find(id).is_none().then_some((id, is_key));
+        if_missing(id, false).or_else(|| if_missing(self.framed_key(record)?.0, true))
     }
 
     pub(in crate::decode) fn load(&mut self, id: SchemaId, schema: Arc<ParsedSchema>) {
@@ -104,8 +137,15 @@ impl SchemaDecoder {
         let (bound, mut framed) = match &self.fixed {
             Some(bound) => (&**bound, FramedBytes::bare(payload)),
             None => {
-                let (id, framed) = FramedBytes::split(payload, headers, OF_PAYLOAD).ok_or(DeadReason::Undecodable)?;
-                (self.find(id).ok_or(DeadReason::UnknownSchema)?, framed)
+                let (id, framed) = self.framed_payload(payload, headers).ok_or(DeadReason::Undecodable)?;
+                let bound = self.find(id).ok_or(DeadReason::UnknownSchema)?;
+                let is_new = !bound.is_used.load(Relaxed);
+                self.is_new.store(is_new, Relaxed);
+                if is_new && let Ok(mut new_id) = self.new_id.lock() {
+                    bound.is_used.store(true, Relaxed);
+                    *new_id = Some(id);
+                }
+                (bound, framed)
             }
         };
         let decoded = match (&*bound.schema, self.kind) {
@@ -114,7 +154,8 @@ impl SchemaDecoder {
                 AvroValue::validate(schema, framed.body).map(|root| bound.payload.extract(&root, fields))
             }
             (ParsedSchema::Protobuf(schema), SchemaKind::Protobuf) => framed
-                .message(schema, bound.default_message)
+                .message(schema, bound.declared_message, bound.default_message)
+                .and_then(MessageChoice::one)
                 .and_then(|message| ProtobufValue::validate(schema, message, framed.body))
                 .map(|root| bound.payload.extract(&root, fields)),
             _ => None,
@@ -135,7 +176,7 @@ impl SchemaDecoder {
                 AvroValue::validate(schema, framed.body).map(|root| bound.key.extract(&root, &mut found))
             }
             ParsedSchema::Protobuf(schema) => {
-                let message = framed.message(schema, schema.message(None))?;
+                let message = framed.message(schema, None, schema.message(None))?.one()?;
                 ProtobufValue::validate(schema, message, framed.body).map(|root| bound.key.extract(&root, &mut found))
             }
             ParsedSchema::Other | ParsedSchema::Unknown => None,
@@ -145,23 +186,44 @@ impl SchemaDecoder {
                 if decoded.is_some() { std::mem::take(&mut found[*slot]) } else { DecodedField::invalid(framed.body) };
         }
     }
-}
 
-/// Why a record of a binary source is undecodable or has an unknown schema, and what helps.
-pub(in crate::decode) fn explain_binary(format: &BinaryFormat, record: &RawRecord<'_>, reason: DeadReason) -> String {
-    let name = format.kind.name();
-    let id = FramedBytes::split(record.payload.unwrap_or_default(), record.headers, OF_PAYLOAD).map(|(id, _)| id);
-    match (id, &format.schema) {
-        (Some(id), _) if reason == DeadReason::UnknownSchema => {
-            format!("there is no schema {id}; add it as `format: {{ {name}: {{ schemas: {{ {id}: SCHEMA }} }} }}`")
+    /// Why a record is undecodable or has an unknown schema, and what helps.
+    pub(super) fn explain(&self, record: &RawRecord<'_>, reason: DeadReason) -> String {
+        let name = self.kind.name();
+        let payload = record.payload.unwrap_or_default();
+        match (self.framed_payload(payload, record.headers), &self.fixed) {
+            (Some((id, _)), _) if reason == DeadReason::UnknownSchema => {
+                format!("there is no schema {id}; add it as `format: {{ {name}: {{ schemas: {{ {id}: SCHEMA }} }} }}`")
+            }
+            (Some((id, framed)), None) => self.explain_message(id, framed).unwrap_or_else(|| {
+                format!("the payload is not {name} of schema {id}; check `format` and the producer")
+            }),
+            (None, _) if payload.starts_with(b"\xc3\x01") => {
+                "the payload has Avro's single-object encoding, which is not supported; let the producer write a schema id or plain Avro".to_owned()
+            }
+            (None, _) if payload.starts_with(b"Obj\x01") => {
+                "the payload is an Avro file; let the producer write each value as one record".to_owned()
+            }
+            (None, None) => {
+                format!("the record has no schema id; plain {name} needs `format: {{ {name}: {{ schema: SCHEMA }} }}`")
+            }
+            (Some((id, _)), Some(_)) => format!(
+                "the payload does not match `schema`; if it begins with a schema id, write `schemas: {{ {id}: SCHEMA }}`"
+            ),
+            (None, Some(_)) => "the payload does not match `schema`, which must be the schema of its producer".to_owned(),
         }
-        (Some(id), None) => format!("the payload is not {name} of schema {id}; check `format` and the producer"),
-        (None, None) => {
-            format!("the record has no schema id; plain {name} needs `format: {{ {name}: {{ schema: SCHEMA }} }}`")
-        }
-        (Some(id), Some(_)) => format!(
-            "the payload does not match `schema`; if it begins with a schema id, write `schemas: {{ {id}: SCHEMA }}`"
-        ),
-        (None, Some(_)) => "the payload does not match `schema`, which must be the schema of its producer".to_owned(),
+    }
+
+    /// `None` unless the record may mean two Protobuf messages.
+    fn explain_message(&self, id: SchemaId, mut framed: FramedBytes<'_>) -> Option<String> {
+        let bound = self.find(id)?;
+        let ParsedSchema::Protobuf(schema) = &*bound.schema else { return None };
+        let MessageChoice::Ambiguous(one, other) = framed.message(schema, bound.declared_message, None)? else {
+            return None;
+        };
+        let [one, other] = [one, other].map(|message| &schema.messages[message].full_name);
+        Some(format!(
+            "the payload is {one} or {other} of schema {id}, depending on its serializer; write the right one as `format: {{ protobuf: {{ message: NAME }} }}`"
+        ))
     }
 }

@@ -3,6 +3,8 @@
 
 use std::borrow::Cow;
 
+use featuregrid_protocol::plan::CsvFormat;
+
 use super::selection::{EncodedValue, PathTree};
 use crate::decode::DecodedField;
 
@@ -12,8 +14,10 @@ pub(super) enum CsvValue<'a> {
 }
 
 impl<'a> CsvValue<'a> {
-    /// `None` unless the row has exactly `columns` cells: a stray delimiter would shift values to other fields.
-    pub(super) fn validate(payload: &'a [u8], delimiter: char, columns: usize) -> Option<Self> {
+    /// `None` unless the row has a cell for each column: a stray delimiter would shift values to other fields.
+    pub(super) fn validate(payload: &'a [u8], format: &CsvFormat) -> Option<Self> {
+        let delimiter = format.delimiter.as_str();
+        let columns = format.columns.len();
         let mut rest = str::from_utf8(payload).ok()?.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
         let mut cells = Vec::with_capacity(columns);
         for column in 0..columns {
@@ -21,9 +25,9 @@ impl<'a> CsvValue<'a> {
                 rest = rest.strip_prefix(delimiter)?;
             }
             let cell;
-            (cell, rest) = match rest.strip_prefix('"') {
+            (cell, rest) = match rest.strip_prefix('"').filter(|_| format.has_quotes) {
                 Some(inside) => quoted(inside)?,
-                None => match rest.split_at(rest.find([delimiter, '\n']).unwrap_or(rest.len())) {
+                None => match rest.split_at(cell_length(rest.as_bytes(), delimiter.as_bytes())) {
                     ("", after) => (DecodedField::Null, after),
                     (text, after) => (DecodedField::Text(text.into()), after),
                 },
@@ -32,6 +36,12 @@ impl<'a> CsvValue<'a> {
         }
         rest.is_empty().then_some(Self::Row(cells))
     }
+}
+
+/// The bytes before the next delimiter or line feed.
+fn cell_length(input: &[u8], delimiter: &[u8]) -> usize {
+    let ends_at = |at: &usize| input[*at] == b'\n' || input[*at] == delimiter[0] && input[*at..].starts_with(delimiter);
+    (0..input.len()).find(ends_at).unwrap_or(input.len())
 }
 
 /// The cell up to its closing quote, and what follows that.

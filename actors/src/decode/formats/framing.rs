@@ -1,9 +1,12 @@
-//! Finds the schema id of a payload or key: in a header, or else in a prefix.
+//! Finds the schema id of a payload or key, in a header or else in a prefix, and the Protobuf message that it names.
 
+use featuregrid_protocol::limits::RECORD_DEPTH_MAX;
+use featuregrid_protocol::plan::SchemaIdKind;
 use featuregrid_protocol::schema::SchemaId;
-use featuregrid_protocol::schema::protobuf::ProtobufSchema;
+use featuregrid_protocol::schema::protobuf::{MessageChoice, ProtobufSchema};
+use smallvec::SmallVec;
 
-use super::binary::index;
+use super::binary::{index, varint};
 use crate::decode::RecordHeaders;
 
 /// The headers that may hold an id, in order of precedence.
@@ -19,6 +22,8 @@ pub(super) struct FramedBytes<'a> {
 
 /// Where Confluent's serializers name the Protobuf message, by its position in the schema.
 enum MessageIndexes<'a> {
+    /// The payload has no schema id, and so nothing before its message.
+    Unframed,
     Absent,
     BeforeBody,
     InHeader(&'a [u8]),
@@ -26,10 +31,19 @@ enum MessageIndexes<'a> {
 
 impl<'a> FramedBytes<'a> {
     pub(super) fn bare(body: &'a [u8]) -> Self {
+        Self { body, indexes: MessageIndexes::Unframed }
+    }
+
+    fn without_indexes(body: &'a [u8]) -> Self {
         Self { body, indexes: MessageIndexes::Absent }
     }
 
-    pub(super) fn split(bytes: &'a [u8], headers: RecordHeaders<'a>, names: IdHeaders) -> Option<(SchemaId, Self)> {
+    pub(super) fn split(
+        bytes: &'a [u8],
+        headers: RecordHeaders<'a>,
+        names: IdHeaders,
+        prefix_id: Option<SchemaIdKind>,
+    ) -> Option<(SchemaId, Self)> {
         let number = |value: &[u8]| match *value {
             [a, b, c, d] => Some(u32::from_be_bytes([a, b, c, d]).into()),
             _ => value.try_into().ok().map(u64::from_be_bytes),
@@ -51,31 +65,57 @@ impl<'a> FramedBytes<'a> {
             return Some((id, Self { body: bytes, indexes }));
         }
         if let Some(header) = content_id {
-            return Some((SchemaId::Number(number(header)?), Self::bare(bytes)));
+            return Some((SchemaId::Number(number(header)?), Self::without_indexes(bytes)));
         }
         if let Some(header) = global_id {
-            return Some((SchemaId::Global(number(header)?), Self::bare(bytes)));
+            return Some((SchemaId::Global(number(header)?), Self::without_indexes(bytes)));
         }
         let rest = bytes.strip_prefix(&[0])?;
         Some(match number(rest.get(..4)?)? {
             // No registry assigns the id 0: this is the upper half of Apicurio 2's eight bytes.
-            0 => (SchemaId::Global(number(rest.get(..8)?)?), Self::bare(&rest[8..])),
-            id => (SchemaId::Number(id), Self { body: &rest[4..], indexes: MessageIndexes::BeforeBody }),
+            0 => (
+                prefix_id.unwrap_or(SchemaIdKind::Global).id(number(rest.get(..8)?)?),
+                Self::without_indexes(&rest[8..]),
+            ),
+            id => (
+                prefix_id.unwrap_or(SchemaIdKind::Content).id(id),
+                Self { body: &rest[4..], indexes: MessageIndexes::BeforeBody },
+            ),
         })
     }
 
-    /// Consumes the message indexes and returns their message, or `default` if there are none.
-    pub(super) fn message(&mut self, schema: &ProtobufSchema, default: Option<usize>) -> Option<usize> {
+    /// Consumes what names the message. `declared` is that of the definitions, and `default` is for records that name none.
+    pub(super) fn message(
+        &mut self,
+        schema: &ProtobufSchema,
+        declared: Option<usize>,
+        default: Option<usize>,
+    ) -> Option<MessageChoice> {
+        if !matches!(self.indexes, MessageIndexes::Unframed)
+            && let Some(named) = self.named_message(schema, declared)
+        {
+            return Some(named);
+        }
         let input = match &mut self.indexes {
-            MessageIndexes::Absent => return default,
+            MessageIndexes::Unframed | MessageIndexes::Absent => return default.map(MessageChoice::One),
             MessageIndexes::BeforeBody => &mut self.body,
             MessageIndexes::InHeader(header) => header,
         };
-        let mut message = None;
-        for _ in 0..index(input)? {
-            message = Some(*schema.declared_in(message).get(index(input)?)?);
-        }
-        // An empty list is short for [0].
-        message.or_else(|| schema.message(None))
+        let count = index(input).filter(|count| *count <= RECORD_DEPTH_MAX)?;
+        let indexes = (0..count).map(|_| index(input)).collect::<Option<SmallVec<[usize; 4]>>>()?;
+        // Apicurio can write both.
+        self.named_message(schema, declared).or_else(|| schema.message_at(&indexes, declared))
+    }
+
+    /// Apicurio writes a length, and then a message whose only field is the name.
+    #[inline]
+    fn named_message(&mut self, schema: &ProtobufSchema, declared: Option<usize>) -> Option<MessageChoice> {
+        let mut input = self.body;
+        let length = usize::try_from(varint(&mut input)?).ok()?;
+        let mut name = input.split_off(..length)?.strip_prefix(&[0x0a])?;
+        varint(&mut name).filter(|length| *length == name.len() as u64)?;
+        let named = schema.message_named(str::from_utf8(name).ok()?, declared)?;
+        self.body = input;
+        Some(named)
     }
 }

@@ -22,6 +22,8 @@ pub(super) struct ProtobufValue<'s, 'a> {
     of: ProtobufType,
     is_repeated: bool,
     is_null: bool,
+    /// Set if it stands for a `oneof`: the member that is set, if any.
+    oneof: Option<Option<&'s ProtobufField>>,
     /// All occurrences but the last. Empty unless the field is repeated, or messages were concatenated.
     earlier: Vec<WireValue<'a>>,
     last: Option<WireValue<'a>>,
@@ -37,7 +39,7 @@ impl<'s, 'a> ProtobufValue<'s, 'a> {
     }
 
     fn single(schema: &'s ProtobufSchema, of: ProtobufType, last: Option<WireValue<'a>>) -> Self {
-        Self { schema, of, is_repeated: false, is_null: false, earlier: Vec::new(), last }
+        Self { schema, of, is_repeated: false, is_null: false, oneof: None, earlier: Vec::new(), last }
     }
 
     fn message(&self) -> Option<&'s ProtobufMessage> {
@@ -108,6 +110,7 @@ impl<'a> EncodedValue<'a> for ProtobufValue<'_, 'a> {
     fn field(&self) -> DecodedField<'a> {
         let WireValue { bits, bytes, .. } = self.last.unwrap_or_default();
         match self.of {
+            _ if self.oneof.is_some() => DecodedField::Missing,
             _ if self.is_null => DecodedField::Null,
             _ if self.is_repeated => DecodedField::COMPOSITE,
             ProtobufType::Bool => DecodedField::Bool(bits != 0),
@@ -131,6 +134,15 @@ impl<'a> EncodedValue<'a> for ProtobufValue<'_, 'a> {
         }
     }
 
+    fn name(&self) -> DecodedField<'a> {
+        let name = match (self.oneof, self.message()) {
+            (Some(member), _) => member.map(|member| &self.schema.field_names[member.name]),
+            (None, Some(message)) if !self.is_repeated => Some(&message.full_name).filter(|_| !self.is_null),
+            _ => return DecodedField::Missing,
+        };
+        name.map_or(DecodedField::Null, |name| DecodedField::Text(name.clone().into()))
+    }
+
     fn is_list(&self) -> bool {
         self.is_repeated && self.message().is_none_or(|message| message.meaning != MessageMeaning::MapEntry)
     }
@@ -145,7 +157,12 @@ impl<'a> EncodedValue<'a> for ProtobufValue<'_, 'a> {
         let Some(message) = self.message().filter(|_| !self.is_null) else { return };
         if self.is_repeated {
             return self.items(&mut |entry| {
-                let child = entry.numbered(1).and_then(|key| node.child_named(key.field().text()?.as_bytes()));
+                let child = entry.numbered(1).and_then(|key| match key.field() {
+                    DecodedField::Bool(truth) if !self.schema.is_level_two => {
+                        node.child_named(truth.to_string().as_bytes())
+                    }
+                    key => node.child_named(key.text()?.as_bytes()),
+                });
                 if let Some(child) = child
                     && let Some(value) = entry.numbered(2)
                 {
@@ -159,6 +176,15 @@ impl<'a> EncodedValue<'a> for ProtobufValue<'_, 'a> {
         for field in &message.fields {
             if let Some(child) = node.child_of_field(field.name) {
                 visit(child, &self.member(message, field, &found));
+            }
+        }
+        for (oneof, name) in (0..).zip(&message.oneofs) {
+            if let Some(child) = node.child_of_field(*name) {
+                let set = found
+                    .iter()
+                    .filter_map(|value| field_of(message, value.number))
+                    .rfind(|it| it.oneof == Some(oneof));
+                visit(child, &Self { oneof: Some(set), ..Self::single(self.schema, ProtobufType::Bool, None) });
             }
         }
     }

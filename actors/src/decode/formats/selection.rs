@@ -1,13 +1,19 @@
 //! The declared paths as a tree, and the extraction of their values from a payload that has been validated.
 
 use featuregrid_protocol::limits::RECORD_ROWS_MAX;
-use featuregrid_protocol::plan::{FieldSlot, PathStep};
+use featuregrid_protocol::plan::{FieldPlan, FieldSlot, PathStep, RecordPart};
 
 use crate::decode::{DecodedField, follow_json};
 
 /// A value inside a valid payload.
 pub(super) trait EncodedValue<'a>: Sized {
     fn field(&self) -> DecodedField<'a>;
+
+    /// The value of a field with `from: schema`.
+    fn name(&self) -> DecodedField<'a> {
+        DecodedField::Missing
+    }
+
     fn is_list(&self) -> bool;
     /// Visits the items of a list.
     fn items(&self, visit: &mut dyn FnMut(&Self));
@@ -22,6 +28,8 @@ pub(super) struct PathTree {
     by_field: Vec<Option<u16>>,
     /// The slots of the paths that end here.
     leaves: Vec<FieldSlot>,
+    /// The same for fields with `from: schema`.
+    name_leaves: Vec<FieldSlot>,
     /// The remainders of longer paths, if they may continue inside a text that holds JSON.
     in_json: Vec<(FieldSlot, Vec<PathStep>)>,
     /// On the path of `explode`: the slots that are read in each element here, and shared by the rows below it.
@@ -34,7 +42,7 @@ pub(super) struct PathTree {
 
 impl PathTree {
     pub(super) fn new<'p>(
-        paths: impl Iterator<Item = (FieldSlot, &'p [PathStep])>,
+        fields: impl Iterator<Item = (FieldSlot, &'p FieldPlan)>,
         explode: Option<&[PathStep]>,
         follows_json: bool,
     ) -> Self {
@@ -47,9 +55,11 @@ impl PathTree {
             }
             root.node_at(explode).is_row = true;
         }
-        for (slot, path) in paths {
-            root.node_at(path).leaves.push(slot);
-            for length in (0..path.len()).filter(|_| follows_json) {
+        for (slot, FieldPlan { from, path, .. }) in fields {
+            let is_name = *from == RecordPart::Schema;
+            let end = root.node_at(path);
+            if is_name { &mut end.name_leaves } else { &mut end.leaves }.push(slot);
+            for length in (0..path.len()).filter(|_| follows_json && !is_name) {
                 root.node_at(&path[..length]).in_json.push((slot, path[length..].to_vec()));
             }
             match (0..=path.len()).rfind(|length| root.node_at(&path[..*length]).element_slots.is_some()) {
@@ -149,6 +159,9 @@ impl<'a> Extraction<'_, 'a> {
     fn value(&mut self, node: &PathTree, value: &impl EncodedValue<'a>) {
         for slot in &node.leaves {
             self.fields[*slot] = value.field();
+        }
+        for slot in &node.name_leaves {
+            self.fields[*slot] = value.name();
         }
         if node.children.is_empty() {
             return;

@@ -9,7 +9,7 @@
 use featuregrid_protocol::plan::FieldSlot;
 use featuregrid_protocol::row::{RowBatch, RowHead};
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::time::epoch::PLAUSIBLE_FROM;
+use featuregrid_protocol::time::epoch;
 
 use super::{ParsedRecord, RecordDecoder, RecordOutcome};
 
@@ -36,7 +36,9 @@ impl RecordDecoder {
         let oldest = std::mem::replace(&mut self.last_event_time, Timestamp::MIN);
         let newest = std::mem::replace(&mut self.position.max, Timestamp::MIN);
         let is_used = matches!(outcome, Some(RecordOutcome::Routed(_) | RecordOutcome::Unmatched));
-        (is_used && self.faults.0.is_empty() && oldest >= PLAUSIBLE_FROM).then_some(DraftTimes { oldest, newest })
+        let is_plausible = [oldest, newest].into_iter().all(|time| epoch::implausibility(time).is_none());
+        (is_used && is_plausible && self.faults.0.is_empty() && self.new_schema().is_none())
+            .then_some(DraftTimes { oldest, newest })
     }
 
     /// Whether a field is the offset of its record, which a draft then needs.

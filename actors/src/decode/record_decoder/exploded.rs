@@ -28,7 +28,7 @@ impl RecordDecoder {
         for row in 0..rows.len() {
             rows.load(row, &mut fields);
             self.extractor.complete(record, &mut fields);
-            match fields[source.fields].event_time(&self.source_plan().event_timestamp.rules) {
+            match self.event_time(&fields) {
                 Some(ts) => times.push(ts),
                 None => return self.without_time(&fields),
             }

@@ -3,8 +3,7 @@
 
 use std::sync::Arc;
 
-use featuregrid_protocol::plan::RecordFormat;
-use featuregrid_protocol::schema::{ParsedSchema, SchemaId};
+use featuregrid_protocol::schema::{ParsedSchema, SchemaId, SchemaSubject};
 
 use super::{RawRecord, RecordDecoder};
 use crate::decode::formats::FormatDecoder;
@@ -17,10 +16,10 @@ impl RecordDecoder {
     pub fn load_schemas<E>(
         &mut self,
         record: &RawRecord<'_>,
-        mut get: impl FnMut(NeededSchema) -> Result<Arc<ParsedSchema>, E>,
+        mut get: impl FnMut(&NeededSchema) -> Result<Arc<ParsedSchema>, E>,
     ) -> Result<(), E> {
         while let Some(needed) = self.missing_schema(record) {
-            self.add_schema(needed.id, get(needed)?);
+            self.add_schema(needed.id, get(&needed)?);
         }
         Ok(())
     }
@@ -30,8 +29,23 @@ impl RecordDecoder {
     #[must_use]
     pub fn missing_schema(&self, record: &RawRecord<'_>) -> Option<NeededSchema> {
         let Some(FormatDecoder::Binary(decoder)) = &self.extractor.format else { return None };
-        let id = decoder.missing(record).filter(|_| record.offset >= self.position.next)?;
-        Some(NeededSchema { source: self.partition.source(), id, logged_at: Some(record.log_timestamp) })
+        let (id, is_key) = decoder.missing(record).filter(|_| record.offset >= self.position.next)?;
+        let source = self.source_plan();
+        Some(NeededSchema {
+            source: self.partition.source(),
+            id,
+            subject: SchemaSubject { topic: source.topic.clone(), is_key },
+            level: source.level,
+            logged_at: Some(record.log_timestamp),
+        })
+    }
+
+    /// The schema of the last payload, if no earlier one had it.
+    #[inline]
+    #[must_use]
+    pub fn new_schema(&self) -> Option<(SchemaId, &ParsedSchema)> {
+        let Some(FormatDecoder::Binary(decoder)) = &self.extractor.format else { return None };
+        decoder.new_schema()
     }
 
     pub fn add_schema(&mut self, id: SchemaId, schema: Arc<ParsedSchema>) {
@@ -40,8 +54,9 @@ impl RecordDecoder {
         }
     }
 
-    pub(in crate::decode) fn payload_format(&self) -> &RecordFormat {
-        if self.extractor.format.is_some() { &self.source_plan().format } else { &RecordFormat::Json }
+    /// `None` for JSON payloads.
+    pub(in crate::decode) fn format_decoder(&self) -> Option<&FormatDecoder> {
+        self.extractor.format.as_ref()
     }
 
     /// Selects whether the next payloads are JSON whatever the source's format is, as the events in a file may be.

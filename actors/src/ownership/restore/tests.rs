@@ -83,3 +83,18 @@ fn an_owner_reads_parts_only() {
     let key = ObjectKey::Part(known.range, "x".to_owned());
     assert!(matches!(request(&out), StoreRequest::Get { key: asked, .. } if asked == key));
 }
+
+#[test]
+fn part_that_the_current_manifest_names_is_reported_if_it_is_missing_or_truncated() {
+    let range = manifest("x").range;
+    let key = ObjectKey::Part(range, "part".to_owned());
+    for bytes in [None, Some(&b"par"[..])] {
+        let mut store = ScriptedStore::default();
+        store.put(ObjectKey::Manifest(range), &manifest("part"));
+        bytes.into_iter().for_each(|bytes| _ = store.write(key.clone(), Arc::from(bytes)));
+        let mut restore = RangeRestore::new(range, RequestIdAllocator::new(1, 1), None);
+        assert_eq!(run(&mut restore, ms(0), &mut store), []);
+        let error = CodecError::Incomplete("snapshot part");
+        assert_eq!(run(&mut restore, ms(500), &mut store), [OwnershipEffect::Damaged { key: key.clone(), error }]);
+    }
+}

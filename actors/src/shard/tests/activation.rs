@@ -29,7 +29,7 @@ fn ladder(
     let levels: Vec<LadderLevel> =
         levels.iter().map(|(hop, span)| LadderLevel { hop: Span(hop * SECOND), span: Span(span * SECOND) }).collect();
     let windows = levels.iter().filter(|level| level.span > Span(0)).map(|level| (level.span, level.hop)).collect();
-    (LadderPlan { levels, lifetime, exact, columns }, windows)
+    (LadderPlan { levels, lifetime, exact, quarters: None, columns }, windows)
 }
 
 fn column_since(measure: usize, since: u64) -> ColumnPlan {

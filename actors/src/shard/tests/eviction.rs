@@ -231,7 +231,7 @@ fn eviction_frees_memory_and_expired_records_are_dropped() {
 fn reloaded_page_keeps_the_magnitude_of_text_hashes() {
     let levels = vec![LadderLevel { hop: Span::seconds(1), span: Span::seconds(60) }];
     let windows = levels.iter().map(|level| (level.span, level.hop)).collect();
-    let ladder = LadderPlan { levels, lifetime: false, exact: false, columns: columns([0, 4]) };
+    let ladder = LadderPlan { levels, lifetime: false, exact: false, quarters: None, columns: columns([0, 4]) };
     let plan = plan(0, source(Span::seconds(5), Span::seconds(3)), vec![view(vec![ladder], &[windows], measures())]);
     let event = |offset, seconds: i64, number| ShardTestEvent {
         partition: 0,

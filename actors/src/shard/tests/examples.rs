@@ -50,6 +50,7 @@ fn a_window_begins_after_its_event_and_ends_on_a_hop() {
         levels: vec![level(five), level(HOUR)],
         lifetime: false,
         exact: false,
+        quarters: None,
         columns: super::support::columns([0, 2]),
     };
     let mut spend = view(vec![ladder], &[vec![]], measures());
@@ -165,6 +166,7 @@ fn old_rows_do_not_widen_a_page() {
         levels: vec![level(MINUTE)],
         lifetime: false,
         exact: false,
+        quarters: None,
         columns: super::support::columns([0, 2]),
     };
     let plan =

@@ -29,7 +29,7 @@ pub(super) fn w1() -> Arc<Plan> {
     let numbers = AccumulatorSet::SUM.and(AccumulatorSet::MIN).and(AccumulatorSet::MAX);
     let columns =
         columns([0, 1, 2, 3]).into_iter().map(|column| ColumnPlan { accumulators: numbers, ..column }).collect();
-    let ladder = LadderPlan { levels, lifetime: false, exact: false, columns };
+    let ladder = LadderPlan { levels, lifetime: false, exact: false, quarters: None, columns };
     plan(0, source(Span::seconds(300), Span::seconds(300)), vec![view(vec![ladder], &[windows], two_amounts)])
 }
 
@@ -79,7 +79,7 @@ fn calendar_month_uses_hourly_tiles() {
         .and(AccumulatorSet::MAX)
         .and(AccumulatorSet::LAST_ROW);
     let columns = columns([0, 3]).into_iter().map(|column| ColumnPlan { accumulators: numbers, ..column }).collect();
-    let ladder = LadderPlan { levels, lifetime: false, exact: false, columns };
+    let ladder = LadderPlan { levels, lifetime: false, exact: false, quarters: None, columns };
     let mut one = view(vec![ladder], &[vec![(tail.span, tail.hop)]], measures());
     one.features.iter_mut().for_each(|feature| feature.window = last_month);
     let plan = plan(0, source(Span::seconds(300), Span::seconds(300)), vec![one]);
@@ -119,7 +119,7 @@ fn exact_tiles_stay_within_the_planned_size() {
     let columns = columns([0, 3, 4]).into_iter().zip([AccumulatorSet::NOTHING, numbers, AccumulatorSet::NOTHING]);
     let columns = columns.map(|(column, keeps)| ColumnPlan { accumulators: keeps, ..column }).collect();
     let windows = vec![levels.iter().map(|level| (level.span, level.hop)).collect()];
-    let ladder = LadderPlan { levels, lifetime: false, exact: true, columns };
+    let ladder = LadderPlan { levels, lifetime: false, exact: true, quarters: None, columns };
     let mut one = view(vec![ladder], &windows, measures());
     one.features.retain(|feature| feature.operator == Operator::Count);
     let plan = plan(0, source(Span::seconds(60), Span::seconds(60)), vec![one]);
@@ -194,7 +194,7 @@ proptest! {
         let column = |(measure, (_, keeps)): (usize, &(bool, AccumulatorSet))| ColumnPlan { measure, accumulators: *keeps, since: ControlIndex(0) };
         let columns = specs.iter().enumerate().map(column).collect();
         let levels = (0..levels).map(|at| LadderLevel { hop: Span::seconds(1 << at), span: Span::seconds(8 << at) }).collect();
-        let ladder = LadderPlan { levels, lifetime, exact, columns };
+        let ladder = LadderPlan { levels, lifetime, exact, quarters: None, columns };
         let plan = plan(0, source(Span::seconds(300), Span::seconds(300)), vec![view(vec![ladder], &[vec![]], measures)]);
         let source = &plan.sources[0];
         let view = &plan.views[0];

@@ -221,6 +221,7 @@ fn unit_start(calendar: CalendarWindow, t: Timestamp) -> Timestamp {
         CalendarUnit::Day => there.floor(day),
         // The first Monday of 1970 was the fifth.
         CalendarUnit::Week => (there - Span(4 * day.0)).floor(Span(7 * day.0)) + Span(4 * day.0),
+        CalendarUnit::Quarter | CalendarUnit::Year => unreachable!("these have ladders of their own"),
         CalendarUnit::Month => {
             // October 1969 to April 1970: (first day since the epoch, length in days).
             let months = [(-92, 31), (-61, 30), (-31, 31), (0, 31), (31, 28), (59, 31), (90, 30)];

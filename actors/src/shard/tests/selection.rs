@@ -21,7 +21,8 @@ const fn seconds(seconds: i64) -> Span {
 fn groups() -> Arc<Plan> {
     let near = LadderLevel { hop: seconds(1), span: seconds(10) };
     let far = LadderLevel { hop: seconds(5), span: seconds(60) };
-    let ladder = |levels, lifetime| LadderPlan { levels, lifetime, exact: false, columns: columns([0, 2]) };
+    let ladder =
+        |levels, lifetime| LadderPlan { levels, lifetime, exact: false, quarters: None, columns: columns([0, 2]) };
     let mut view = view(vec![ladder(vec![near, far], true), ladder(vec![near], false)], &[vec![], vec![]], measures());
     let rolling = |span, hop| Window::Rolling { span: seconds(span), hop: seconds(hop) };
     let pane = |ago| Window::Complete { span: seconds(5), every: seconds(5), ago: seconds(ago) };

@@ -17,7 +17,7 @@ const SESSION: SessionWindow =
 /// Count and time since the first event of the open and the last closed session, and the sum of the open one.
 fn sessions() -> Arc<Plan> {
     let levels = vec![LadderLevel { hop: SESSION.hop, span: SESSION.within }];
-    let ladder = LadderPlan { levels, lifetime: false, exact: false, columns: columns([0, 3]) };
+    let ladder = LadderPlan { levels, lifetime: false, exact: false, quarters: None, columns: columns([0, 3]) };
     let mut view = view(vec![ladder], &[vec![]], measures());
     let feature = |operator: Operator, column: usize, is_last: bool| FeaturePlan {
         name: format!("{operator:?} {is_last}"),

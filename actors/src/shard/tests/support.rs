@@ -73,6 +73,7 @@ pub(super) fn source(slack: Span, max_skew: Span) -> SourcePlan {
         lateness_clock: LatenessClock::default(),
         late_policy: LatePolicy::default(),
         undated: UndatedPolicy::default(),
+        level: Default::default(),
     }
 }
 
@@ -249,10 +250,12 @@ fn with_calendar(mut view: ViewPlan, windows: &[Option<Window>]) -> ViewPlan {
 /// Calendar windows in fixed-offset zones, which naive arithmetic can compute.
 fn calendars() -> impl Strategy<Value = Option<Window>> {
     let place = prop::sample::select(&["UTC", "Asia/Tokyo"][..]);
-    let window =
-        (prop::sample::select(&CalendarUnit::ALL[..]), place, any::<bool>()).prop_map(|(unit, place, is_complete)| {
-            Window::Calendar { calendar: CalendarWindow::new(unit, place).unwrap(), is_complete }
-        });
+    let window = (prop::sample::select(&CalendarUnit::SHORT[..]), place, any::<bool>()).prop_map(
+        |(unit, place, is_complete)| Window::Calendar {
+            calendar: CalendarWindow::new(unit, place).unwrap(),
+            is_complete,
+        },
+    );
     prop::option::weighted(0.3, window)
 }
 
@@ -350,7 +353,7 @@ pub(super) fn plans() -> impl Strategy<Value = Arc<Plan>> {
                 let decayed = decay.into_iter().flat_map(|_| columns([0, 3]));
                 planned.extend(decayed.map(|column| ColumnPlan { accumulators: weighted, ..column }));
                 let lifetime = lifetime || levels[levels.len() - 1].span.0 == 0;
-                LadderPlan { levels, lifetime, exact, columns: planned }
+                LadderPlan { levels, lifetime, exact, quarters: None, columns: planned }
             },
         );
         let ladders: Vec<LadderPlan> = plans.collect();
@@ -572,7 +575,7 @@ pub(super) fn two_level_plan(index: u64) -> Arc<Plan> {
         LadderLevel { hop: Span::seconds(5), span: Span::seconds(60) },
     ];
     let windows = levels.iter().map(|level| (level.span, level.hop)).collect();
-    let ladder = LadderPlan { levels, lifetime: true, exact: false, columns: columns([0, 2, 3]) };
+    let ladder = LadderPlan { levels, lifetime: true, exact: false, quarters: None, columns: columns([0, 2, 3]) };
     plan(index, source(Span::seconds(10), Span::seconds(5)), vec![view(vec![ladder], &[windows], measures())])
 }
 

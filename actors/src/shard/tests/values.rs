@@ -191,7 +191,7 @@ proptest! {
     ) {
         let level = |hop, span| LadderLevel { hop: Span(hop * SECOND), span: Span(span * SECOND) };
         let levels = vec![level(1, 2), level(5, 9)];
-        let ladder = LadderPlan { levels, lifetime: false, exact: true, columns: columns([0, 3, 4]) };
+        let ladder = LadderPlan { levels, lifetime: false, exact: true, quarters: None, columns: columns([0, 3, 4]) };
         let windows = [(2, 1), (7, 5), (9, 5)].map(|(span, hop)| (Span(span * SECOND), Span(hop * SECOND)));
         let mut view = view(vec![ladder], &[windows.to_vec()], measures());
         let of = [Operator::Count, Operator::Max, Operator::LastN(3)];

@@ -8,11 +8,10 @@ use featuregrid_protocol::request::{RawRequestValue, TypedRequestColumns, TypedR
 use featuregrid_protocol::sinks::SinkRecord;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{Value, ValueStatus};
-use smallvec::SmallVec;
 
 use super::SinkEvaluator;
-use crate::expression::{ExpressionCell, ExpressionRow, of_result};
 use crate::shard::ViewReading;
+use crate::sinks::encode::with_row;
 
 impl SinkEvaluator {
     /// A record with only its keys and its time.
@@ -65,15 +64,9 @@ impl SinkEvaluator {
 
     #[must_use]
     pub fn passes(&self, record: &SinkRecord, stage: ConditionStage) -> bool {
-        let cell = |slot: usize, of: ValueType| match (&record.values[slot], of) {
-            (Value::Int(micros), ValueType::Timestamp) => ExpressionCell::Timestamp(Timestamp(*micros as i64)),
-            (value, _) => of_result(value),
-        };
-        let event_time = crate::sinks::encode::event_time(&self.sink, record);
         let mut conditions = self.sink.conditions.iter().zip(&self.conditions).filter(|(it, _)| it.stage == stage);
         let holds = conditions.all(|(condition, (filter, inputs))| {
-            let cells: SmallVec<[_; 8]> = inputs.cells().iter().map(|(slot, of)| cell(*slot, *of)).collect();
-            filter.holds(&ExpressionRow { cells: &cells, event_time }) == condition.must_hold
+            with_row(&self.sink, record, inputs, |row| filter.holds(row)) == condition.must_hold
         });
         holds && (stage != ConditionStage::Features || !self.is_unchanged(record))
     }

@@ -129,7 +129,7 @@ impl SinkOutbox {
                     self.fail(of_record(record, reason, why));
                     batch.dead_letters = self.dead_letters.added;
                 }
-                Some(Err(SinkError::Unavailable(why))) => {
+                Some(Err(SinkError::Unavailable(why) | SinkError::Internal(why))) => {
                     failed_keys.insert(record.key.clone());
                     error.get_or_insert(why);
                     return true;

@@ -57,7 +57,7 @@ impl OidcIssuer {
             _ => bail!("sasl.oauthbearer.grant.type must be {CLIENT_CREDENTIALS} or {JWT_BEARER}"),
         };
         let authorities = settings.get("https.ca.location").filter(|path| *path != "probe").map(Path::new);
-        let client = HttpClient::new(authorities).context("https.ca.location")?;
+        let client = HttpClient::new(authorities, None).context("https.ca.location")?;
         let form = form.into_iter().map(|(name, value)| (name, value.to_owned())).collect();
         Ok(Self { client, url, form, credential })
     }

@@ -10,6 +10,7 @@ use featuregrid_actors::training::TrainingMode;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_server::disk::WorkFolder;
+use featuregrid_server::training::TableNotation;
 use featuregrid_server::training::events::EventInput;
 use featuregrid_server::training::spine::Spine;
 use featuregrid_server::training::{TrainingOptions, build, table};
@@ -58,9 +59,9 @@ pub fn training(plan: &Arc<Plan>, events: u64, rows: u64) -> anyhow::Result<[(&'
         let (set, built) = cpu_timed(|| {
             build(
                 plan,
-                Spine::read(&path("spine.parquet"), plan, memory)?,
+                Spine::read(&path("spine.parquet"), plan, memory, &TableNotation::default())?,
                 &given,
-                TrainingOptions { known, order: None, registry: None, memory },
+                TrainingOptions { known, order: None, registry: None, notation: TableNotation::default(), memory },
             )
         })?;
         let written = cpu_timed(|| table::write(&set, &path("table.parquet")))?.1;

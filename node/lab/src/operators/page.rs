@@ -151,11 +151,12 @@ fn tiles() -> String {
             let tail = Window::Calendar { calendar: CalendarWindow::new(unit, zone)?, is_complete }.tail()?;
             // The finer level holds the slack.
             let levels = vec![LadderLevel { hop: EVALUATION_TIME_STEP, span: Span(0) }, tail];
-            let tiles =
-                LadderPlan { levels, lifetime: false, exact: false, columns: Vec::new() }.tiles_max(Span(0)).last()?;
+            let tiles = LadderPlan { levels, lifetime: false, exact: false, quarters: None, columns: Vec::new() }
+                .tiles_max(Span(0))
+                .last()?;
             Some(if tiles > TILES_MAX as i64 { format!("{tiles} (refused)") } else { tiles.to_string() })
         };
-        let current = CalendarUnit::ALL.map(|unit| most(unit, false).unwrap_or_default());
+        let current = CalendarUnit::SHORT.map(|unit| most(unit, false).unwrap_or_default());
         let last = most(CalendarUnit::Month, true).unwrap_or_default();
         let hour = tile(CalendarUnit::Hour);
         let day = tile(CalendarUnit::Day);

@@ -1,6 +1,9 @@
 //! Builds a valid test record, and the key of its entity, from the definition of a source.
 
-use featuregrid_protocol::plan::{FieldKind, FieldPlan, JoinKey, PathStep, RecordPart, SourcePlan, ViewPlan};
+use featuregrid_protocol::plan::{
+    FieldEncoding, FieldKind, FieldPlan, JoinKey, PathStep, RecordPart, SourcePlan, ViewPlan,
+};
+use featuregrid_protocol::schema::uuid_text;
 use featuregrid_protocol::time::{Timestamp, civil};
 use featuregrid_protocol::wire::v1::{Header, PushRequest};
 use serde_json::{Map, Value, json};
@@ -21,7 +24,7 @@ pub(super) fn record(source: &SourcePlan, now: Timestamp) -> PushRequest {
             RecordPart::Payload => put(&mut payload, &field.path, value),
             RecordPart::Key => put(&mut key, &field.path, value),
             RecordPart::Headers => put(&mut headers, &field.path, value),
-            RecordPart::Record => {}
+            RecordPart::Record | RecordPart::Schema => {}
         }
     }
     let bytes = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned).into_bytes();
@@ -50,6 +53,7 @@ pub(super) fn key_of(view: &ViewPlan, source: &SourcePlan) -> Vec<String> {
 
 fn value(field: &FieldPlan, now: Timestamp) -> Value {
     match field.kind {
+        Some(FieldKind::Text) if field.rules.encoding == Some(FieldEncoding::Uuid) => json!(uuid_text([0; 16])),
         None | Some(FieldKind::Text) => json!(NAME),
         Some(FieldKind::Bool) => json!(true),
         Some(FieldKind::Number(_) | FieldKind::WideDecimal(_)) => json!(1),

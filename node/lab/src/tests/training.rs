@@ -12,6 +12,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_server::history::{HistoryChain, HistoryFileBuilder, HistoryReader};
+use featuregrid_server::training::TableNotation;
 use featuregrid_server::training::compare::compare;
 use featuregrid_server::training::events::EventInput;
 use featuregrid_server::training::results::TrainingResults;
@@ -64,12 +65,12 @@ fn plan() -> Arc<Plan> {
 }
 
 fn all(known: TrainingMode) -> TrainingOptions {
-    TrainingOptions { known, order: None, registry: None, memory: usize::MAX }
+    TrainingOptions { known, order: None, registry: None, notation: TableNotation::default(), memory: usize::MAX }
 }
 
 fn built(spine: &Path, events: &Path, known: TrainingMode) -> anyhow::Result<TrainingSet> {
     let plan = plan();
-    let spine = Spine::read(spine, &plan, usize::MAX)?;
+    let spine = Spine::read(spine, &plan, usize::MAX, &TableNotation::default())?;
     build(&plan, spine, &[EventInput::File(events.display().to_string())], all(known))
 }
 
@@ -112,7 +113,9 @@ fn column_events_equal_payload_events() {
     let plan = plan();
     let columns =
         columns.lines().map(|line| line.replace('}', ",\"as_of\":\"2026-01-01T12:00:00Z\"}")).collect::<Vec<_>>();
-    let columns = Spine::read(&files.write("columns.jsonl", &columns.join("\n")), &plan, usize::MAX).unwrap();
+    let columns =
+        Spine::read(&files.write("columns.jsonl", &columns.join("\n")), &plan, usize::MAX, &TableNotation::default())
+            .unwrap();
     let mut answers = TrainingResults::new(&plan, &columns);
     answers.arrange();
     let counters = PartitionCounters::default();
@@ -131,7 +134,8 @@ fn training_reproduces_values_served_across_crashes() {
     let files = Files::new();
     crate::served::write(&run, files.0.path()).unwrap();
     for (known, name) in [(TrainingMode::AsKnown, "as-known.jsonl"), (TrainingMode::AsHappened, "as-happened.jsonl")] {
-        let spine = || Spine::read(&files.path("spine.jsonl"), &run.plan, usize::MAX).unwrap();
+        let spine =
+            || Spine::read(&files.path("spine.jsonl"), &run.plan, usize::MAX, &TableNotation::default()).unwrap();
         let events = [EventInput::File(files.path("events.parquet").display().to_string())];
         let whole = build(&run.plan, spine(), &events, all(known)).unwrap();
         let found = compare(&whole, &files.path(name)).unwrap();
@@ -139,7 +143,13 @@ fn training_reproduces_values_served_across_crashes() {
         assert!(found.compared > 50_000);
         // In less memory, the events are read part by part.
         let held = spine().bytes() + TrainingResults::bytes(&run.plan, &whole.spine);
-        let memory = |left| TrainingOptions { known, order: None, registry: None, memory: held + left };
+        let memory = |left| TrainingOptions {
+            known,
+            order: None,
+            registry: None,
+            notation: TableNotation::default(),
+            memory: held + left,
+        };
         let parts = build(&run.plan, spine(), &events, memory(600_000)).unwrap();
         assert!(parts.parts > 1, "{}", parts.parts);
         assert_eq!(compare(&parts, &files.path(name)).unwrap().differing, 0);
@@ -149,8 +159,19 @@ fn training_reproduces_values_served_across_crashes() {
         assert!(too_little.contains("events.parquet") && too_little.contains("1000 bytes"), "{too_little}");
         let too_large = format!(
             "{:#}",
-            build(&run.plan, spine(), &events, TrainingOptions { known, order: None, registry: None, memory: held })
-                .unwrap_err()
+            build(
+                &run.plan,
+                spine(),
+                &events,
+                TrainingOptions {
+                    known,
+                    order: None,
+                    registry: None,
+                    notation: TableNotation::default(),
+                    memory: held
+                }
+            )
+            .unwrap_err()
         );
         assert!(too_large.contains("spine.jsonl") && too_large.contains("--memory"), "{too_large}");
     }
@@ -166,14 +187,14 @@ fn event_history_reproduces_served_values() {
     let reader = || HistoryReader::open(&settings).unwrap();
     let empty = build(
         &run.plan,
-        Spine::read(&files.path("spine.jsonl"), &run.plan, usize::MAX).unwrap(),
+        Spine::read(&files.path("spine.jsonl"), &run.plan, usize::MAX, &TableNotation::default()).unwrap(),
         &[EventInput::History(reader())],
         all(TrainingMode::AsKnown),
     );
     assert!(format!("{:#}", empty.unwrap_err()).contains("no event history of `payments`"));
     crate::served::write_history(&run, &reader()).unwrap();
     for (known, name) in [(TrainingMode::AsKnown, "as-known.jsonl"), (TrainingMode::AsHappened, "as-happened.jsonl")] {
-        let spine = Spine::read(&files.path("spine.jsonl"), &run.plan, usize::MAX).unwrap();
+        let spine = Spine::read(&files.path("spine.jsonl"), &run.plan, usize::MAX, &TableNotation::default()).unwrap();
         let set = build(&run.plan, spine, &[EventInput::History(reader())], all(known)).unwrap();
         let found = compare(&set, &files.path(name)).unwrap();
         assert_eq!(found.differing, 0, "{:?}", found.shown);
@@ -184,7 +205,7 @@ fn event_history_reproduces_served_values() {
     // A missing file is detected.
     let names = reader().files("payments").unwrap();
     std::fs::remove_file(files.path("store/history").join(names[1].to_string())).unwrap();
-    let spine = Spine::read(&files.path("spine.jsonl"), &run.plan, usize::MAX).unwrap();
+    let spine = Spine::read(&files.path("spine.jsonl"), &run.plan, usize::MAX, &TableNotation::default()).unwrap();
     let gone = build(&run.plan, spine, &[EventInput::History(reader())], all(TrainingMode::AsHappened)).unwrap_err();
     assert!(format!("{gone:#}").contains("the records in between are missing"), "{gone:#}");
 }
@@ -233,7 +254,7 @@ fn days_that_cannot_count_are_not_read() {
     }
     let spine = files.write("spine.jsonl", &format!(r#"{{"user_id":"u1","as_of":"{}"}}"#, day(9, 60)));
     let build = |plan: &Arc<Plan>| {
-        let spine = Spine::read(&spine, plan, usize::MAX).unwrap();
+        let spine = Spine::read(&spine, plan, usize::MAX, &TableNotation::default()).unwrap();
         build(plan, spine, &[EventInput::History(reader())], all(TrainingMode::AsHappened)).unwrap()
     };
     let spent = |set: &TrainingSet| set.answers.columns[0].value(0).to_string();
@@ -276,7 +297,7 @@ fn errors_name_file_row_and_column() {
     assert_contains(error_text(SPINE, &log, TrainingMode::AsHappened), &["log.jsonl:2", "offset 4"]);
     for (column, out) in [("mean", "out.parquet"), ("units__status", "out.parquet"), ("flags", "out.jsonl")] {
         let clash = files.write("clash.jsonl", &SPINE.replace("label", column));
-        let clash = Spine::read(&clash, &plan(), usize::MAX).unwrap();
+        let clash = Spine::read(&clash, &plan(), usize::MAX, &TableNotation::default()).unwrap();
         let refused = table::check(&plan(), &clash, &files.path(out)).unwrap_err().to_string();
         assert_contains(refused, &["clash.jsonl", &format!("`{column}`"), out]);
     }
@@ -302,7 +323,7 @@ fn request_values_are_columns_of_the_spine() {
         let path = files.write("spine.jsonl", spine);
         build(
             &plan,
-            Spine::read(&path, &plan, usize::MAX)?,
+            Spine::read(&path, &plan, usize::MAX, &TableNotation::default())?,
             &[EventInput::File(events.display().to_string())],
             all(TrainingMode::AsHappened),
         )

@@ -2,9 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, bail};
-
-use super::{CONFIG_BYTES_MAX, EffectiveSettings, FlagValue};
+use super::{EffectiveSettings, FlagValue};
 
 /// Resolves the settings. Precedence: flags, environment, configuration file, defaults.
 pub fn effective(config: Option<&Path>, flags: &[FlagValue]) -> anyhow::Result<EffectiveSettings> {
@@ -18,11 +16,6 @@ pub fn effective(config: Option<&Path>, flags: &[FlagValue]) -> anyhow::Result<E
 }
 
 fn read(path: &Path) -> anyhow::Result<(String, String)> {
-    let name = path.display().to_string();
-    let length = std::fs::metadata(path).with_context(|| format!("configuration {name}"))?.len();
-    if length > CONFIG_BYTES_MAX as u64 {
-        bail!("configuration {name}: the file has {length} bytes; the limit is {CONFIG_BYTES_MAX}");
-    }
-    let text = std::fs::read_to_string(path).with_context(|| format!("configuration {name}"))?;
-    Ok((name, text))
+    let text = crate::files::small_text(path).map_err(|error| anyhow::anyhow!("configuration {error:#}"))?;
+    Ok((path.display().to_string(), text))
 }

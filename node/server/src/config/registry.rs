@@ -2,10 +2,11 @@
 
 use std::path::PathBuf;
 
+use featuregrid_base::http_client::HttpProxy;
 use url::Url;
 
 use super::{ConfigError, EffectiveSettings};
-use crate::schemas::RegistrySettings;
+use crate::schemas::{RegistryLogin, RegistrySettings};
 
 /// `None` without a registry.
 pub fn registry_settings(effective: &EffectiveSettings) -> Result<Option<RegistrySettings>, ConfigError> {
@@ -18,11 +19,17 @@ pub fn registry_settings(effective: &EffectiveSettings) -> Result<Option<Registr
         let why = "the URL appears in logs; set schema_registry.user and schema_registry.password_file instead";
         return refused("schema_registry.url", why);
     }
+    let token_file = effective.get("schema_registry.token_file").map(PathBuf::from);
     let login = match (effective.get("schema_registry.user"), effective.get("schema_registry.password_file")) {
-        (None, None) => None,
-        (Some(user), Some(file)) => Some((user.to_owned(), PathBuf::from(file))),
+        (None, None) => token_file.map(|token_file| RegistryLogin::Bearer { token_file }),
+        _ if token_file.is_some() => return refused("schema_registry.token_file", "set it or a user, not both"),
+        (Some(user), Some(file)) => Some(RegistryLogin::Basic { user: user.to_owned(), password_file: file.into() }),
         (Some(_), None) => return refused("schema_registry.user", "set schema_registry.password_file too"),
         (None, Some(_)) => return refused("schema_registry.password_file", "set schema_registry.user too"),
     };
-    Ok(Some(RegistrySettings { url, login, ca: effective.get("schema_registry.ca").map(PathBuf::from) }))
+    let proxy = match effective.get("schema_registry.proxy").map(HttpProxy::parse).transpose() {
+        Ok(proxy) => proxy,
+        Err(why) => return refused("schema_registry.proxy", why),
+    };
+    Ok(Some(RegistrySettings { url, login, proxy, ca: effective.get("schema_registry.ca").map(PathBuf::from) }))
 }

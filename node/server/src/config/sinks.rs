@@ -1,6 +1,9 @@
 //! Converts the sections `sinks` and `connections`.
 
+use featuregrid_base::http_client::HttpProxy;
 use featuregrid_kafka::settings::KafkaSettings;
+use featuregrid_protocol::plan::sink::HttpDestination;
+use hyper::header::{HeaderMap, HeaderName};
 
 use super::{ConfigError, EffectiveSettings, size};
 use crate::sinks::SinkSettings;
@@ -28,16 +31,33 @@ fn connection(effective: &EffectiveSettings, name: &str) -> Result<ConnectionSet
     if scheme.starts_with("http") && rest.split('/').next().is_some_and(|host| host.contains('@')) {
         return Err(refused("url", "remove the credentials from the URL, and set `user` and `password`"));
     }
+    if let Some(key) = ["proxy", "headers"].into_iter().find(|key| text(key).is_some() && !scheme.starts_with("http")) {
+        return Err(refused(key, "this is only for a URL with http:// or https://; remove it"));
+    }
     let kafka = KafkaSettings::parse(text("settings").unwrap_or_default().lines());
     Ok(ConnectionSettings {
         user: text("user"),
         password: text("password"),
         token: text("token"),
         ca: text("ca").map(Into::into),
+        proxy: text("proxy").as_deref().map(HttpProxy::parse).transpose().map_err(|why| refused("proxy", why))?,
+        headers: headers(&text("headers").unwrap_or_default()).map_err(|why| refused("headers", &why))?,
         is_cluster: text("cluster").as_deref() == Some("true"),
         kafka: kafka.map_err(|error| refused("settings", &error.to_string()))?,
         url,
     })
+}
+
+/// An error has the number of the line, because any part of its text may be a secret.
+fn headers(lines: &str) -> Result<HeaderMap, String> {
+    let header = |line: &str| {
+        let (name, value) = line.split_once('=').ok_or("write NAME=VALUE")?;
+        let (name, value) = (name.trim(), value.trim());
+        HttpDestination::check_header(name, value)?;
+        name.parse::<HeaderName>().ok().zip(value.parse().ok()).ok_or("it is too long")
+    };
+    let lines = (1..).zip(lines.lines()).filter(|(_, line)| !line.trim().is_empty());
+    lines.map(|(number, line)| header(line).map_err(|why: &str| format!("line {number}: {why}"))).collect()
 }
 
 #[cfg(test)]

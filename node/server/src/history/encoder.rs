@@ -11,6 +11,7 @@ use arrow_array::builder::{
 use arrow_array::{ArrayRef, RecordBatch};
 use arrow_schema::{ArrowError, DataType, Field as Column, Schema, SchemaRef, TimeUnit};
 use featuregrid_actors::decode::{DecodedField, ParsedRecord, RawRecord};
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::history::{HistoryFileMetadata, METADATA_KEY};
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::number::{NumericDomain, ParsedNumber, WIDE_DIGITS};
@@ -244,7 +245,9 @@ impl ColumnBuilder {
             Self::Int(builder) => builder.append_option(number(field, NumericDomain::Int)),
             Self::Decimal(domain, builder) => builder.append_option(number(field, *domain).map(i128::from)),
             Self::WideDecimal(scale, builder) => builder.append_option(field.wide_number(*scale)),
-            Self::Timestamp(builder) => builder.append_option(field.timestamp(&plan.rules).map(|time| time.0)),
+            Self::Timestamp(builder) => {
+                builder.append_option(field.timestamp(&plan.rules, FormatLevel::NEWEST).map(|time| time.0))
+            }
         }
     }
 

@@ -70,7 +70,7 @@ impl HistoryFileBuilder {
         record: &RawRecord<'_>,
         schemas: &mut OfflineSchemas,
     ) -> Result<(), EventHistoryError> {
-        let loaded = self.passage.decoder().load_schemas(record, |needed| schemas.get(needed.id));
+        let loaded = self.passage.decoder().load_schemas(record, |needed| schemas.get(needed));
         loaded.map_err(|error| EventHistoryError::Schema(format!("{error:#}")))
     }
 

@@ -21,6 +21,10 @@ use thiserror::Error;
 pub enum DeadLetterError {
     #[error("dead letters in {path}: {error}; check disk space and permissions, then restart")]
     File { path: String, error: redb::Error },
+    #[error(
+        "{path} is damaged ({error}); restore it from a backup, or delete it: that loses its dead letters and which of them were replayed, and changes no feature"
+    )]
+    Damaged { path: String, error: redb::Error },
     #[error("dead letters: {0}")]
     Topic(#[from] LogError),
 }

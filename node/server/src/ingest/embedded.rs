@@ -21,6 +21,8 @@ use featuregrid_protocol::row::Position;
 use parking_lot::{Condvar, Mutex};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 
+use crate::disk::database;
+
 /// Partitions of a new log: as many as the reference workload, and enough readers for a small machine.
 pub const PARTITIONS: u32 = 4;
 const VERSION: u64 = 1;
@@ -29,6 +31,7 @@ const VERSION_WITH_HEADERS: u64 = 2;
 /// Page cache size. Access is sequential, so a small cache suffices.
 const CACHE_BYTES: usize = 64 << 20;
 const HELP: &str = "check the disk of node.data, then restart the node";
+const DAMAGE_HELP: &str = "restore the data folder from a backup, or start a new cluster with another --data";
 
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 
@@ -61,17 +64,18 @@ struct LogFile {
 }
 
 impl EmbeddedLog {
-    /// Opens the file, or creates it with [`PARTITIONS`] partitions for each of `sources` sources.
+    /// Verifies the file, or creates it with [`PARTITIONS`] partitions for each of `sources` sources.
     ///
     /// # Errors
     /// [`LogError::Unavailable`] if the file is damaged, of a newer version, or open elsewhere.
     pub fn open(path: &Path, sources: usize) -> Result<Self, LogError> {
-        let wrong =
-            |why: String| LogError::Unavailable { what: format!("log file {}", path.display()), why, help: HELP };
-        let database =
-            redb::Builder::new().set_cache_size(CACHE_BYTES).create(path).map_err(|e| wrong(e.to_string()))?;
-        let (topic, partitions) = genesis(&database).map_err(|e| wrong(e.to_string()))?;
-        let log_ends = ends(&database, sources, partitions).map_err(|e| wrong(e.to_string()))?;
+        let wrong = |error: redb::Error| {
+            let (state, help) = if database::is_damage(&error) { (" is damaged", DAMAGE_HELP) } else { ("", HELP) };
+            LogError::Unavailable { what: format!("log file {}{state}", path.display()), why: error.to_string(), help }
+        };
+        let database = database::open(path, CACHE_BYTES).map_err(wrong)?;
+        let (topic, partitions) = genesis(&database).map_err(wrong)?;
+        let log_ends = ends(&database, sources, partitions).map_err(wrong)?;
         Ok(Self {
             shared: Arc::new(LogFile {
                 name: path.display().to_string(),
@@ -149,7 +153,7 @@ impl LogFile {
                 rows.insert(offset, bytes.as_slice())?;
             }
         }
-        transaction.commit()?;
+        database::commit(&self.database, transaction)?;
         *self.ends.lock() = next;
         Ok(positions)
     }
@@ -176,7 +180,7 @@ fn genesis(database: &Database) -> Result<(TopicId, u32), redb::Error> {
         let version = fixed("version")?;
         let damaged = |what: &str| redb::Error::Corrupted(what.to_owned());
         if version != VERSION.to_le_bytes() && version != VERSION_WITH_HEADERS.to_le_bytes() {
-            return Err(damaged("the log was written by a newer release; upgrade first"));
+            return Err(std::io::Error::other("the log was written by a newer release; upgrade first").into());
         }
         let topic = fixed("topic")?.try_into().map_err(|_| damaged("topic id"))?;
         let partitions = fixed("partitions")?.try_into().map_err(|_| damaged("number of partitions"))?;
@@ -201,6 +205,10 @@ fn ends(database: &Database, sources: usize, partitions: u32) -> Result<BTreeMap
 }
 
 impl EventLog for EmbeddedLog {
+    fn is_embedded(&self) -> bool {
+        true
+    }
+
     fn name(&self, _: PartitionId) -> &str {
         &self.shared.name
     }

@@ -31,7 +31,7 @@ impl SchemaWait {
         let Some((needed, decoder)) = decoder.and_then(|decoder| Some((decoder.needed_schema()?, decoder))) else {
             return self.end();
         };
-        let pending = match context.schemas.get(needed) {
+        let pending = match context.schemas.get(&needed) {
             Err(pending) => pending,
             Ok(_) => {
                 decoder.resume();
@@ -47,7 +47,7 @@ impl SchemaWait {
             let place =
                 format!("partition {} of `{}`, offset {offset}", partition.number(), context.log.name(partition));
             let why = pending.reason();
-            reporter.report(format!("schema {} ({place}): {why}", needed.id), help(needed, pending.delay.as_ref()));
+            reporter.report(format!("schema {} ({place}): {why}", needed.id), help(&needed, pending.delay.as_ref()));
             if pending.was_absent {
                 context.progress.rebuild.stop_at(partition, offset);
             }
@@ -60,8 +60,9 @@ impl SchemaWait {
     }
 }
 
-fn help(NeededSchema { id, .. }: NeededSchema, delay: Option<&LookupDelay>) -> String {
+fn help(NeededSchema { id, .. }: &NeededSchema, delay: Option<&LookupDelay>) -> String {
     let check = match delay {
+        Some(LookupDelay::Level(_)) => "that all nodes run this release, and upgrade",
         Some(LookupDelay::Store | LookupDelay::Damaged(_)) => "the object store",
         _ => "the registry and schema_registry.url",
     };

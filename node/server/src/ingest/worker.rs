@@ -510,7 +510,10 @@ impl IngestWorker {
     fn attach(&mut self, positions: RangePositions) {
         // Definitions may have changed during the restore.
         self.shards.iter().flatten().for_each(|shard| send_activations(shard, self.plans.iter()));
-        self.feeds.keys().for_each(|partition| self.context.sinks.attach(*partition, &positions));
+        // A thread that has just begun has attached some ranges itself, and may have fed them since.
+        let mut new = positions.clone();
+        new.retain(|range, _| !self.attached.contains_key(range));
+        self.feeds.keys().for_each(|partition| self.context.sinks.attach(*partition, &new));
         self.with_feeds(|feed, start, actions| feed.attach(now(), &positions, start, actions));
         self.attached.extend(positions);
     }

@@ -1,15 +1,24 @@
-//! Reads CSV as batches of text columns. Detects the separator, and skips titles above the header and empty rows.
+//! Reads CSV as batches of text columns. Detects the separator, and skips titles above the header, empty rows and
+//! repeated headers. `encoding` decodes the cells, and `quotes` finds stray quotes.
 
+mod encoding;
+mod quotes;
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::io::{BufRead, Chain, Read, Take};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
-use arrow_array::ArrayRef;
 use arrow_array::builder::StringBuilder;
+use arrow_array::{ArrayRef, StringArray};
 use csv::{ByteRecord, Reader, ReaderBuilder, Terminator};
 use featuregrid_protocol::limits::FILE_LINE_BYTES_MAX;
 
+use self::encoding::{CsvEncoding, windows_1252};
+use self::quotes::{RecordedInput, stray_quote};
+use super::notation::{ColumnKind, ColumnRewriter, TableNotation};
 use super::{BATCH_BYTES, BATCH_ROWS, RowLocation, TableBatch, names};
 
 const SEPARATORS: [u8; 4] = *b",;\t|";
@@ -35,7 +44,7 @@ impl CsvLayout {
         let mut best = Self { separator: b',', has_line_feeds, title_rows: 0, known_columns: 0 };
         let mut widest = 0;
         let is_known = |cell: &&[u8]| {
-            let cell = String::from_utf8_lossy(cell);
+            let cell = str::from_utf8(cell).map_or_else(|_| windows_1252(cell).unwrap_or_default().into(), Cow::from);
             expected.iter().any(|name| names::are_alike(name, unpadded(&cell)))
         };
         for separator in SEPARATORS {
@@ -59,7 +68,7 @@ impl CsvLayout {
     }
 }
 
-type BoundedInput = Take<Chain<Box<dyn BufRead>, &'static [u8]>>;
+type BoundedInput = RecordedInput<Take<Chain<Box<dyn BufRead>, &'static [u8]>>>;
 
 /// Yields batches in which empty cells are null.
 pub(crate) struct CsvTable {
@@ -71,69 +80,108 @@ pub(crate) struct CsvTable {
     line: usize,
     /// Whether the header has a space after each separator. Otherwise spaces belong to the values.
     is_padded: bool,
+    encoding: CsvEncoding,
+    /// As it is written.
+    header: Vec<String>,
+    rewriter: ColumnRewriter,
 }
 
 impl CsvTable {
-    pub(super) fn open(path: &Path, input: Box<dyn BufRead>, layout: CsvLayout) -> anyhow::Result<Self> {
-        let parser = layout.parser(input.chain(SENTINEL).take(0));
-        let path = path.to_owned();
-        let mut table =
-            Self { names: Vec::new(), path, layout, parser, row: ByteRecord::new(), line: 0, is_padded: false };
+    /// `is_marked` tells that the file began with the byte order mark of UTF-8.
+    pub(super) fn open(
+        path: &Path,
+        input: Box<dyn BufRead>,
+        layout: CsvLayout,
+        is_marked: bool,
+    ) -> anyhow::Result<Self> {
+        let mut table = Self {
+            names: Vec::new(),
+            path: path.to_owned(),
+            layout,
+            parser: layout.parser(RecordedInput::new(input.chain(SENTINEL).take(0))),
+            row: ByteRecord::new(),
+            line: 0,
+            is_padded: false,
+            encoding: if is_marked { CsvEncoding::Utf8 } else { CsvEncoding::Ascii },
+            header: Vec::new(),
+            rewriter: ColumnRewriter::default(),
+        };
         for _ in 0..=layout.title_rows {
             table.advance().context("it cannot be read as CSV, JSON or Parquet")?;
         }
         table.is_padded = table.row.len() > 1 && table.row.iter().skip(1).all(|name| name.starts_with(b" "));
-        let header = table.cells().context("it cannot be read as CSV, JSON or Parquet")?;
+        let header = cells(&table.row, &mut table.encoding, table.is_padded)
+            .context("it cannot be read as CSV, JSON or Parquet")?;
         let mut names = Vec::new();
+        let mut seen = BTreeSet::new();
         for (number, name) in (1..).zip(&header[..filled(&header)]) {
             let name = if name.trim().is_empty() { format!("column_{number}") } else { name.trim().to_owned() };
-            if layout.known_columns > 0 && names.contains(&name) {
+            if layout.known_columns > 0 && !seen.insert(name.clone()) {
                 bail!("the header in line {} has two columns `{name}`; rename one", table.line);
             }
             names.push(name);
         }
-        Ok(Self { names, ..table })
+        let header = header.into_iter().map(Cow::into_owned).collect();
+        Ok(Self { names, header, ..table })
+    }
+
+    /// Reads the notations of spreadsheets in these columns.
+    pub(crate) fn rewrite(&mut self, columns: impl Iterator<Item = (usize, ColumnKind)>, notation: &TableNotation) {
+        let own = columns.filter_map(|(column, kind)| Some((column, self.names.get(column)?.as_str(), kind)));
+        self.rewriter = ColumnRewriter::new(own, notation, self.layout.separator);
+    }
+
+    /// What the user should know about the rows that were read.
+    pub(crate) fn warning(&self) -> Option<String> {
+        (self.encoding == CsvEncoding::Windows1252).then(|| "it is not UTF-8, and is read as Windows-1252".to_owned())
     }
 
     /// Reads the next row. Returns false at the end of the file.
     fn advance(&mut self) -> anyhow::Result<bool> {
-        self.parser.get_mut().set_limit(FILE_LINE_BYTES_MAX as u64);
+        let start = self.parser.position().byte();
+        self.parser.get_mut().forget(start);
+        self.parser.get_mut().input.set_limit(FILE_LINE_BYTES_MAX as u64);
         if !self.parser.read_byte_record(&mut self.row)? || self.row.as_slice() == &SENTINEL[1..] {
             return Ok(false);
         }
         let bytes = self.row.as_slice();
-        let is_open = bytes.ends_with(SENTINEL) || self.parser.get_ref().limit() == 0;
+        let is_too_long = self.parser.get_ref().input.limit() == 0;
+        let is_open = bytes.ends_with(SENTINEL) || is_too_long;
         self.line = if self.layout.has_line_feeds {
             let line_feeds = bytes.iter().filter(|byte| **byte == b'\n').count() + usize::from(!is_open);
             self.parser.position().line() as usize - line_feeds
         } else {
             self.line + 1
         };
+        let spans_lines = bytes.contains(if self.layout.has_line_feeds { &b'\n' } else { &b'\r' });
+        if is_too_long && !spans_lines {
+            bail!("the line is longer than the limit of {} MiB", FILE_LINE_BYTES_MAX >> 20);
+        }
         if is_open {
             bail!("the row does not end; close its quote, and write a quote inside a value as \"\"");
+        }
+        let written = self.parser.get_ref().between(start, self.parser.position().byte());
+        if spans_lines && let Some(quote) = stray_quote(written, self.layout.separator) {
+            // Empty lines before the row are part of what was read.
+            self.line +=
+                written[..quote].iter().skip_while(|byte| **byte == b'\n').filter(|byte| **byte == b'\n').count();
+            bail!(
+                "a quote opens here, and the next one is lines later, inside a value; close it, and write a quote inside a value as \"\""
+            );
         }
         Ok(true)
     }
 
-    fn cells(&self) -> anyhow::Result<Vec<&str>> {
-        let cells: Result<Vec<&str>, _> = self.row.iter().map(str::from_utf8).collect();
-        let mut cells = cells.ok().context("it is not UTF-8 text; save the file as \"CSV UTF-8\"")?;
-        if let Some(last) = cells.last_mut() {
-            *last = last.trim_end_matches('\r');
-        }
-        if self.is_padded {
-            cells.iter_mut().for_each(|cell| *cell = unpadded(cell));
-        }
-        Ok(cells)
-    }
-
-    fn next_batch(&mut self) -> anyhow::Result<Option<TableBatch>> {
-        let mut columns: Vec<StringBuilder> = self.names.iter().map(|_| StringBuilder::new()).collect();
+    /// The columns and the line of each row. There are no rows at the end of the file.
+    fn next_rows(&mut self) -> anyhow::Result<(Vec<StringArray>, Vec<usize>)> {
+        let mut columns: Vec<StringBuilder> = self.names.iter().map(|_| StringBuilder::with_capacity(0, 0)).collect();
         let mut numbers = Vec::new();
         let mut bytes = 0;
         while numbers.len() < BATCH_ROWS && bytes < BATCH_BYTES && self.advance()? {
-            let cells = self.cells()?;
-            if filled(&cells) == 0 {
+            let cells = cells(&self.row, &mut self.encoding, self.is_padded)?;
+            // Exports that were joined have a header each.
+            let is_header = cells.iter().map(|cell| cell.trim_start_matches('\u{feff}')).eq(&self.header);
+            if filled(&cells) == 0 || is_header && self.layout.known_columns > 0 {
                 continue;
             }
             if !(filled(&cells)..=cells.len()).contains(&columns.len()) {
@@ -145,12 +193,19 @@ impl CsvTable {
                 );
             }
             for (column, cell) in columns.iter_mut().zip(cells) {
-                column.append_option(Some(cell).filter(|cell| !cell.is_empty()));
+                column.append_option(Some(&cell).filter(|cell| !cell.is_empty()));
                 bytes += cell.len() + size_of::<i32>();
             }
             numbers.push(self.line);
         }
-        let columns = columns.iter_mut().map(|column| Arc::new(column.finish()) as ArrayRef).collect();
+        Ok((columns.iter_mut().map(StringBuilder::finish).collect(), numbers))
+    }
+
+    fn next_batch(&mut self) -> anyhow::Result<Option<TableBatch>> {
+        let (mut columns, numbers) =
+            self.next_rows().with_context(|| RowLocation::Line(&self.path, self.line).to_string())?;
+        self.rewriter.rewrite(&mut columns, |row| RowLocation::Line(&self.path, numbers[row]))?;
+        let columns = columns.into_iter().map(|column| Arc::new(column) as ArrayRef).collect();
         Ok((!numbers.is_empty()).then_some(TableBatch { columns, numbers }))
     }
 }
@@ -159,12 +214,29 @@ impl Iterator for CsvTable {
     type Item = anyhow::Result<TableBatch>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.next_batch().with_context(|| RowLocation::Line(&self.path, self.line).to_string()).transpose()
+        self.next_batch().transpose()
     }
 }
 
+fn cells<'r>(row: &'r ByteRecord, encoding: &mut CsvEncoding, is_padded: bool) -> anyhow::Result<Vec<Cow<'r, str>>> {
+    let narrow = |cell: &mut Cow<'r, str>, part: fn(&str) -> &str| {
+        *cell = match cell {
+            Cow::Borrowed(text) => part(text).into(),
+            Cow::Owned(text) => part(text).to_owned().into(),
+        };
+    };
+    let mut cells = encoding.decode(row)?;
+    if let Some(last) = cells.last_mut() {
+        narrow(last, |cell| cell.trim_end_matches('\r'));
+    }
+    if is_padded {
+        cells.iter_mut().for_each(|cell| narrow(cell, unpadded));
+    }
+    Ok(cells)
+}
+
 /// The number of cells up to the last one that is not blank.
-fn filled(cells: &[&str]) -> usize {
+fn filled(cells: &[Cow<'_, str>]) -> usize {
     cells.iter().rposition(|cell| !cell.trim().is_empty()).map_or(0, |last| last + 1)
 }
 

@@ -3,10 +3,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use anyhow::Context;
-use arrow_schema::{DataType, FieldRef, Schema, SchemaRef};
+use anyhow::{Context, ensure};
+use arrow_schema::{DataType, FieldRef, Schema, SchemaRef, TimeUnit};
 use parquet::arrow::ProjectionMask;
 use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder};
+use parquet::basic::Type;
 use parquet::file::reader::ChunkReader;
 
 use super::{BATCH_BYTES, BATCH_ROWS, TableBatch};
@@ -27,14 +28,25 @@ impl<R: ChunkReader + 'static> ParquetTable<R> {
         let mut footer =
             ArrowReaderMetadata::load(&content, options).context("the Parquet file is damaged or incomplete")?;
         let noted = Arc::clone(footer.schema());
-        let fields: Vec<FieldRef> = noted.fields().iter().map(|field| readable(field, types)).collect();
+        let stated = footer.metadata().file_metadata().num_rows();
+        let counted =
+            footer.metadata().row_groups().iter().fold(0, |rows, group| group.num_rows().saturating_add(rows));
+        ensure!(
+            stated == counted,
+            "the footer of the Parquet file states {stated} rows, but its row groups have {counted}; export it again"
+        );
+        let leaves = footer.parquet_schema().columns().iter().map(|leaf| leaf.physical_type() == Type::INT96);
+        let has_int96 = leaves.clone().any(|is_int96| is_int96);
+        let mut leaves = leaves;
+        let fields: Vec<FieldRef> =
+            noted.fields().iter().map(|field| readable(&in_micros(field, &mut leaves), types)).collect();
         let schema = Arc::new(Schema::new_with_metadata(fields, noted.metadata().clone()));
         if schema != noted {
             let options = ArrowReaderOptions::new().with_schema(schema);
             match ArrowReaderMetadata::try_new(Arc::clone(footer.metadata()), options) {
                 Ok(retyped) => footer = retyped,
                 // Views only save time, so a file that cannot have them is read without.
-                Err(_) if types == ParquetTypes::Plain => {}
+                Err(_) if types == ParquetTypes::Plain && !has_int96 => {}
                 Err(error) => return Err(error.into()),
             }
         }
@@ -68,6 +80,26 @@ impl<R: ChunkReader + 'static> ParquetTable<R> {
             }))
         }))
     }
+}
+
+/// As nanoseconds, an INT96 overflows outside the years 1677 to 2262. `leaves` tells for each leaf whether it is one.
+fn in_micros(field: &FieldRef, leaves: &mut dyn Iterator<Item = bool>) -> FieldRef {
+    let data_type = match field.data_type() {
+        DataType::Struct(members) => DataType::Struct(members.iter().map(|it| in_micros(it, leaves)).collect()),
+        DataType::List(item) => DataType::List(in_micros(item, leaves)),
+        DataType::LargeList(item) => DataType::LargeList(in_micros(item, leaves)),
+        DataType::ListView(item) => DataType::ListView(in_micros(item, leaves)),
+        DataType::LargeListView(item) => DataType::LargeListView(in_micros(item, leaves)),
+        DataType::FixedSizeList(item, size) => DataType::FixedSizeList(in_micros(item, leaves), *size),
+        DataType::Map(entry, is_sorted) => DataType::Map(in_micros(entry, leaves), *is_sorted),
+        leaf => match (leaves.next(), leaf) {
+            (Some(true), DataType::Timestamp(TimeUnit::Nanosecond, zone)) => {
+                DataType::Timestamp(TimeUnit::Microsecond, zone.clone())
+            }
+            _ => return Arc::clone(field),
+        },
+    };
+    Arc::new(field.as_ref().clone().with_data_type(data_type))
 }
 
 fn readable(field: &FieldRef, types: ParquetTypes) -> FieldRef {

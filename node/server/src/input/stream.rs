@@ -1,6 +1,7 @@
-//! Turns a file into a stream of UTF-8: decompresses it, removes a byte order mark and transcodes UTF-16.
+//! Turns a file into a stream of UTF-8: decompresses it, transcodes UTF-16, and removes a byte order mark and a
+//! final Ctrl-Z.
 
-use std::io::{self, BufRead, BufReader, Cursor, Read};
+use std::io::{self, BufRead, BufReader, Cursor, Read, Write as _};
 
 use anyhow::{Context, bail};
 use lz4_flex::frame::FrameDecoder;
@@ -9,10 +10,11 @@ use lz4_flex::frame::FrameDecoder;
 const HEAD_BYTES: usize = 64 << 10;
 
 /// Magic bytes of formats that are not read, with the reason.
-const UNSUPPORTED: [(&[u8], &str); 11] = [
+const UNSUPPORTED: [(&[u8], &str); 12] = [
     (b"PK\x03\x04", "it is an Excel workbook (xlsx) or a zip archive; save it as CSV, or unpack it"),
     (b"\xD0\xCF\x11\xE0", "it is an Excel workbook (xls); save it as CSV"),
     (b"PAR1", "it is a Parquet file that was compressed as a whole; unpack it"),
+    (b"PARE", "it is an encrypted Parquet file; export it without encryption"),
     (b"BZh9", "it is compressed with bzip2; unpack it, or use gzip, zstd, lz4 or brotli"),
     (b"\xFD7zXZ", "it is compressed with xz; unpack it, or use gzip, zstd, lz4 or brotli"),
     (b"Obj\x01", "it is an Avro container file; convert it to Parquet"),
@@ -22,6 +24,9 @@ const UNSUPPORTED: [(&[u8], &str); 11] = [
     (b"\xFF\xFE\0\0", "it is UTF-32 text; save it as UTF-8"),
     (b"\0\0\xFE\xFF", "it is UTF-32 text; save it as UTF-8"),
 ];
+
+/// Old programs end a text with it.
+const CTRL_Z: u8 = 0x1A;
 
 /// A stream whose first bytes can be inspected.
 pub(super) struct PeekedStream {
@@ -64,19 +69,42 @@ impl PeekedStream {
         if let Some((_, reason)) = UNSUPPORTED.iter().find(|(magic, _)| self.head.starts_with(magic)) {
             bail!(*reason);
         }
-        let mut text = match self.head() {
-            [0xFF, 0xFE, ..] | [1..=0x7F, 0, 1..=0x7F, 0, ..] => self.transcoded(u16::from_le_bytes)?,
-            [0xFE, 0xFF, ..] | [0, 1..=0x7F, 0, 1..=0x7F, ..] => self.transcoded(u16::from_be_bytes)?,
-            _ => self,
+        if self.head.get(257..263).is_some_and(|magic| matches!(magic, b"ustar\0" | b"ustar ")) && self.head[99] == 0 {
+            bail!("it is a tar archive; unpack it, and name the file or its folder");
+        }
+        let text = match utf16_unit(self.head()) {
+            Some(unit) => Self::new(Utf16Reader { input: self.into_reader(), unit, output: Cursor::default() })?,
+            None => self,
         };
+        let mut text = Self::new(WithoutFinalCtrlZ(text.into_reader()))?;
         if let Some(rest) = text.head.strip_prefix("\u{feff}".as_bytes()) {
             text.head = rest.to_vec();
         }
         Ok(text)
     }
+}
 
-    fn transcoded(self, unit: fn([u8; 2]) -> u16) -> io::Result<Self> {
-        Self::new(Utf16Reader { input: self.into_reader(), unit, output: Cursor::default() })
+/// How to read a code unit, if the text that begins with these bytes is UTF-16.
+pub(crate) fn utf16_unit(head: &[u8]) -> Option<fn([u8; 2]) -> u16> {
+    match head {
+        [0xFF, 0xFE, ..] | [1..=0x7F, 0, 1..=0x7F, 0, ..] => Some(u16::from_le_bytes),
+        [0xFE, 0xFF, ..] | [0, 1..=0x7F, 0, 1..=0x7F, ..] => Some(u16::from_be_bytes),
+        _ => None,
+    }
+}
+
+struct WithoutFinalCtrlZ(Box<dyn BufRead>);
+
+impl Read for WithoutFinalCtrlZ {
+    fn read(&mut self, mut buffer: &mut [u8]) -> io::Result<usize> {
+        let available = self.0.fill_buf()?;
+        if available == [CTRL_Z] && !buffer.is_empty() {
+            self.0.consume(1);
+            return if self.0.fill_buf()?.is_empty() { Ok(0) } else { buffer.write(&[CTRL_Z]) };
+        }
+        let count = buffer.write(available.strip_suffix(&[CTRL_Z]).unwrap_or(available))?;
+        self.0.consume(count);
+        Ok(count)
     }
 }
 

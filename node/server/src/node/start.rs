@@ -30,6 +30,7 @@ use crate::cluster::ownership::{
 use crate::cluster::peers::ClusterMembers;
 use crate::cluster::replicas::{InstallPacer, ReplicaContext, ReplicaTask};
 use crate::cluster::snapshots::SnapshotTasks;
+use crate::cluster::snapshots::inventory::{InventoryError, RangeInventory, inventory};
 use crate::cluster::{ownership, peers};
 use crate::disk::eviction::EvictionFolder;
 use crate::history::{self, HistorySettings, HistoryWriter};
@@ -204,7 +205,11 @@ impl OpenedLog {
         let start_offsets = StartOffsets::of(Arc::clone(objects));
         let progress = Arc::new(IngestProgress::new(first_offsets(&start_offsets, v0, &earliest).await?.0));
         // Before a partition can halt: the end offsets that earlier processes stored still bound its staleness.
-        log_ends::load(&**objects).await?.into_iter().for_each(|sample| progress.record_log_ends(sample));
+        let samples = log_ends::load(&**objects).await?;
+        if log.is_embedded() {
+            require_records(&*log, &ends, &samples, objects).await?;
+        }
+        samples.into_iter().for_each(|sample| progress.record_log_ends(sample));
         let mut topics = KnownTopics::of(Arc::clone(objects));
         watch::check_topic_ids(&mut topics, identities, &progress).await?;
         progress.record_log_ends(LogEndSample { at: inspected_at, ends: ends.clone() });
@@ -222,6 +227,28 @@ impl OpenedLog {
             readers,
         };
         watched.start().map_err(|error| NodeStartError::System("topics", error))
+    }
+}
+
+/// Checks that the log has every record that the store knows of. Otherwise new events would get the offsets of the lost
+/// ones, and be skipped.
+async fn require_records(
+    log: &dyn EventLog,
+    ends: &OffsetVector,
+    samples: &[LogEndSample],
+    objects: &Arc<dyn ObjectStore>,
+) -> Result<(), NodeStartError> {
+    let snapshots = match inventory(objects).await {
+        Err(InventoryError::Empty(_)) => Vec::new(),
+        listed => listed?,
+    };
+    let known = snapshots.iter().map(RangeInventory::offsets).chain(samples.iter().map(|sample| sample.ends.clone()));
+    match known.flat_map(|offsets| offsets.0).find(|(partition, needed)| *needed > ends.get(*partition)) {
+        Some((partition, needed)) => {
+            let file = log.name(partition).to_owned();
+            Err(NodeStartError::ShortLog { file, partition, end: ends.get(partition), needed })
+        }
+        None => Ok(()),
     }
 }
 

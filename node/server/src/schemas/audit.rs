@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
+use featuregrid_actors::schemas::StoredSchema;
 use featuregrid_object_store::read::list;
 use featuregrid_protocol::limits::SCHEMAS_CACHED_MAX;
 use featuregrid_protocol::schema::SchemaId;
@@ -72,15 +73,17 @@ impl Drop for SchemaAudit {
 async fn compare(catalog: &SchemaCatalog, registry: &RegistryClient) -> anyhow::Result<()> {
     let mut objects = list(&*catalog.store, ObjectPrefix::Schemas).await?;
     objects.sort_by_key(|listed| listed.age);
+    let mut conflicts = BTreeSet::new();
     for listed in objects.iter().take(SCHEMAS_CACHED_MAX) {
-        let ObjectKey::Schema(id) = listed.key else { continue };
-        let Some(stored) = read_stored(&*catalog.store, id).await? else { continue };
+        let (ObjectKey::Schema(id) | ObjectKey::TopicSchema(id, _)) = listed.key else { continue };
+        let Some(StoredSchema { subject, known: stored }) = read_stored(&*catalog.store, &listed.key).await? else {
+            continue;
+        };
         catalog.census.lock().add(id, stored.document.is_some());
-        let current = registry.fetch(id).await.map_err(|why| anyhow!(why))?;
+        let current = registry.fetch(id, subject.as_ref()).await.map_err(|why| anyhow!(why))?;
         // A deleted schema is harmless until its id is assigned again.
-        if current.document.is_none() || current.is_equivalent(&stored) {
-            catalog.census.lock().conflicts.remove(&id);
-        } else {
+        if current.document.is_some() && !current.is_equivalent(&stored) {
+            conflicts.insert(id);
             catalog.census.lock().conflicts.insert(id);
             tracing::error!(
                 %id,
@@ -88,5 +91,6 @@ async fn compare(catalog: &SchemaCatalog, registry: &RegistryClient) -> anyhow::
             );
         }
     }
+    catalog.census.lock().conflicts = conflicts;
     Ok(())
 }

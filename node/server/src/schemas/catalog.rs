@@ -8,6 +8,7 @@ use featuregrid_actors::ports::RequestIdAllocator;
 use featuregrid_actors::schemas::{LookupDelay, LookupRequest, NeededSchema, SchemaLookup};
 use featuregrid_base::{clock, entropy};
 use featuregrid_object_store::object::ObjectStore;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::limits::SCHEMAS_CACHED_MAX;
 use featuregrid_protocol::schema::{ParsedSchema, SchemaId};
@@ -58,6 +59,7 @@ struct CatalogState {
 struct LookupKey {
     source: SourceId,
     id: SchemaId,
+    level: FormatLevel,
     is_for_client: bool,
 }
 
@@ -75,20 +77,20 @@ impl SchemaCatalog {
     }
 
     /// Returns a cached schema, or else starts or prolongs its lookup. Never blocks.
-    pub fn get(self: &Arc<Self>, needed: NeededSchema) -> Result<Arc<ParsedSchema>, PendingSchema> {
-        let NeededSchema { source, id, logged_at } = needed;
+    pub fn get(self: &Arc<Self>, needed: &NeededSchema) -> Result<Arc<ParsedSchema>, PendingSchema> {
+        let NeededSchema { source, id, level, logged_at, .. } = *needed;
         let mut state = self.state.lock();
         if let Some((_, schema)) = state.parsed.iter().find(|(key, _)| *key == (source, id)) {
             return Ok(Arc::clone(schema));
         }
-        let key = LookupKey { source, id, is_for_client: logged_at.is_none() };
+        let key = LookupKey { source, id, level, is_for_client: logged_at.is_none() };
         if let Some((pending, requested_at)) = state.lookups.get_mut(&key) {
             *requested_at = Instant::now();
             return Err(pending.clone());
         }
         if !key.is_for_client || state.lookups.keys().filter(|key| key.is_for_client).count() < CLIENT_LOOKUPS_MAX {
             state.lookups.insert(key, (PendingSchema::default(), Instant::now()));
-            self.runtime.spawn(Arc::clone(self).look_up(key, SchemaLookup::new(needed)));
+            self.runtime.spawn(Arc::clone(self).look_up(key, SchemaLookup::new(needed.clone())));
         }
         Err(PendingSchema::default())
     }
@@ -96,11 +98,11 @@ impl SchemaCatalog {
     /// Waits for a schema on behalf of a client, until an attempt has failed or the deadline has passed.
     pub async fn wait_for(
         self: &Arc<Self>,
-        needed: NeededSchema,
+        needed: &NeededSchema,
         deadline: Instant,
     ) -> Result<Arc<ParsedSchema>, PendingSchema> {
         loop {
-            match self.get(NeededSchema { logged_at: None, ..needed }) {
+            match self.get(&NeededSchema { logged_at: None, ..needed.clone() }) {
                 Err(pending) if pending.delay.is_none() && Instant::now() + POLL_INTERVAL < deadline => {
                     tokio::time::sleep(POLL_INTERVAL).await;
                 }
@@ -121,7 +123,7 @@ impl SchemaCatalog {
                 Some(LookupRequest::Registry(id)) => {
                     let asked_at = clock::wall();
                     let answer = match &self.registry {
-                        Some(registry) => registry.fetch(id).await,
+                        Some(registry) => registry.fetch(id, Some(&lookup.needed().subject)).await,
                         None => Err("this node has no schema registry; set --schema-registry".to_owned()),
                     };
                     lookup.on_registry(clock::monotonic(), asked_at, answer);

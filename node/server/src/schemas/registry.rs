@@ -1,6 +1,6 @@
 //! Reads schemas and their references through Confluent's registry API, and through Apicurio's for its global ids.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
@@ -8,13 +8,15 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use featuregrid_actors::schemas::RegistryAnswer;
-use featuregrid_base::http_client::HttpClient;
+use featuregrid_base::http_client::{HttpClient, HttpProxy};
 use featuregrid_protocol::limits::{OBJECT_BYTES_MAX, SCHEMA_REFERENCES_MAX};
-use featuregrid_protocol::schema::{KnownSchema, SchemaDocument, SchemaId, SchemaKind};
+use featuregrid_protocol::schema::{KnownSchema, SchemaDocument, SchemaId, SchemaKind, SchemaSubject};
 use hyper::header::AUTHORIZATION;
 use hyper::{Request, StatusCode};
 use serde_json::Value;
 use url::Url;
+
+use crate::files;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Confluent's error code. A plain 404 may come from a proxy or a wrong path.
@@ -23,9 +25,16 @@ const SCHEMA_NOT_FOUND: u64 = 40403;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegistrySettings {
     pub url: Url,
-    /// The user and the file with the password.
-    pub login: Option<(String, PathBuf)>,
+    pub login: Option<RegistryLogin>,
     pub ca: Option<PathBuf>,
+    pub proxy: Option<HttpProxy>,
+}
+
+/// Its file is read for each request, so that the secret can be rotated.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RegistryLogin {
+    Basic { user: String, password_file: PathBuf },
+    Bearer { token_file: PathBuf },
 }
 
 #[derive(Clone, Debug)]
@@ -37,7 +46,8 @@ pub struct RegistryClient {
 /// The path of a schema in one of the two APIs.
 #[derive(Clone, PartialEq)]
 enum SchemaAddress {
-    Confluent(Vec<String>),
+    /// With its query.
+    Confluent(Vec<String>, Option<(&'static str, String)>),
     Apicurio(Vec<String>),
 }
 
@@ -50,21 +60,25 @@ struct RegisteredSchema {
 impl RegistryClient {
     /// Checks the files of the settings, without contacting the registry.
     pub fn new(settings: RegistrySettings) -> anyhow::Result<Self> {
-        let client = Self { http: HttpClient::new(settings.ca.as_deref()).context("schema_registry.ca")?, settings };
+        let client = Self {
+            http: HttpClient::new(settings.ca.as_deref(), settings.proxy.clone()).context("schema_registry.ca")?,
+            settings,
+        };
         client.authorization()?;
         Ok(client)
     }
 
-    /// One attempt to read a schema with all its references.
-    pub async fn fetch(&self, id: SchemaId) -> RegistryAnswer {
-        let document = self.document(id).await.map_err(|error| format!("{}: {error:#}", self.settings.url))?;
+    /// One attempt to read a schema with all its references. The subject selects the context of the id.
+    pub async fn fetch(&self, id: SchemaId, subject: Option<&SchemaSubject>) -> RegistryAnswer {
+        let document = self.document(id, subject).await.map_err(|error| format!("{}: {error:#}", self.settings.url))?;
         Ok(KnownSchema { document })
     }
 
     /// Registers a schema and returns its id. The inner error is the registry's reason to refuse it.
     pub async fn register(&self, subject: &str, kind: &str, schema: &str) -> anyhow::Result<Result<u32, String>> {
         let body = serde_json::json!({ "schemaType": kind, "schema": schema }).to_string();
-        let request = self.request(&self.settings.url, &path(["subjects", subject, "versions"]))?.method("POST");
+        let request =
+            self.request(&join(&self.settings.url, &path(["subjects", subject, "versions"]), None)?)?.method("POST");
         let request = request.header("content-type", "application/vnd.schemaregistry.v1+json").body(body.into())?;
         let response = self.http.send(request, REQUEST_TIMEOUT, OBJECT_BYTES_MAX).await?;
         let answer: Value = serde_json::from_slice(response.body()).unwrap_or_default();
@@ -75,25 +89,27 @@ impl RegistryClient {
         }
     }
 
-    fn request(&self, base: &Url, segments: &[String]) -> anyhow::Result<hyper::http::request::Builder> {
-        let mut url = base.clone();
-        url.path_segments_mut().ok().context("the URL has no path")?.pop_if_empty().extend(segments);
+    fn request(&self, url: &Url) -> anyhow::Result<hyper::http::request::Builder> {
         Ok(self
             .authorization()?
             .into_iter()
             .fold(Request::get(url.as_str()), |request, it| request.header(AUTHORIZATION, it)))
     }
 
-    async fn document(&self, id: SchemaId) -> anyhow::Result<Option<SchemaDocument>> {
+    async fn document(&self, id: SchemaId, subject: Option<&SchemaSubject>) -> anyhow::Result<Option<SchemaDocument>> {
+        let by_number = |query| SchemaAddress::Confluent(path(["schemas", "ids", &id.to_string()]), query);
         let address = match id {
             SchemaId::Number(number) if i32::try_from(number).is_err() => return Ok(None),
-            SchemaId::Number(_) => SchemaAddress::Confluent(path(["schemas", "ids", &id.to_string()])),
-            SchemaId::Guid(_) => SchemaAddress::Confluent(path(["schemas", "guids", &id.to_string()])),
+            SchemaId::Number(_) => by_number(subject.map(|subject| ("subject", subject.to_string()))),
+            SchemaId::Guid(_) => SchemaAddress::Confluent(path(["schemas", "guids", &id.to_string()]), None),
             SchemaId::Global(number) => SchemaAddress::Apicurio(path(["ids", "globalIds", &number.to_string()])),
         };
-        let Some(RegisteredSchema { kind, content, references }) = self.schema(&address).await? else {
-            return Ok(None);
+        let found = match self.schema(&address).await? {
+            // Producers may name their subjects after the record, and not every registry then looks further by itself.
+            None if matches!(address, SchemaAddress::Confluent(_, Some(_))) => self.schema(&by_number(None)).await?,
+            found => found,
         };
+        let Some(RegisteredSchema { kind, content, references }) = found else { return Ok(None) };
         let mut document = SchemaDocument { kind, content, references: Vec::new() };
         self.add_references(references, &mut Vec::new(), &mut document).await?;
         Ok(Some(document))
@@ -126,14 +142,20 @@ impl RegistryClient {
 
     async fn schema(&self, address: &SchemaAddress) -> anyhow::Result<Option<RegisteredSchema>> {
         match address {
-            SchemaAddress::Confluent(segments) => self.confluent(segments).await,
+            SchemaAddress::Confluent(segments, query) => self.confluent(segments, query.as_ref()).await,
             SchemaAddress::Apicurio(segments) => self.apicurio(segments).await,
         }
     }
 
-    async fn confluent(&self, segments: &[String]) -> anyhow::Result<Option<RegisteredSchema>> {
+    async fn confluent(
+        &self,
+        segments: &[String],
+        query: Option<&(&str, String)>,
+    ) -> anyhow::Result<Option<RegisteredSchema>> {
         let is_not_found = |error: &Value| error["error_code"] == SCHEMA_NOT_FOUND;
-        let Some(body) = self.get(&self.settings.url, segments, is_not_found).await? else { return Ok(None) };
+        let Some(body) = self.get(&join(&self.settings.url, segments, query)?, is_not_found).await? else {
+            return Ok(None);
+        };
         let json: Value = serde_json::from_slice(&body).unwrap_or_default();
         let text = json["schema"].as_str().context("the answer is not a schema; check the path of the URL")?;
         let (kind, descriptor) = match json["schemaType"].as_str() {
@@ -142,10 +164,35 @@ impl RegistryClient {
             Some("PROTOBUF") => (SchemaKind::Protobuf, BASE64_STANDARD.decode(text).ok()),
             Some(_) => (SchemaKind::Other, None),
         };
+        let context = self.context(&json, segments, query).await?;
         let references = references(&json["references"], |it| {
-            SchemaAddress::Confluent(path(["subjects", &plain(&it["subject"]), "versions", &plain(&it["version"])]))
+            let subject = plain(&it["subject"]);
+            let subject = if context_of(&subject).is_some() { subject } else { format!("{context}{subject}") };
+            // A schema stays in use after its references were deleted softly.
+            let query = ("deleted", "true".to_owned());
+            SchemaAddress::Confluent(path(["subjects", &subject, "versions", &plain(&it["version"])]), Some(query))
         });
         Ok(Some(RegisteredSchema { kind, content: descriptor.unwrap_or_else(|| text.into()), references }))
+    }
+
+    /// The prefix of the subjects in the context of a schema with references; empty for the default context.
+    async fn context(
+        &self,
+        schema: &Value,
+        segments: &[String],
+        query: Option<&(&str, String)>,
+    ) -> anyhow::Result<String> {
+        let has_references = schema["references"].as_array().is_some_and(|list| !list.is_empty());
+        let subject = match query {
+            // Older registries do not name the subject in their answer.
+            Some(("subject", _)) if has_references && schema["subject"].is_null() => {
+                let url = join(&self.settings.url, &[segments, &path(["versions"])].concat(), query)?;
+                let listed = self.get(&url, |_| true).await?.unwrap_or_default();
+                plain(&serde_json::from_slice::<Value>(&listed).unwrap_or_default()[0]["subject"])
+            }
+            _ => plain(&schema["subject"]),
+        };
+        Ok(context_of(&subject).unwrap_or_default().to_owned())
     }
 
     async fn apicurio(&self, segments: &[String]) -> anyhow::Result<Option<RegisteredSchema>> {
@@ -155,8 +202,8 @@ impl RegistryClient {
         let is_not_found = |error: &Value| {
             matches!(error["name"].as_str(), Some("ArtifactNotFoundException" | "VersionNotFoundException"))
         };
-        let Some(body) = self.get(&base, segments, is_not_found).await? else { return Ok(None) };
-        let listed = self.get(&base, &[segments, &path(["references"])].concat(), |_| false).await?;
+        let Some(body) = self.get(&join(&base, segments, None)?, is_not_found).await? else { return Ok(None) };
+        let listed = self.get(&join(&base, &[segments, &path(["references"])].concat(), None)?, |_| false).await?;
         let references = references(&serde_json::from_slice(&listed.unwrap_or_default())?, |it| {
             let group = it["groupId"].as_str().unwrap_or("default");
             let [artifact, version] = ["artifactId", "version"].map(|key| plain(&it[key]));
@@ -172,36 +219,52 @@ impl RegistryClient {
         Ok(Some(RegisteredSchema { kind, content, references }))
     }
 
-    async fn get(
-        &self,
-        base: &Url,
-        segments: &[String],
-        is_not_found: fn(&Value) -> bool,
-    ) -> anyhow::Result<Option<Bytes>> {
-        let request = self.request(base, segments)?.body(Bytes::new())?;
-        let url = request.uri().clone();
+    async fn get(&self, url: &Url, is_not_found: fn(&Value) -> bool) -> anyhow::Result<Option<Bytes>> {
+        let request = self.request(url)?.body(Bytes::new())?;
         // JSON may escape every character of the schema.
         let response = self.http.send(request, REQUEST_TIMEOUT, 2 * OBJECT_BYTES_MAX).await?;
         match response.status() {
             StatusCode::OK => Ok(Some(response.into_body())),
-            StatusCode::NOT_FOUND if serde_json::from_slice(response.body()).is_ok_and(|it| is_not_found(&it)) => {
+            StatusCode::NOT_FOUND if is_not_found(&serde_json::from_slice(response.body()).unwrap_or_default()) => {
                 Ok(None)
             }
             status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
-                bail!("HTTP {status}; check schema_registry.user and schema_registry.password_file")
+                bail!(
+                    "HTTP {status}; check schema_registry.user and schema_registry.password_file, or schema_registry.token_file"
+                )
             }
             status => bail!("HTTP {status} for {}", url.path()),
         }
     }
 
-    /// The file is read for each request, so that a password can be rotated.
     fn authorization(&self) -> anyhow::Result<Option<String>> {
-        let Some((user, file)) = &self.settings.login else { return Ok(None) };
-        let password = std::fs::read_to_string(file);
-        let password = password.with_context(|| format!("schema_registry.password_file {}", file.display()))?;
-        let login = format!("{user}:{}", password.trim_end_matches(['\r', '\n']));
-        Ok(Some(format!("Basic {}", BASE64_STANDARD.encode(login))))
+        let secret = |setting: &str, file: &Path| {
+            let text = files::small_text(file).with_context(|| format!("schema_registry.{setting}"))?;
+            anyhow::Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+        };
+        Ok(match &self.settings.login {
+            None => None,
+            Some(RegistryLogin::Bearer { token_file }) => Some(format!("Bearer {}", secret("token_file", token_file)?)),
+            Some(RegistryLogin::Basic { user, password_file }) => {
+                let login = format!("{user}:{}", secret("password_file", password_file)?);
+                Some(format!("Basic {}", BASE64_STANDARD.encode(login)))
+            }
+        })
     }
+}
+
+fn join(base: &Url, segments: &[String], query: Option<&(&str, String)>) -> anyhow::Result<Url> {
+    let mut url = base.clone();
+    url.path_segments_mut().ok().context("the URL has no path")?.pop_if_empty().extend(segments);
+    if let Some((name, value)) = query {
+        url.query_pairs_mut().append_pair(name, value);
+    }
+    Ok(url)
+}
+
+/// The `:.staging:` of the subject `:.staging:orders-value`.
+fn context_of(subject: &str) -> Option<&str> {
+    Some(&subject[..subject.strip_prefix(":.")?.find(':')? + 3])
 }
 
 fn path<const N: usize>(segments: [&str; N]) -> Vec<String> {
@@ -213,6 +276,6 @@ fn plain(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
-fn references(list: &Value, address: fn(&Value) -> SchemaAddress) -> Vec<(String, SchemaAddress)> {
+fn references(list: &Value, address: impl Fn(&Value) -> SchemaAddress) -> Vec<(String, SchemaAddress)> {
     list.as_array().into_iter().flatten().map(|reference| (plain(&reference["name"]), address(reference))).collect()
 }

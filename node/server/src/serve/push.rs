@@ -1,6 +1,8 @@
 //! The `Push` call: appends an event to its source's log and returns the features before and after it. The event is
 //! decoded first and rejected if it would become a dead letter for a reason other than lateness, or if its time is
-//! before 1980.
+//! before 1980. `lateness` finds out afterwards whether it was late.
+
+mod lateness;
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -20,6 +22,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
+use self::lateness::Lateness;
 use super::append::append;
 use super::requested::RequestedResults;
 use super::response::response;
@@ -40,7 +43,7 @@ struct DecodedEvent {
     oldest: Timestamp,
     /// The canonical key bytes for each view that accepts the event.
     keys: Vec<(usize, Arc<[u8]>)>,
-    warning: String,
+    warning: Option<String>,
 }
 
 pub(super) async fn push(
@@ -82,10 +85,21 @@ pub(super) async fn push(
     if record.key.is_none() && !reads(RecordPart::Key) {
         record.key = producer_key(&decoded);
     }
+    let times = (decoded.oldest, record.timestamp);
+    let positions_before = lateness::positions(node, &OffsetVector::default(), deadline).await;
     let at = append(Arc::clone(&node.log), record, deadline).await?;
+    if let Some(why) = node.progress.halted(at.partition) {
+        return Err(Status::aborted(format!(
+            "the event was appended, but does not count, because its partition is halted: {why}"
+        )));
+    }
 
     let token = OffsetVector([(at.partition, at.offset + 1)].into());
     let (before, after) = read(node, &plan, &requested, selected, &decoded, &token, deadline).await?;
+    let positions_after = lateness::positions(node, &token, deadline).await;
+    let source = &plan.sources[usize::from(source.0)];
+    let lateness = Lateness::of(source, times, at, [&positions_before, &positions_after]);
+    let warnings: Vec<String> = lateness.warning(source).into_iter().chain(decoded.warning).collect();
     Ok(v1::PushResponse {
         partition: at.partition.number(),
         offset: at.offset,
@@ -93,7 +107,8 @@ pub(super) async fn push(
         event_micros: decoded.ts.0,
         before: Some(before),
         after: Some(after),
-        warning: decoded.warning,
+        warning: warnings.join("; "),
+        late: lateness == Lateness::Late,
     })
 }
 
@@ -124,7 +139,7 @@ async fn decoder_for(
     let mut decoder = RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0));
     loop {
         let Some(needed) = decoder.missing_schema(&as_raw(new)) else { return Ok(decoder) };
-        let schema = node.schemas.wait_for(needed, deadline).await.map_err(|pending| {
+        let schema = node.schemas.wait_for(&needed, deadline).await.map_err(|pending| {
             Status::failed_precondition(format!(
                 "the event was not appended: schema {}: {}",
                 needed.id,
@@ -140,11 +155,11 @@ async fn decoder_for(
 fn decode_event(mut reader: RecordDecoder, new: &NewRecord) -> Result<DecodedEvent, Status> {
     let record = as_raw(new);
     let outcome = reader.record(&record);
-    let warning = outcome.and_then(|outcome| reader.explain(&record, outcome)).unwrap_or_default();
+    let warning = outcome.and_then(|outcome| reader.explain(&record, outcome));
     if let Some(RecordOutcome::Dead(reason)) = outcome {
-        return Err(dead_letter_status(reason, &warning));
+        return Err(dead_letter_status(reason, &warning.unwrap_or_default()));
     }
-    if let Some(why) = reader.explain_early_time() {
+    if let Some(why) = reader.explain_implausible_time() {
         return Err(Status::invalid_argument(format!("the event was not appended: {why}")));
     }
     let rows = reader.cut().map(|chunk| (chunk.max_after, chunk.rows));

@@ -38,7 +38,7 @@ impl DeadLetterExaminer {
             headers: RecordHeaders::new(&dead_letter.headers),
         };
         // After a failure of the store, the listing continues without waiting for it again.
-        if decoder.load_schemas(&record, |needed| self.schemas.get(needed.id)).is_err() {
+        if decoder.load_schemas(&record, |needed| self.schemas.get(needed)).is_err() {
             self.schemas = OfflineSchemas::new(None, None);
             return None;
         }

@@ -5,7 +5,9 @@ use std::path::PathBuf;
 
 use anyhow::{Context, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
+use featuregrid_base::http_client::HttpProxy;
 use featuregrid_kafka::settings::KafkaSettings;
+use hyper::header::{AUTHORIZATION, HeaderMap};
 
 use super::SinkSettings;
 
@@ -18,6 +20,8 @@ pub struct ConnectionSettings {
     pub password: Option<String>,
     pub token: Option<String>,
     pub ca: Option<PathBuf>,
+    pub proxy: Option<HttpProxy>,
+    pub headers: HeaderMap,
     pub is_cluster: bool,
     pub kafka: KafkaSettings,
 }
@@ -29,11 +33,18 @@ impl fmt::Debug for ConnectionSettings {
 }
 
 impl ConnectionSettings {
-    /// The value of the header `authorization`.
-    pub(super) fn authorization(&self) -> Option<String> {
+    /// `headers`, and `authorization` for the token or the user.
+    pub(super) fn http_headers(&self) -> anyhow::Result<HeaderMap> {
         let basic = |user| BASE64_STANDARD.encode(format!("{user}:{}", self.password.as_deref().unwrap_or_default()));
         let bearer = self.token.as_ref().map(|token| format!("Bearer {token}"));
-        bearer.or_else(|| Some(format!("Basic {}", basic(self.user.as_ref()?))))
+        let mut headers = self.headers.clone();
+        if let Some(value) = bearer.or_else(|| Some(format!("Basic {}", basic(self.user.as_ref()?)))) {
+            headers.insert(
+                AUTHORIZATION,
+                value.parse().context("the token has a line break or another control character")?,
+            );
+        }
+        Ok(headers)
     }
 
     pub(super) fn read_authorities(&self) -> anyhow::Result<Option<Vec<u8>>> {

@@ -1,4 +1,8 @@
-//! POST requests with JSON, to a destination or a model.
+//! POST requests with JSON, to a destination or a model. `later` decides when an endpoint is asked again.
+
+mod later;
+
+use std::time::{Instant, SystemTime};
 
 use anyhow::Context;
 use bytes::Bytes;
@@ -8,70 +12,127 @@ use featuregrid_base::http_client::{HttpClient, HttpError};
 use featuregrid_protocol::limits::SINK_RECORD_BYTES_MAX;
 use featuregrid_protocol::sinks::SinkRecord;
 use featuregrid_protocol::time::Span;
-use hyper::{Request, StatusCode, Uri};
+use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
+use hyper::{Request, Response, StatusCode, Uri};
+use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_128;
 
+use self::later::EndpointPatience;
 use super::{SinkSettings, duration, excerpt, unavailable};
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum EndpointRole {
+    Destination,
+    Model,
+}
+
 pub(super) struct HttpEndpoint {
+    role: EndpointRole,
     client: HttpClient,
     connection: String,
     uri: Uri,
-    authorization: Option<String>,
+    /// Those of every request.
+    headers: HeaderMap,
     timeout: Span,
+    patience: Mutex<EndpointPatience>,
 }
 
 impl HttpEndpoint {
-    pub(super) fn new(settings: &SinkSettings, name: &str, path: &str, timeout: Span) -> anyhow::Result<Self> {
+    pub(super) fn new(
+        role: EndpointRole,
+        settings: &SinkSettings,
+        name: &str,
+        path: &str,
+        timeout: Span,
+    ) -> anyhow::Result<Self> {
         let connection = settings.connection(name, "http")?;
         let base = if path.is_empty() { &connection.url } else { connection.url.trim_end_matches('/') };
         Ok(Self {
-            client: HttpClient::new(connection.ca.as_deref()).with_context(|| format!("connections.{name}.ca"))?,
+            role,
+            client: HttpClient::new(connection.ca.as_deref(), connection.proxy.clone())
+                .with_context(|| format!("connections.{name}.ca"))?,
             connection: name.to_owned(),
             uri: [base, path]
                 .concat()
                 .parse()
                 .with_context(|| format!("connections.{name}.url with the path `{path}`"))?,
-            authorization: connection.authorization(),
+            headers: connection.http_headers().with_context(|| format!("connections.{name}"))?,
             timeout,
+            patience: Mutex::default(),
         })
     }
 
+    /// Adds the headers of the definitions. Those of the connection take precedence.
+    pub(super) fn with_headers(mut self, headers: &[(String, String)]) -> anyhow::Result<Self> {
+        for (name, value) in headers {
+            self.headers.entry(name.parse::<HeaderName>()?).or_insert(value.parse()?);
+        }
+        Ok(self)
+    }
+
+    /// The first header is the idempotency key. The answer is `None` if it is too large to be read.
     pub(super) async fn post(
         &self,
-        mut headers: Vec<(&'static str, String)>,
+        headers: Vec<(&'static str, String)>,
         body: Vec<u8>,
-    ) -> Result<Bytes, SinkError> {
-        headers.extend(self.authorization.clone().map(|value| ("authorization", value)));
-        let request = Request::post(&self.uri).header("content-type", "application/json");
-        let request = headers.into_iter().fold(request, |request, (name, value)| request.header(name, value));
-        let explain = |why: &dyn std::fmt::Display| excerpt(&format!("connection `{}`: {why}", self.connection));
-        let request = request.body(body.into()).map_err(|error| unavailable(explain(&error)))?;
+    ) -> Result<Option<Bytes>, SinkError> {
+        if let Some(left) = self.patience.lock().pause(Instant::now()) {
+            return Err(unavailable(
+                self.explain(format_args!("it asks for a pause with Retry-After; {}s are left", left.as_secs() + 1)),
+            ));
+        }
+        let key = &headers[0].1;
+        let request =
+            headers.iter().fold(Request::post(&self.uri), |request, (name, value)| request.header(*name, value));
+        let mut request = request.body(body.into()).map_err(|error| unavailable(self.explain(error)))?;
+        request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        request.headers_mut().extend(self.headers.clone());
         let response = match self.client.send(request, duration(self.timeout), SINK_RECORD_BYTES_MAX).await {
-            Ok(response) if response.status().is_success() => return Ok(response.into_body()),
-            Ok(response) => response,
-            Err(error @ HttpError::TooLarge(_)) => return Err(SinkError::refused(explain(&error))),
-            Err(error) => return Err(unavailable(explain(&error))),
+            Ok(response) => response.map(Some),
+            Err(HttpError::TooLarge { head, .. }) => head.map(|()| None),
+            Err(error) => {
+                if matches!(error, HttpError::Timeout(_)) {
+                    self.patience.lock().on_timeout();
+                }
+                return Err(unavailable(self.explain(error)));
+            }
         };
+        if !response.status().is_success() {
+            return Err(self.judge(key, &response));
+        }
+        self.patience.lock().on_success(key);
+        Ok(response.into_body())
+    }
+
+    /// Only the body of a refusal is quoted: other pages often repeat the URL.
+    fn judge(&self, key: &str, response: &Response<Option<Bytes>>) -> SinkError {
         let status = response.status();
-        // Only the body of a refusal is quoted: other pages often repeat the URL.
-        Err(match status {
-            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
-                unavailable(explain(&format!("HTTP {status}; check its credentials")))
+        let why = |advice: &str| self.explain(format_args!("HTTP {status}{advice}"));
+        let is_model = self.role == EndpointRole::Model;
+        match status {
+            StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => {
+                if let Some(header) = response.headers().get(RETRY_AFTER).and_then(|header| header.to_str().ok()) {
+                    self.patience.lock().on_retry_after(Instant::now(), SystemTime::now(), header);
+                }
+                unavailable(why(""))
             }
-            StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY => {
-                SinkError::refused(explain(&format!("HTTP {status}: {}", String::from_utf8_lossy(response.body()))))
-            }
-            _ if status.is_redirection() => {
-                unavailable(explain(&format!("HTTP {status}; set the final URL, as redirects are not followed")))
-            }
-            _ if status.is_client_error()
-                && !matches!(status, StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS) =>
-            {
-                SinkError::refused(explain(&format!("HTTP {status}")))
-            }
-            _ => unavailable(explain(&format!("HTTP {status}"))),
-        })
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => unavailable(why("; check its credentials")),
+            StatusCode::PROXY_AUTHENTICATION_REQUIRED => unavailable(why("; check the credentials in its `proxy`")),
+            StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY => SinkError::refused(why(&format!(
+                ": {}",
+                String::from_utf8_lossy(response.body().as_deref().unwrap_or_default())
+            ))),
+            StatusCode::CONFLICT if self.patience.lock().on_conflict(Instant::now(), key) => unavailable(why("")),
+            StatusCode::NOT_FOUND if is_model => unavailable(why("; check `path`, and that the model is loaded")),
+            StatusCode::INTERNAL_SERVER_ERROR if is_model => SinkError::Internal(why("")),
+            _ if status.is_redirection() => unavailable(why("; set the final URL, as redirects are not followed")),
+            _ if status.is_client_error() && status != StatusCode::REQUEST_TIMEOUT => SinkError::refused(why("")),
+            _ => unavailable(why("")),
+        }
+    }
+
+    fn explain(&self, why: impl std::fmt::Display) -> String {
+        excerpt(&format!("connection `{}`: {why}", self.connection))
     }
 }
 

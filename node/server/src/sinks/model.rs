@@ -10,7 +10,7 @@ use featuregrid_protocol::plan::sink::{ModelPlan, ModelProtocol};
 use serde_json::Value as Json;
 use tokio::sync::OnceCell;
 
-use super::http_endpoint::{HttpEndpoint, idempotency_key};
+use super::http_endpoint::{EndpointRole, HttpEndpoint, idempotency_key};
 use super::{SinkContext, unavailable};
 
 #[derive(Default)]
@@ -54,9 +54,10 @@ impl ModelClient {
         body: String,
     ) -> Result<Json, SinkError> {
         let endpoint = self.http.get_or_try_init(|| async {
-            HttpEndpoint::new(&context.settings, &model.connection, &model.target, model.timeout)
+            HttpEndpoint::new(EndpointRole::Model, &context.settings, &model.connection, &model.target, model.timeout)
         });
         let answer = endpoint.await.map_err(unavailable)?.post(headers, body.into()).await?;
+        let answer = answer.ok_or_else(|| SinkError::refused("the answer of the model is larger than 1 MiB"))?;
         // Python writes `NaN` for a single record, so this counts against the records and not against the model.
         serde_json::from_slice(&answer)
             .map_err(|error| SinkError::refused(format!("the answer of the model is not JSON: {error}")))

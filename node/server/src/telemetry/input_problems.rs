@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use featuregrid_actors::decode::{RawRecord, RecordDecoder, RecordOutcome};
+use featuregrid_actors::decode::{RawRecord, RecordDecoder, RecordOutcome, SchemaComparison};
 use featuregrid_base::clock;
 use featuregrid_protocol::ids::{ControlIndex, SourceId};
 use featuregrid_protocol::plan::FieldSlot;
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::time::epoch::PLAUSIBLE_FROM;
+use featuregrid_protocol::time::epoch;
 use parking_lot::Mutex;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
@@ -43,6 +43,8 @@ struct SourceProblems {
     examples: BTreeMap<(&'static str, Option<FieldSlot>), (i64, String)>,
     /// `None` before the first event.
     unseen: Option<Vec<(FieldSlot, String)>>,
+    schemas: SchemaComparison,
+    has_tombstone: bool,
 }
 
 /// Selects the records of one partition that need attention: all that are refused or have a bad value, and a sample.
@@ -50,6 +52,7 @@ struct SourceProblems {
 pub struct ProblemSampler {
     unseen: usize,
     next_sample: u64,
+    has_tombstone: bool,
 }
 
 impl ProblemSampler {
@@ -57,10 +60,14 @@ impl ProblemSampler {
     pub fn selects(&mut self, decoder: &RecordDecoder, offset: u64, outcome: RecordOutcome) -> bool {
         let unseen = decoder.unseen_slots().len();
         if unseen != self.unseen || offset >= self.next_sample {
-            *self = Self { unseen, next_sample: offset + SAMPLE_OFFSETS };
+            *self = Self { unseen, next_sample: offset + SAMPLE_OFFSETS, has_tombstone: false };
             return true;
         }
-        matches!(outcome, RecordOutcome::Late | RecordOutcome::Dead(_)) || !decoder.faults().is_empty()
+        match outcome {
+            RecordOutcome::Late | RecordOutcome::Dead(_) => true,
+            RecordOutcome::Tombstone => !std::mem::replace(&mut self.has_tombstone, true),
+            _ => !decoder.faults().is_empty() || decoder.new_schema().is_some(),
+        }
     }
 }
 
@@ -90,6 +97,7 @@ impl InputProblems {
         }
         let mut outdated = SourceProblems::default();
         let mut problems = sources.entry(decoder.partition().source()).or_default();
+        let is_current = index >= problems.index;
         if index > problems.index {
             *problems = SourceProblems { index, ..SourceProblems::default() };
         } else if index < problems.index {
@@ -105,20 +113,27 @@ impl InputProblems {
             problems.update_unseen(decoder, record);
         }
 
+        problems.schemas.add(decoder);
+        if outcome == RecordOutcome::Tombstone
+            && is_current
+            && !std::mem::replace(&mut problems.has_tombstone, true)
+            && let Some(text) = decoder.explain_tombstone()
+        {
+            tracing::warn!(source = source.name, offset = record.offset, "{text}");
+        }
         let slot = decoder.faults().last().map(|fault| fault.slot);
         let reason = match outcome.refusal() {
             Some(reason) => reason,
             None if slot.is_some() => "partly used",
-            None if has_event && decoder.last_event_time() < PLAUSIBLE_FROM => "before 1980",
             None if decoder.finds_no_rows(outcome) => "no rows",
-            None => return None,
+            None => epoch::implausibility(decoder.last_event_time()).filter(|_| has_event)?,
         };
         let is_recent = problems.examples.get(&(reason, slot)).is_some_and(|(written, _)| *written == now);
         if *explained >= EXPLANATIONS_PER_SECOND || is_recent && outcome.refusal().is_none() {
             return None;
         }
         *explained += 1;
-        let text = decoder.explain(record, outcome).or_else(|| decoder.explain_early_time())?;
+        let text = decoder.explain(record, outcome).or_else(|| decoder.explain_implausible_time())?;
         let partition = decoder.partition().number();
         let example = format!("{} partition {partition} offset {} ({reason}): {text}", source.name, record.offset);
         problems.examples.insert((reason, slot), (now, example));
@@ -132,6 +147,7 @@ impl InputProblems {
         for problems in self.state.lock().sources.values().filter(|problems| problems.index >= index) {
             lines.extend(problems.examples.values().map(|(_, text)| text.clone()));
             lines.extend(problems.unseen.iter().flatten().map(|(_, text)| text.clone()));
+            lines.extend(problems.schemas.lines().cloned());
         }
         lines
     }

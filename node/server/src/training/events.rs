@@ -47,10 +47,15 @@ pub enum EventInput {
 }
 
 impl EventInput {
+    /// The file or folder.
+    pub fn path(&self, plan: &Plan) -> Option<&Path> {
+        let Self::File(argument) = self else { return None };
+        Some(source_of(plan, argument).ok()?.1)
+    }
+
     /// Whether it cannot be read a second time.
     pub(super) fn is_pipe(&self, plan: &Plan) -> bool {
-        let Self::File(argument) = self else { return false };
-        source_of(plan, argument).is_ok_and(|(_, path)| path.exists() && !path.is_file() && !path.is_dir())
+        self.path(plan).is_some_and(|path| path.exists() && !path.is_file() && !path.is_dir())
     }
 }
 
@@ -78,7 +83,7 @@ impl<'p> EventFile<'p> {
         let fields = columns::named_slots(self.source).flat_map(|(name, field)| columns::candidates(name, field));
         let log = LogColumn::ALL.map(|column| column.name().to_owned());
         let columns: Vec<String> = fields.map(|(name, _)| name).chain(log).collect();
-        let plain_lines = matches!(self.source.format, RecordFormat::Csv { .. } | RecordFormat::Text);
+        let plain_lines = matches!(self.source.format, RecordFormat::Csv(_) | RecordFormat::Text);
         let expected = ExpectedRows { columns: &columns, types: ParquetTypes::Plain, plain_lines };
         match input::open(self.path(), &expected)? {
             FileRows::Json(rows) => json::read(self, rows, feed),
@@ -96,7 +101,14 @@ pub(super) fn read(inputs: &[EventInput], options: &TrainingOptions, sink: &mut 
     parallel::pipeline(
         cores().min(DECODING_THREADS_MAX),
         |send| {
-            let feed = &mut EventFeed { plan, queries, order: options.order, schemas: schemas(None), send };
+            let feed = &mut EventFeed {
+                plan,
+                queries,
+                order: options.order,
+                notation: &options.notation,
+                schemas: schemas(None),
+                send,
+            };
             inputs.iter().try_for_each(|events| match events {
                 EventInput::History(reader) => {
                     feed.schemas = schemas(Some(Arc::clone(reader.store().0)));

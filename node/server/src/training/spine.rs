@@ -21,7 +21,7 @@ use featuregrid_protocol::time::Timestamp;
 use serde_json::Value as Json;
 
 use self::load::SpineOrigin;
-use crate::input::names;
+use crate::input::{TableNotation, names};
 
 /// The column of the evaluation time. Either of the next two columns defines the events that were visible.
 pub const AS_OF: &str = SinkPlan::AS_OF;
@@ -84,18 +84,29 @@ impl Spine {
     ///
     /// # Errors
     /// When the file cannot be read, is too large, or has no usable `as_of`: file, row and column.
-    pub fn read(path: &Path, plan: &Plan, memory: usize) -> anyhow::Result<Self> {
-        Self::load(path, plan, memory, true)
+    pub fn read(path: &Path, plan: &Plan, memory: usize, notation: &TableNotation) -> anyhow::Result<Self> {
+        Self::load(path, plan, memory, notation, true)
     }
 
     /// Like [`Self::read`], but `token`, `tokens` and `known_at` are ordinary columns, and the file may be empty.
-    pub fn read_without_cutoffs(path: &Path, plan: &Plan, memory: usize) -> anyhow::Result<Self> {
-        Self::load(path, plan, memory, false)
+    pub fn read_without_cutoffs(
+        path: &Path,
+        plan: &Plan,
+        memory: usize,
+        notation: &TableNotation,
+    ) -> anyhow::Result<Self> {
+        Self::load(path, plan, memory, notation, false)
     }
 
-    fn load(path: &Path, plan: &Plan, memory: usize, has_cutoffs: bool) -> anyhow::Result<Self> {
+    fn load(
+        path: &Path,
+        plan: &Plan,
+        memory: usize,
+        notation: &TableNotation,
+        has_cutoffs: bool,
+    ) -> anyhow::Result<Self> {
         let mut budget = Budget { path, left: memory, given: memory };
-        let (origin, columns) = load::load(plan, &mut budget)?;
+        let (origin, columns) = load::load(plan, &mut budget, notation)?;
         let count = origin.rows;
         if u32::try_from(count).is_err() {
             bail!("{}: the spine has {count} rows; the limit is {}: split it", path.display(), u32::MAX);
@@ -118,7 +129,7 @@ impl Spine {
         for row in 0..count {
             let timestamp = |column: usize| {
                 let place = || format!("{}, column `{}`", spine.location(row), spine.columns[column].name);
-                spine.columns[column].cells.timestamp(row).with_context(place)
+                spine.columns[column].cells.timestamp(row, notation.zone.as_deref()).with_context(place)
             };
             let as_of = timestamp(as_of)?.with_context(|| format!("{}: `{AS_OF}` is missing", spine.location(row)))?;
             let (served, bytes) = tokens::parse(plan, tokens.and_then(|column| spine.columns[column].cells.json(row)))
@@ -174,6 +185,10 @@ impl Spine {
     #[must_use]
     pub fn location(&self, row: usize) -> String {
         self.origin.location(row).to_string()
+    }
+
+    pub(super) fn warnings(&self) -> &[String] {
+        &self.origin.warnings
     }
 
     pub(super) fn pandas_metadata(&self) -> Option<&str> {

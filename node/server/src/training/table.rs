@@ -7,10 +7,11 @@ mod json;
 mod labels;
 mod parquet;
 
-use std::fs::File;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use anyhow::{Context, bail};
+use anyhow::bail;
+use featuregrid_base::output_file;
 use featuregrid_protocol::plan::Plan;
 
 use self::json::OrderedObject;
@@ -18,6 +19,7 @@ pub use self::json::print;
 use super::TrainingSet;
 use super::results::TrainingResults;
 use super::spine::{Spine, SpineColumn};
+use crate::input::list_files;
 
 /// The name of the flags column.
 const FLAGS: &str = "flags";
@@ -67,15 +69,31 @@ pub fn check(plan: &Plan, spine: &Spine, path: &Path) -> anyhow::Result<()> {
     }
 }
 
+/// Fails if the output is one of the inputs or of the files in their folders, under whatever name.
+pub fn check_is_no_input<'p>(output: &Path, inputs: impl Iterator<Item = &'p Path>) -> anyhow::Result<()> {
+    let identity =
+        |path: &Path| path.metadata().ok().filter(|file| file.is_file()).map(|file| (file.dev(), file.ino()));
+    let Some(own) = identity(output) else { return Ok(()) };
+    // Reading an input reports what is wrong with it.
+    let mut files = inputs.flat_map(|input| list_files(input).unwrap_or_default());
+    match files.find(|file| identity(&file.path) == Some(own)) {
+        Some(input) => bail!(
+            "{}: the output would replace the input {}; choose another name",
+            output.display(),
+            input.path.display()
+        ),
+        None => Ok(()),
+    }
+}
+
 /// Writes the format that the ending of the name selects.
 pub fn write(set: &TrainingSet, path: &Path) -> anyhow::Result<()> {
-    let name = || path.display().to_string();
-    let written = match TableFormat::of(path)? {
-        TableFormat::Json => json::write(set, File::create(path).with_context(name)?),
-        TableFormat::Csv { separator } => csv::write(set, path, separator),
-        TableFormat::Parquet => parquet::write(set, path),
-    };
-    written.with_context(name)
+    let format = TableFormat::of(path)?;
+    output_file::write(path, |file| match format {
+        TableFormat::Json => json::write(set, file),
+        TableFormat::Csv { separator } => csv::write(set, file, separator),
+        TableFormat::Parquet => parquet::write(set, file),
+    })
 }
 
 /// The flags of a row as JSON, where it has any.

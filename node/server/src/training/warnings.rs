@@ -4,7 +4,7 @@ use featuregrid_actors::training::TrainingHistory;
 use featuregrid_protocol::key;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;
-use featuregrid_protocol::time::epoch::PLAUSIBLE_FROM;
+use featuregrid_protocol::time::epoch;
 
 use super::spine::Spine;
 
@@ -22,10 +22,11 @@ pub(super) fn about_spine(spine: &Spine) -> Option<String> {
     if spine.rows.is_empty() {
         return Some(format!("{}: the spine has no rows", spine.path().display()));
     }
-    // An early time is almost always a number with another meaning, such as 20260305.
-    let row = spine.rows.iter().position(|row| row.as_of < PLAUSIBLE_FROM)?;
+    // Such a time is almost always a number with another meaning, such as 20260305.
+    let (row, when) =
+        spine.rows.iter().enumerate().find_map(|(at, row)| Some((at, epoch::implausibility(row.as_of)?)))?;
     let as_of = spine.rows[row].as_of;
-    Some(format!("{}: `as_of` is read as {as_of}, before 1980; write it as 2026-01-01T12:00:00Z", spine.location(row)))
+    Some(format!("{}: `as_of` is read as {as_of}, {when}; write it as 2026-01-01T12:00:00Z", spine.location(row)))
 }
 
 /// For each view, whether a key of the spine has events, and the key of some event.

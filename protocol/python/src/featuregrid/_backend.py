@@ -96,7 +96,7 @@ class ClusterBackend:
             failure = type(error)(f"{error}. The event was appended; do not push it again")
             failure.outcome = "appended"
             raise failure from None
-        return PushResult(before, after, dict(reply.token.offsets), reply.partition, reply.offset)
+        return PushResult(before, after, dict(reply.token.offsets), reply.partition, reply.offset, reply.late)
 
     def _pushed_row(self, request: PushRequest, catalog: Catalog, reply: Message) -> Row:
         batch = request.empty_batch(catalog, self._exact)

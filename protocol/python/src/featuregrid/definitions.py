@@ -1,5 +1,7 @@
 """Checks definitions and their changes, with the `featuregrid` program."""
 
+import codecs
+import io
 import json
 import os
 from collections.abc import Mapping
@@ -18,6 +20,7 @@ from .errors import DefinitionsError, Mistake
 
 Definitions: TypeAlias = str | os.PathLike[str] | Mapping[str, Any] | Client
 """A path, YAML text, a dict of the same structure, or a client, which stands for its cluster's active definitions."""
+_FILE_BYTES_MAX = 1 << 20
 
 
 @dataclass(frozen=True)
@@ -59,9 +62,18 @@ def load(definitions: Definitions) -> DefinitionsText:
     if isinstance(definitions, str) and ("\n" in definitions or definitions.lstrip().startswith("{")):
         return DefinitionsText("<text>", definitions)
     try:
-        return DefinitionsText(os.fspath(definitions), Path(definitions).read_text(encoding="utf-8"))
+        return DefinitionsText(os.fspath(definitions), _read_text(Path(definitions)))
     except (OSError, TypeError, UnicodeError) as error:
         raise DefinitionsError(f"cannot read definitions: {error}; use a path, YAML, a dict or a `Client`") from error
+
+
+def _read_text(path: Path) -> str:
+    with path.open("rb") as file:
+        content = file.read(_FILE_BYTES_MAX + 1)
+    if len(content) > _FILE_BYTES_MAX:
+        raise OSError(f"{path} is larger than the limit of {_FILE_BYTES_MAX} bytes")
+    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    return io.TextIOWrapper(io.BytesIO(content), "utf-16" if is_utf16 else "utf-8").read()
 
 
 def run_check(command: str, *versions: DefinitionsText) -> dict[str, Any]:

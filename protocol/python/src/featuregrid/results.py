@@ -148,3 +148,5 @@ class PushResult:
     token: Token
     partition: int
     offset: int
+    late: bool = False
+    """Whether the event is known to be late. It is then in the log, but in no feature."""

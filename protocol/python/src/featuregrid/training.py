@@ -36,6 +36,9 @@ def training_set(
     wait: Duration | None = None,
     incomplete: Literal["refuse", "allow"] = "refuse",
     progress: bool | None = None,
+    decimal_mark: Literal["point", "comma"] | None = None,
+    date_order: Literal["month-first", "day-first"] | None = None,
+    zone: str | None = None,
 ) -> SpineT:
     """Returns a copy of the spine with a column NAME and NAME__status for each feature, and the column `flags`.
 
@@ -61,6 +64,9 @@ def training_set(
         wait: Seconds to wait for the event history. If `definitions` is a `Client`, its cluster writes it now.
         incomplete: "allow" computes newer rows from the events that are there, with a warning.
         progress: Whether to show a bar. Default: in terminals and notebooks, after a second.
+        decimal_mark: That of the numbers in CSV files of events. Default: what each column shows.
+        date_order: That of dates such as 3/5/2026 in those files. Default: what each column shows.
+        zone: That of their times without an offset, for example "Europe/Berlin". It does not apply to frames.
     """
     # Imported late, because reads must work without pyarrow.
     optional_import("pyarrow")
@@ -93,8 +99,8 @@ def training_set(
         options += event_arguments(events, catalog, rows, known == "as-known", folder)
         if seconds > 0:
             options.append(f"--wait={math.ceil(seconds * 1000)}ms")
-        if memory:
-            options.append(f"--memory={memory}")
+        optional = {"memory": memory, "decimal-mark": decimal_mark, "date-order": date_order, "zone": zone}
+        options += [f"--{flag}={value}" for flag, value in optional.items() if value]
         report = run_program("training-set", str(definitions_file), *options, on_line=on_line) if len(table) else None
         columns = read_columns(output if report else None, rows, exact, prefix)
     result: SpineT = attach(table, columns)
@@ -110,6 +116,9 @@ def evaluate(
     decimals: Decimals = "float",
     prefix: str = "",
     progress: bool | None = None,
+    decimal_mark: Literal["point", "comma"] | None = None,
+    date_order: Literal["month-first", "day-first"] | None = None,
+    zone: str | None = None,
 ) -> SpineT:
     """Tries definitions on events, without a node. This is `training_set` with `known="as-happened"`."""
     return training_set(
@@ -121,6 +130,9 @@ def evaluate(
         decimals=decimals,
         prefix=prefix,
         progress=progress,
+        decimal_mark=decimal_mark,
+        date_order=date_order,
+        zone=zone,
     )
 
 

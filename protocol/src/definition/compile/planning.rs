@@ -2,7 +2,8 @@
 //!
 //! Ladders still in use keep their levels and the start indexes of their columns. A window is assigned to a ladder that
 //! covers it, preferably the one with the longest history of the accumulators it needs. The remaining windows share a
-//! new ladder; exact windows get a separate one, because its tiles store rows. Missing accumulators get a new column.
+//! new ladder; exact windows get a separate one, because its tiles store rows, and so do the quarters and years of each
+//! zone. Missing accumulators get a new column.
 
 use std::collections::BTreeMap;
 
@@ -12,9 +13,13 @@ use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::ids::{ColumnId, ControlIndex};
 use crate::limits;
 use crate::plan::{
-    AccumulatorSet, ColumnPlan, ExponentialDecay, FeaturePlan, LadderPlan, LargestEntity, LargestPage, ViewPlan, Window,
+    AccumulatorSet, CalendarWindow, ColumnPlan, ExponentialDecay, FeaturePlan, LadderPlan, LargestEntity, LargestPage,
+    ViewPlan, Window,
 };
 use crate::time::Span;
+
+/// [`LadderPlan::exact`] and [`LadderPlan::quarters`].
+type LadderKind = (bool, Option<CalendarWindow>);
 
 /// Plans a view as control entry `index`; `before` is the view of the same id, if there was one.
 pub(super) fn plan(
@@ -30,12 +35,13 @@ pub(super) fn plan(
     let mut candidates: Vec<CandidateLadder> = before.map_or(Vec::new(), CandidateLadder::all);
     let mut assignments: Vec<Option<usize>> =
         view.results.iter().map(|result| choose(&candidates, &view, result)).collect();
-    for exact in [false, true] {
+    let mut kinds = vec![(false, None), (true, None)];
+    kinds.extend(view.results.iter().map(|result| result.ladder_kind()).filter(|(_, quarters)| quarters.is_some()));
+    for kind in kinds {
         let results = view.results.iter().zip(&mut assignments);
-        let unassigned =
-            results.filter(|(result, assignment)| assignment.is_none() && result.named.window.is_exact() == exact);
+        let unassigned = results.filter(|(result, assignment)| assignment.is_none() && result.ladder_kind() == kind);
         let (unassigned, assignments): (Vec<&ResolvedResult>, Vec<&mut Option<usize>>) = unassigned.unzip();
-        if let Some(added) = new_ladder(&unassigned, exact, errors) {
+        if let Some(added) = new_ladder(&unassigned, kind, errors) {
             assignments.into_iter().for_each(|assignment| *assignment = Some(candidates.len()));
             candidates.push(added);
         }
@@ -97,6 +103,10 @@ impl ResolvedView {
 }
 
 impl ResolvedResult {
+    fn ladder_kind(&self) -> LadderKind {
+        (self.named.window.is_exact(), self.named.window.quarters())
+    }
+
     /// The result's window and that of its baseline.
     fn windows(&self) -> impl Iterator<Item = Window> {
         let baseline = self.operator.baseline().map(|baseline| baseline.window);
@@ -205,7 +215,11 @@ fn choose(candidates: &[CandidateLadder], view: &ResolvedView, result: &Resolved
 }
 
 /// A new ladder for the results that no existing ladder covers, if there are any.
-fn new_ladder(unassigned: &[&ResolvedResult], exact: bool, errors: &mut ErrorCollector) -> Option<CandidateLadder> {
+fn new_ladder(
+    unassigned: &[&ResolvedResult],
+    (exact, quarters): LadderKind,
+    errors: &mut ErrorCollector,
+) -> Option<CandidateLadder> {
     unassigned.first()?;
     let windows = unassigned.iter().flat_map(|result| result.windows().map(move |window| (result, window)));
     let windows: Vec<(&&ResolvedResult, Window)> = windows.collect();
@@ -227,7 +241,7 @@ fn new_ladder(unassigned: &[&ResolvedResult], exact: bool, errors: &mut ErrorCol
     let wanted: Vec<WindowRequirement> = wanted.collect();
     let lifetime = windows.iter().any(|(_, window)| window.tail().is_none());
     let levels = ladder::levels(&wanted, errors)?;
-    let shape = LadderPlan { levels, lifetime, exact, columns: Vec::new() };
+    let shape = LadderPlan { levels, lifetime, exact, quarters, columns: Vec::new() };
     Some(CandidateLadder { shape, existing: Vec::new(), wanted: BTreeMap::new(), rows: AccumulatorSet::NOTHING })
 }
 

@@ -108,6 +108,9 @@ fn resolve(
     for draft in chain.iter().rev() {
         resolver.add_conditions(draft, errors);
     }
+    if let Some(body) = &chain[0].body {
+        resolver.add_body(body, errors);
+    }
     Some(resolver.sink)
 }
 

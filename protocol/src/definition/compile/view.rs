@@ -6,7 +6,7 @@ use super::constant::{self, ConstantError};
 use super::fields::FieldResolver;
 use super::{canonical, derived, wide};
 use crate::definition::draft::{DefinitionsDraft, FeatureDraft, NamedWindow, ViewDraft};
-use crate::definition::shape::reject;
+use crate::definition::shape::{reject, truth};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, TextLocation};
 use crate::expression::{self, Expression, ExpressionFunction, ExpressionKind, SyntaxTree, TypeClass, ValueType};
@@ -244,11 +244,10 @@ pub(super) fn default(word: &LocatedText, answers: ResultType, errors: &mut Erro
         return reject(errors, word.at, "`default`: this feature is never null; remove `default`");
     };
     match (of, word.value.as_str()) {
-        (ValueType::Bool, "true") => Some(ConstantValue::Bool(true)),
-        (ValueType::Bool, "false") => Some(ConstantValue::Bool(false)),
-        (ValueType::Bool, other) => {
-            reject(errors, word.at, format!("`default`: {} is not `true` or `false`", quoted(other)))
-        }
+        (ValueType::Bool, text) => match truth(word, errors) {
+            Some(truth) => Some(ConstantValue::Bool(truth)),
+            None => reject(errors, word.at, format!("`default`: {} is not `true` or `false`", quoted(text))),
+        },
         (ValueType::Text | ValueType::Timestamp, text) if text.len() > limits::TEXT_BYTES_MAX => {
             let most = limits::TEXT_BYTES_MAX;
             reject(
@@ -353,7 +352,7 @@ fn value(
             return reject(errors, tree.at, message);
         }
         ValueType::Timestamp => {
-            let message = "this is a timestamp; convert it to a number or text, for example epoch_seconds(...)";
+            let message = r#"this is a timestamp; convert it to a number, for example to seconds: ... - timestamp("1970-01-01T00:00:00Z")"#;
             return reject(errors, tree.at, message);
         }
     };

@@ -133,9 +133,27 @@ fn read_settings(section: &YamlSection<'_>, field: &mut FieldPlan, errors: &mut 
         // The unit of the log's timestamp is known.
         field.rules.unit = None;
     }
+    if let (RecordPart::Schema, Some(from)) = (field.from, section.get("from")) {
+        errors.require_level(FormatLevel::THREE, from.at, "`from: schema`");
+        if *field.kind.get_or_insert(FieldKind::Text) != FieldKind::Text || section.get("encoding").is_some() {
+            let what = section.label("from");
+            errors.add(
+                from.at,
+                format!("{what}: `schema` gives a name, which is plain text; remove `type` and `encoding`"),
+            );
+            return DeclaredType::Invalid;
+        }
+    }
     read_time_rules(section, field, errors);
     if let Some(encoding) = one_of(section, "encoding", &FieldEncoding::ALL, FieldEncoding::name, errors) {
         field.rules.encoding = Some(encoding.value);
+        if encoding.value == FieldEncoding::Uuid {
+            errors.require_level(FormatLevel::THREE, encoding.at, "`encoding: uuid`");
+            if field.kind != Some(FieldKind::Text) {
+                errors.add(encoding.at, format!("{}: a UUID is text; write `type: text`", section.label("encoding")));
+                return DeclaredType::Invalid;
+            }
+        }
         if matches!(field.kind, None | Some(FieldKind::Bool)) {
             let advice = "add the type of the encoded value, for example `type: decimal(2)` or `type: text`";
             errors.add(encoding.at, format!("{}: {advice}", section.label("encoding")));
@@ -150,7 +168,7 @@ fn read_place(section: &YamlSection<'_>, field: &mut FieldPlan, errors: &mut Err
     field.from = from.map(|from| from.value).unwrap_or_default();
     let node = match field.from {
         RecordPart::Payload if section.get("from").is_none() => section.require("path", "path: payload.amount", errors),
-        RecordPart::Payload | RecordPart::Key => section.get("path"),
+        RecordPart::Payload | RecordPart::Key | RecordPart::Schema => section.get("path"),
         RecordPart::Headers => section.require("path", "path: tenant", errors),
         RecordPart::Record => section.require("path", "path: timestamp", errors),
     };
@@ -172,10 +190,15 @@ fn read_type(section: &YamlSection<'_>, rules: &mut FieldRules, errors: &mut Err
     let Some(unit) = word.value.strip_prefix("timestamp(").and_then(|rest| rest.strip_suffix(')')) else {
         return kind(&word, &what, errors);
     };
-    errors.require_level(FormatLevel::TWO, word.at, quoted(&word.value));
     rules.unit = TimeUnit::ALL.into_iter().find(|known| known.name() == unit.trim());
+    let needed = if rules.unit == Some(TimeUnit::Excel) { FormatLevel::THREE } else { FormatLevel::TWO };
+    errors.require_level(needed, word.at, quoted(&word.value));
     if rules.unit.is_none() {
-        return reject(errors, word.at, format!("{what}: {} is not a unit; write s, ms, us, ns or days", quoted(unit)));
+        return reject(
+            errors,
+            word.at,
+            format!("{what}: {} is not a unit; write s, ms, us, ns, days or excel", quoted(unit)),
+        );
     }
     Some(FieldKind::Timestamp)
 }

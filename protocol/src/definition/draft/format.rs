@@ -1,17 +1,22 @@
 //! Parses the `format` of a source, and checks the schemas that it contains.
 
+use std::collections::BTreeSet;
+
+use super::field::one_of;
 use super::{FieldOrigin, SourceDraft};
 use crate::definition::shape::{SectionKeys, YamlSection, reject};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue};
 use crate::format_level::FormatLevel;
-use crate::plan::{BinaryFormat, PathStep, RecordFormat, RecordPart};
+use crate::limits;
+use crate::plan::{BinaryFormat, CsvFormat, PathStep, RecordFormat, RecordPart, SchemaIdKind};
 use crate::schema::{ParsedSchema, SchemaDocument, SchemaId, SchemaKind};
 use crate::yaml::{YamlNode, YamlValue};
 
-pub(super) const CSV: SectionKeys = SectionKeys { known: &["columns", "delimiter"], unsupported: &[] };
-pub(super) const AVRO: SectionKeys = SectionKeys { known: &["schema", "schemas"], unsupported: &[] };
-pub(super) const PROTOBUF: SectionKeys = SectionKeys { known: &["schema", "schemas", "message"], unsupported: &[] };
+pub(super) const CSV: SectionKeys = SectionKeys { known: &["columns", "delimiter", "quote"], unsupported: &[] };
+pub(super) const AVRO: SectionKeys = SectionKeys { known: &["schema", "schemas", "prefix_id"], unsupported: &[] };
+pub(super) const PROTOBUF: SectionKeys =
+    SectionKeys { known: &["schema", "schemas", "message", "prefix_id"], unsupported: &[] };
 const NAMES: [&str; 5] = ["json", "avro", "protobuf", "csv", "text"];
 const CSV_EXAMPLE: &str = "format: { csv: { columns: [user, amount, at] } }";
 
@@ -25,7 +30,9 @@ pub(super) fn read(node: &YamlNode, what: &str, errors: &mut ErrorCollector) -> 
     };
     let owner = format!("format {}", quoted(&name.value));
     let mut open = |options, keys: &SectionKeys| YamlSection::with_keys(options, name.at, owner.as_str(), keys, errors);
-    let by_id = |kind| RecordFormat::Binary(BinaryFormat { kind, schema: None, message: None, overrides: Vec::new() });
+    let by_id = |kind| {
+        RecordFormat::Binary(BinaryFormat { kind, schema: None, message: None, overrides: Vec::new(), prefix_id: None })
+    };
     let format = match (name.value.as_str(), options) {
         ("json", None) => RecordFormat::Json,
         ("text", None) => RecordFormat::Text,
@@ -51,10 +58,25 @@ pub(super) fn read(node: &YamlNode, what: &str, errors: &mut ErrorCollector) -> 
     Some(LocatedValue { at: name.at, value: format })
 }
 
-/// Reports paths that no CSV or text record can have.
+/// Reports places that no record of the format can have.
 pub(super) fn check_paths(source: &SourceDraft, errors: &mut ErrorCollector) {
-    let (columns, advice) = match source.format.as_ref().map(|format| &format.value) {
-        Some(RecordFormat::Csv { columns, .. }) => (columns.clone(), format!("write one of {}", columns.join(", "))),
+    let declared = source.fields.iter().flatten().filter_map(|field| match &field.origin {
+        FieldOrigin::Path(plan) => Some((field.name.at, plan)),
+        FieldOrigin::Computed(_) => None,
+    });
+    let of_event = source.event_timestamp.iter().chain(&source.event_id).map(|field| (field.at, &field.value));
+    let fields = declared.chain(of_event);
+    let format = source.format.as_ref().map(|format| &format.value);
+    if format.is_some_and(|format| !format.is_binary()) {
+        for (at, field) in fields.clone().filter(|(_, field)| field.from == RecordPart::Schema) {
+            let why = "`from: schema` needs Avro or Protobuf; write the path of a value that tells the type";
+            errors.add(at, format!("{}: {why}", quoted(&field.name)));
+        }
+    }
+    let (columns, advice) = match format {
+        Some(RecordFormat::Csv(CsvFormat { columns, .. })) => {
+            (columns.clone(), format!("write one of {}", columns.join(", ")))
+        }
         Some(RecordFormat::Text) => {
             let advice = "the whole text is `value`, and the time of the record is `{ from: record, path: timestamp }`";
             (vec![RecordFormat::TEXT_PATH.to_owned()], advice.to_owned())
@@ -64,12 +86,7 @@ pub(super) fn check_paths(source: &SourceDraft, errors: &mut ErrorCollector) {
     if let Some(explode) = &source.explode {
         errors.add(explode.at, "`explode`: CSV and text records have no lists; remove it");
     }
-    let declared = source.fields.iter().flatten().filter_map(|field| match &field.origin {
-        FieldOrigin::Path(plan) => Some((field.name.at, plan)),
-        FieldOrigin::Computed(_) => None,
-    });
-    let of_event = source.event_timestamp.iter().chain(&source.event_id).map(|field| (field.at, &field.value));
-    for (at, field) in declared.chain(of_event).filter(|(_, field)| field.from == RecordPart::Payload) {
+    for (at, field) in fields.filter(|(_, field)| field.from == RecordPart::Payload) {
         if !matches!(field.path.first(), Some(PathStep::Name(name)) if columns.contains(name)) {
             errors.add(
                 at,
@@ -87,24 +104,34 @@ fn csv(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<RecordF
     let what = section.label("columns");
     let list = section.require("columns", "columns: [user, amount, at]", errors)?;
     let mut columns = Vec::new();
+    let mut seen = BTreeSet::new();
     for node in list.list(&what, "[user, amount, at]", errors)? {
         let name = node.word(&what, errors)?;
-        if columns.contains(&name.value) {
+        if !seen.insert(name.value.clone()) {
             errors.add(name.at, format!("{what}: {} is listed twice; rename one", quoted(&name.value)));
         }
         columns.push(name.value);
     }
-    let delimiter = match section.text("delimiter", errors) {
-        None => b',',
-        Some(word) => match word.value.as_bytes() {
-            [byte] if !b"\"\r\n".contains(byte) => *byte,
-            _ => {
-                let advice = r#"write one ASCII character other than a quote or line end, for example ";" or "\t""#;
-                return reject(errors, word.at, format!("{}: {advice}", section.label("delimiter")));
-            }
-        },
-    };
-    Some(RecordFormat::Csv { columns, delimiter })
+    let quote =
+        one_of(section, "quote", &[true, false], |has_quotes| if has_quotes { "double" } else { "none" }, errors);
+    if let Some(quote) = &quote {
+        errors.require_level(FormatLevel::THREE, quote.at, "`quote`");
+    }
+    let delimiter =
+        section.text("delimiter", errors).map_or(Some(",".to_owned()), |word| delimiter(word, section, errors))?;
+    Some(RecordFormat::Csv(CsvFormat { columns, delimiter, has_quotes: quote.is_none_or(|quote| quote.value) }))
+}
+
+fn delimiter(word: LocatedText, section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<String> {
+    let most = limits::CSV_DELIMITER_BYTES_MAX;
+    if !(1..=most).contains(&word.value.len()) || !word.value.is_ascii() || word.value.contains(['"', '\r', '\n']) {
+        let advice = r#"ASCII characters other than quotes and line ends, for example ";" or "\t""#;
+        return reject(errors, word.at, format!("{}: write 1 to {most} {advice}", section.label("delimiter")));
+    }
+    if word.value.len() > 1 {
+        errors.require_level(FormatLevel::THREE, word.at, "a delimiter of several characters");
+    }
+    Some(word.value)
 }
 
 fn binary(kind: SchemaKind, section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<RecordFormat> {
@@ -138,7 +165,11 @@ fn binary(kind: SchemaKind, section: &YamlSection<'_>, errors: &mut ErrorCollect
         }
     };
     let message = message.map(|word| word.value);
-    Some(RecordFormat::Binary(BinaryFormat { kind, schema, message, overrides }))
+    let prefix_id = one_of(section, "prefix_id", &SchemaIdKind::ALL, SchemaIdKind::name, errors).map(|kind| {
+        errors.require_level(FormatLevel::THREE, kind.at, "`prefix_id`");
+        kind.value
+    });
+    Some(RecordFormat::Binary(BinaryFormat { kind, schema, message, overrides, prefix_id }))
 }
 
 fn schema_of_id(
@@ -161,7 +192,10 @@ fn schema_of_id(
 
 fn parse(kind: SchemaKind, text: &LocatedText, what: &str, errors: &mut ErrorCollector) -> Option<ParsedSchema> {
     match SchemaDocument::new(kind, &text.value).parse() {
-        Ok(parsed) => Some(parsed),
+        Ok(parsed) => {
+            errors.require_level(parsed.needed_level(), text.at, "an import of this schema");
+            Some(parsed)
+        }
         Err(why) => reject(errors, text.at, format!("{what}: the schema is not valid: {why}")),
     }
 }

@@ -1,14 +1,16 @@
-//! Parses an entry of `sinks`. `destination` and `model` parse its parts, with the helpers of `options`.
+//! Parses an entry of `sinks`. `destination`, `request` and `model` parse its parts, with the helpers of `options`.
 
 mod destination;
 mod model;
 mod options;
+mod request;
 
 #[cfg(test)]
 pub(super) use self::destination::{HTTP, KAFKA, PARQUET, REDIS};
 #[cfg(test)]
 pub(super) use self::model::MODEL;
 pub(in crate::definition) use self::model::ModelDraft;
+pub(in crate::definition) use self::request::BodyDraft;
 use super::{expression, words};
 use crate::definition::shape::{SectionKeys, YamlSection, reject};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
@@ -38,6 +40,7 @@ pub(in crate::definition) struct SinkDraft {
     pub(in crate::definition) filter: Option<SyntaxTree>,
     pub(in crate::definition) becomes: Option<SyntaxTree>,
     pub(in crate::definition) destination: LocatedValue<SinkDestination>,
+    pub(in crate::definition) body: Option<BodyDraft>,
     pub(in crate::definition) pauses_ingest: bool,
 }
 
@@ -69,6 +72,7 @@ pub(super) fn read(
         ["where", "becomes"].map(|key| expression(section.get(key)?, &section.label(key), text, errors));
     let pauses_ingest = section.choice("behind", &[("skip", false), ("pause", true)], errors);
     let destination = destination::read(&section, &name, errors);
+    let body = request::body(&section, text, errors);
     let origin = match section.text("from", errors) {
         Some(from) => {
             for (key, _) in section.entries.iter().filter(|(key, _)| INHERITED.contains(&key.value.as_str())) {
@@ -79,7 +83,7 @@ pub(super) fn read(
         }
         None => SinkOrigin::Own(Box::new(record(&section, &name, errors)?)),
     };
-    Some(SinkDraft { name, origin, filter, becomes, destination: destination?, pauses_ingest })
+    Some(SinkDraft { name, origin, filter, becomes, destination: destination?, body, pauses_ingest })
 }
 
 fn record(section: &YamlSection<'_>, name: &LocatedText, errors: &mut ErrorCollector) -> Option<RecordDraft> {

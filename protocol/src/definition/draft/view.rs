@@ -3,7 +3,7 @@
 use super::source::kind;
 use super::window::{self, HopSetting, WindowOptions};
 use super::{DerivedDraft, FeatureDraft, RequestValueDraft, ViewDraft, expression};
-use crate::definition::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, nonzero_duration, reject};
+use crate::definition::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, nonzero_duration, reject, truth};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
 use crate::expression::SyntaxTree;
@@ -280,7 +280,7 @@ fn operator_of(
         return Some((operator, Some(expression(node, &section.label(key), text, errors)?)));
     }
     let word = node.word(&section.label(key), errors)?;
-    if word.value != "true" {
+    if truth(&word, errors) != Some(true) {
         let advice = format!("write `{key}: true`, and a condition as `where`");
         return reject(errors, word.at, format!("{owner}: `{key}` does not take {}; {advice}", quoted(&word.value)));
     }

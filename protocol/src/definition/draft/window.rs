@@ -18,7 +18,7 @@ pub(super) use self::entry::SESSION;
 pub(super) use self::entry::TUMBLING;
 use self::entry::{EntryWindows, WindowEntry};
 use super::NamedWindow;
-use crate::definition::shape::{YamlSection, duration, nonzero_duration, reject};
+use crate::definition::shape::{YamlSection, duration, nonzero_duration, reject, truth};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::limits;
@@ -68,14 +68,12 @@ pub(super) struct WindowOptions {
 pub(super) fn shift(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> WindowShift {
     let current = section.text("exclude_current", errors);
     let offset = section.text("offset", errors);
-    let excludes_current = current.as_ref().is_some_and(|word| match word.value.as_str() {
-        "true" => true,
-        "false" => false,
-        other => {
-            let message = format!("{}: {} is not true or false", section.label("exclude_current"), quoted(other));
+    let excludes_current = current.as_ref().is_some_and(|word| {
+        truth(word, errors).unwrap_or_else(|| {
+            let message = format!("{}: {} is not true or false", section.label("exclude_current"), quoted(&word.value));
             errors.add(word.at, message);
             false
-        }
+        })
     });
     let Some(word) = offset else { return if excludes_current { WindowShift::Current } else { WindowShift::Nothing } };
     let what = section.label("offset");
@@ -234,6 +232,11 @@ pub(super) fn check_baseline(
     if let (true, Some(node)) = (is_exact, section.get("baseline")) {
         let what = section.label("baseline");
         errors.add(node.at, format!("{what}: features with a baseline cannot have exact windows; remove `hop: exact`"));
+    }
+    let has_other_tiles = results.iter().any(|result| result.window.quarters() != window.quarters());
+    if let (true, Some(node)) = (has_other_tiles, section.get("baseline")) {
+        let why = "a calendar quarter or year goes only with another one of its zone; write, for example, 90d or 365d";
+        errors.add(node.at, format!("{}: {why}", section.label("baseline")));
     }
     let is_back = matches!(shift, WindowShift::Back(_));
     if let (true, Some(advice), Some(node)) = (is_back, offset_error(window), section.get("baseline")) {

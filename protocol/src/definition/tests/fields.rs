@@ -19,7 +19,7 @@ fn invalid_settings_name_the_remedy() {
         ("{ from: header, path: a }", "did you mean `headers`?"),
         ("{ from: headers }", "`path` is missing"),
         ("{ from: record, path: ofset }", "did you mean `offset`?"),
-        ("{ path: a, type: timestamp(sec) }", "write s, ms, us, ns or days"),
+        ("{ path: a, type: timestamp(sec) }", "write s, ms, us, ns, days or excel"),
         ("{ path: a, type: int, zone: UTC }", "applies to times"),
         ("{ path: a, zone: Berlin }", "is not a time zone"),
         ("{ path: a, pattern: yyyy-MM-dd }", "does not describe a date"),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use super::BodyTemplate;
 use crate::time::Span;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,6 +44,28 @@ pub struct HttpDestination {
     pub timeout: Span,
     /// The time between two requests of the cluster, from `limit`.
     pub spacing: Option<Span>,
+    pub headers: Vec<(String, String)>,
+    /// `None` sends the record.
+    pub body: Option<BodyTemplate>,
+}
+
+impl HttpDestination {
+    /// Checks a header that a user adds to requests. The error does not repeat the value, which may be a secret.
+    pub fn check_header(name: &str, value: &str) -> Result<(), &'static str> {
+        let name = name.to_ascii_lowercase();
+        let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
+        if name.is_empty() || !name.bytes().all(is_token) {
+            Err("this is not the name of a header; write letters, digits and `-`")
+        } else if ["content-length", "host", "idempotency-key", "transfer-encoding"].contains(&name.as_str())
+            || name.starts_with("featuregrid-")
+        {
+            Err("featuregrid sets this header itself; remove it")
+        } else if !value.bytes().all(|byte| matches!(byte, b' '..=b'~' | b'\t')) {
+            Err("the value of a header is one line of ASCII characters")
+        } else {
+            Ok(())
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

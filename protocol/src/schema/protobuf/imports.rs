@@ -4,17 +4,74 @@ use prost_reflect::FileDescriptor;
 use protox::file::{File, FileResolver, GoogleFileResolver};
 use protox::{Compiler, Error};
 
+use super::implied::{implied, implied_from_level_three};
+use crate::limits::RECORD_DEPTH_MAX;
 use crate::schema::SchemaDocument;
 
 /// The file name of the schema in error messages.
 const MAIN: &str = "schema";
 
-pub(super) fn compile(document: &SchemaDocument) -> Result<FileDescriptor, String> {
-    let mut compiler = Compiler::with_file_resolver(DocumentFiles(document.clone()));
-    // Only the debug form has line and column.
-    compiler.open_file(MAIN).map_err(|error| format!("{error:?}"))?;
-    let file = compiler.descriptor_pool().get_file_by_name(MAIN);
-    file.filter(|file| file.messages().len() > 0).ok_or_else(|| "it has no message".to_owned())
+const NO_EDITIONS: &str = "Protobuf editions are not supported; write the schema as proto2 or proto3";
+
+pub(super) struct CompiledFile {
+    pub(super) file: FileDescriptor,
+    /// Otherwise the schema is an encoded descriptor.
+    pub(super) is_text: bool,
+    /// Whether a file of [`implied_from_level_three`] was needed.
+    pub(super) has_new_import: bool,
+}
+
+pub(super) fn compile(document: &SchemaDocument) -> Result<CompiledFile, String> {
+    // The compiler trusts descriptors more than a registry deserves.
+    let file = std::panic::catch_unwind(|| {
+        let mut compiler = Compiler::with_file_resolver(DocumentFiles(document.clone()));
+        // Only the debug form has line and column.
+        compiler.open_file(MAIN).map_err(|error| format!("{error:?}"))?;
+        Ok(compiler.descriptor_pool().get_file_by_name(MAIN))
+    });
+    let file = file.unwrap_or_else(|_| Err("it is not a valid descriptor".to_owned()))?;
+    let file = file.filter(|file| file.messages().len() > 0).ok_or("it has no message")?;
+    let is_referenced = |name: &str| document.references.iter().any(|(reference, _)| reference == name);
+    let is_new = |name: &str| implied_from_level_three(name).is_some() && !is_referenced(name);
+    let has_new_import = file.parent_pool().files().any(|file| is_new(file.name()));
+    let is_text = from_text(MAIN, &document.content).is_ok();
+    Ok(CompiledFile { file, is_text, has_new_import })
+}
+
+/// The parser is recursive, and has no limit of its own.
+fn check_depth(text: &str) -> Result<(), Error> {
+    let mut depth = 0_usize;
+    let mut rest = text;
+    while let Some(at) = rest.find(['{', '<', '[', '}', '>', ']', '"', '\'', '/']) {
+        let (mark, after) = rest[at..].split_at(1);
+        rest = match mark {
+            "{" | "<" | "[" if depth == RECORD_DEPTH_MAX => {
+                return Err(Error::new(format!("it is nested more than {RECORD_DEPTH_MAX} levels deep")));
+            }
+            "{" | "<" | "[" => {
+                depth += 1;
+                after
+            }
+            "/" if after.starts_with('/') => after.split_once('\n').unwrap_or_default().1,
+            "/" if after.starts_with('*') => after[1..].split_once("*/").unwrap_or_default().1,
+            "/" => after,
+            "\"" | "'" => after_quoted(after, mark),
+            _ => {
+                depth = depth.saturating_sub(1);
+                after
+            }
+        };
+    }
+    Ok(())
+}
+
+/// What follows the end of a quoted text, which is its closing quote or the end of the line.
+fn after_quoted<'t>(mut text: &'t str, quote: &str) -> &'t str {
+    while let Some(at) = text.find(|c| c == '\\' || c == '\n' || quote.starts_with(c)) {
+        let Some(escaped) = text[at..].strip_prefix('\\') else { return &text[at + 1..] };
+        text = escaped.strip_prefix(['\\', '"', '\'']).unwrap_or(escaped);
+    }
+    ""
 }
 
 struct DocumentFiles(SchemaDocument);
@@ -33,43 +90,23 @@ impl FileResolver for DocumentFiles {
     }
 }
 
-fn text_or_descriptor(name: &str, content: &[u8]) -> Result<File, Error> {
-    File::from_source(name, &String::from_utf8_lossy(content)).or_else(|error| {
-        let Ok(file) = File::decode_file_descriptor_proto(content) else { return Err(error) };
-        let mut descriptor = file.file_descriptor_proto().clone();
-        descriptor.name = Some(name.to_owned());
-        Ok(File::from_file_descriptor_proto(descriptor))
-    })
+fn from_text(name: &str, content: &[u8]) -> Result<File, Error> {
+    let text = String::from_utf8_lossy(content);
+    check_depth(&text)?;
+    let is_edition =
+        |line: &str| line.trim_start().strip_prefix("edition").is_some_and(|it| it.trim_start().starts_with('='));
+    File::from_source(name, &text)
+        .map_err(|error| if text.lines().any(is_edition) { Error::new(NO_EDITIONS) } else { error })
 }
 
-/// Confluent's serializers do not register these imports as references.
-fn implied(name: &str) -> Option<&'static str> {
-    Some(match name {
-        "confluent/meta.proto" => {
-            "package confluent; import 'google/protobuf/descriptor.proto';
-            message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; }
-            extend google.protobuf.FileOptions { Meta file_meta = 1088; }
-            extend google.protobuf.MessageOptions { Meta message_meta = 1088; }
-            extend google.protobuf.FieldOptions { Meta field_meta = 1088; }
-            extend google.protobuf.EnumOptions { Meta enum_meta = 1088; }
-            extend google.protobuf.EnumValueOptions { Meta enum_value_meta = 1088; }"
+fn text_or_descriptor(name: &str, content: &[u8]) -> Result<File, Error> {
+    from_text(name, content).or_else(|error| {
+        let Ok(file) = File::decode_file_descriptor_proto(content) else { return Err(error) };
+        let mut descriptor = file.file_descriptor_proto().clone();
+        if !matches!(descriptor.syntax.as_deref(), None | Some("proto2" | "proto3")) {
+            return Err(Error::new(NO_EDITIONS));
         }
-        "confluent/type/decimal.proto" | "confluent/types/decimal.proto" => {
-            "package confluent.type; message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }"
-        }
-        "google/type/date.proto" => {
-            "package google.type; message Date { int32 year = 1; int32 month = 2; int32 day = 3; }"
-        }
-        "google/type/timeofday.proto" => {
-            "package google.type;
-            message TimeOfDay { int32 hours = 1; int32 minutes = 2; int32 seconds = 3; int32 nanos = 4; }"
-        }
-        "google/type/money.proto" => {
-            "package google.type; message Money { string currency_code = 1; int64 units = 2; int32 nanos = 3; }"
-        }
-        "google/type/latlng.proto" => {
-            "package google.type; message LatLng { double latitude = 1; double longitude = 2; }"
-        }
-        _ => return None,
+        descriptor.name = Some(name.to_owned());
+        Ok(File::from_file_descriptor_proto(descriptor))
     })
 }

@@ -38,6 +38,7 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
         lateness_clock: LatenessClock::default(),
         late_policy: LatePolicy::default(),
         undated: UndatedPolicy::default(),
+        level: Default::default(),
     };
     let mut features = Vec::new();
     let ladders = ladders.iter().enumerate().map(|(at, (since, list))| {
@@ -85,7 +86,7 @@ fn ladder(since: ControlIndex, list: Features<'_>, columns: usize) -> LadderPlan
         spans.iter().filter(|span| span.0 > 0).map(|span| LadderLevel { hop: default_hop(*span), span: *span });
     let columns =
         (0..columns).map(|measure| ColumnPlan { measure, accumulators: AccumulatorSet::ALL, since }).collect();
-    LadderPlan { levels: levels.collect(), lifetime: spans.contains(&Span(0)), exact: false, columns }
+    LadderPlan { levels: levels.collect(), lifetime: spans.contains(&Span(0)), exact: false, quarters: None, columns }
 }
 
 pub(super) fn rows() -> Measure {

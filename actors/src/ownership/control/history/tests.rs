@@ -21,6 +21,7 @@ fn plan(index: u64) -> Arc<Plan> {
         lateness_clock: LatenessClock::default(),
         late_policy: LatePolicy::default(),
         undated: UndatedPolicy::default(),
+        level: Default::default(),
     };
     let index = ControlIndex(index);
     Arc::new(Plan {

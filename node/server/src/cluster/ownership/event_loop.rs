@@ -312,7 +312,7 @@ impl OwnershipEventLoop {
             }
             OwnershipEffect::Damaged { key, error } => {
                 let error = error.to_string();
-                if let ObjectKey::Manifest(range) = key {
+                if let ObjectKey::Manifest(range) | ObjectKey::Part(range, _) = key {
                     for done in self.restores.remove(&range).unwrap_or_default() {
                         let _ = done.send(Err(SnapshotLoadError::Damaged(key.to_string(), error.clone())));
                     }

@@ -15,16 +15,21 @@ pub struct LastStart {
     file_hash: u64,
     /// Of the definitions that were active when the node first ran with that file.
     active_hash: u64,
+    /// The two hashes combined, so that damage is not taken for an edit. Earlier releases neither write nor read it.
+    check: Option<u64>,
 }
 
 impl LastStart {
     fn new(file: &str, active: &str) -> Self {
-        Self { file_hash: xxh3_64(file.as_bytes()), active_hash: xxh3_64(active.as_bytes()) }
+        let [file_hash, active_hash] = [file, active].map(|text| xxh3_64(text.as_bytes()));
+        Self { file_hash, active_hash, check: Some(file_hash.wrapping_add(active_hash)) }
     }
 
     /// A missing or unreadable record is treated like a new data folder.
     pub(crate) fn load(path: &Path) -> Option<Self> {
-        serde_json::from_slice(&std::fs::read(path).ok()?).ok()
+        let stored: Self = serde_json::from_slice(&std::fs::read(path).ok()?).ok()?;
+        let check = stored.file_hash.wrapping_add(stored.active_hash);
+        stored.check.is_none_or(|stored| stored == check).then_some(Self { check: Some(check), ..stored })
     }
 
     /// Records that the node runs with the text `file`, whether that was applied or not.

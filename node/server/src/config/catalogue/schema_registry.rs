@@ -45,6 +45,33 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         }),
     },
     SettingSpec {
+        name: "schema_registry.token_file",
+        kind: SettingKind::Text,
+        default: None,
+        meaning: "File with a bearer token, instead of a user and a password. It is read for each request, so you can \
+                  replace it at any time.",
+        range: "path of a file",
+        flag: Some(SettingFlag {
+            name: "--schema-registry-token-file",
+            value_name: "FILE",
+            group: FlagGroup::Ingest,
+            help: "File with a bearer token for the schema registry",
+        }),
+    },
+    SettingSpec {
+        name: "schema_registry.proxy",
+        kind: SettingKind::Secret,
+        default: None,
+        meaning: "HTTP proxy through which the registry is reached. The variables HTTP_PROXY and HTTPS_PROXY are not used.",
+        range: "http://HOST:PORT or http://USER:PASSWORD@HOST:PORT",
+        flag: Some(SettingFlag {
+            name: "--schema-registry-proxy",
+            value_name: "URL",
+            group: FlagGroup::Ingest,
+            help: "HTTP proxy for the schema registry",
+        }),
+    },
+    SettingSpec {
         name: "schema_registry.ca",
         kind: SettingKind::Text,
         default: None,

@@ -17,12 +17,14 @@ pub(super) const SETTINGS: &[SettingSpec] = &[SettingSpec {
 }];
 
 /// Key, kind and meaning.
-pub(in crate::config) const CONNECTION_KEYS: [(&str, SettingKind, &str); 7] = [
+pub(in crate::config) const CONNECTION_KEYS: [(&str, SettingKind, &str); 9] = [
     ("url", SettingKind::Secret, "http://, https://, redis://, rediss:// or kafka://HOST:PORT,HOST:PORT"),
     ("user", SettingKind::Text, "For HTTP basic authentication, or for Redis"),
     ("password", SettingKind::Secret, "That of the user"),
     ("token", SettingKind::Secret, "For HTTP and gRPC: a bearer token"),
     ("ca", SettingKind::Text, "PEM file with the authorities to trust, instead of those of the system"),
+    ("proxy", SettingKind::Secret, "For HTTP and gRPC: a proxy, as http://HOST:PORT or http://USER:PASSWORD@HOST:PORT"),
+    ("headers", SettingKind::Secret, "For HTTP and gRPC: headers of every request as NAME=VALUE, one per line"),
     ("cluster", SettingKind::Switch, "Whether the URL is that of a Redis cluster"),
     ("settings", SettingKind::Secret, "For Kafka: settings of librdkafka as NAME=VALUE, one per line"),
 ];

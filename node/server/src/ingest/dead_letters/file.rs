@@ -14,6 +14,7 @@ use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use serde::{Deserialize, Serialize};
 
 use super::{DeadLetter, DeadLetterError, DeadLetterStore};
+use crate::disk::database;
 
 /// Page cache size. The file is written sequentially and rarely read.
 const CACHE_BYTES: usize = 16 << 20;
@@ -50,7 +51,7 @@ impl DeadLetterFile {
     pub fn open(path: &Path) -> Result<Self, DeadLetterError> {
         let path_text = path.display().to_string();
         let open = || -> Result<Database, redb::Error> {
-            let database = redb::Builder::new().set_cache_size(CACHE_BYTES).create(path)?;
+            let database = database::open(path, CACHE_BYTES)?;
             let transaction = database.begin_write()?;
             transaction.open_table(DEAD_LETTERS)?;
             transaction.open_table(REPLAYED)?;
@@ -59,6 +60,7 @@ impl DeadLetterFile {
         };
         match open() {
             Ok(database) => Ok(Self { path: path_text, database }),
+            Err(error) if database::is_damage(&error) => Err(DeadLetterError::Damaged { path: path_text, error }),
             Err(error) => Err(DeadLetterError::File { path: path_text, error }),
         }
     }
@@ -88,8 +90,7 @@ impl DeadLetterFile {
                     table.insert((partition.0, *offset), ())?;
                 }
             }
-            transaction.commit()?;
-            Ok(())
+            database::commit(&self.database, transaction)
         };
         write().map_err(|error| self.file_error(error))
     }
@@ -124,8 +125,7 @@ impl DeadLetterStore for DeadLetterFile {
                     own_payload.copy_from_slice(payload);
                 }
             }
-            transaction.commit()?;
-            Ok(())
+            database::commit(&self.database, transaction)
         };
         write().map_err(|error| self.file_error(error))
     }

@@ -146,6 +146,7 @@ fn run(shared: &WriterState, store: &dyn DeadLetterStore) {
         while let Err(error) = MutexGuard::unlocked(&mut queue, || store.write(&dead_letters)) {
             match error {
                 DeadLetterError::Topic(error) => error.report(&obstacle),
+                DeadLetterError::Damaged { .. } => obstacle.report(error.to_string(), "then restart"),
                 DeadLetterError::File { path, error } => {
                     obstacle.report(
                         format!("a write to {path}: {error}"),

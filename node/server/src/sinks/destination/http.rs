@@ -1,5 +1,6 @@
 //! Posts records as JSON. Requests run in parallel, but those of one key one after the other.
 
+use featuregrid_actors::sinks::encode::body::BodyEncoder;
 use featuregrid_actors::sinks::encode::{headers, json, revision};
 use featuregrid_actors::sinks::{DeliveryOutcome, SinkBatch, SinkError};
 use featuregrid_protocol::key::KeyHash;
@@ -10,10 +11,10 @@ use tokio::sync::OnceCell;
 
 use super::check_size;
 use crate::sinks::SinkContext;
-use crate::sinks::http_endpoint::{HttpEndpoint, idempotency_key};
+use crate::sinks::http_endpoint::{EndpointRole, HttpEndpoint, idempotency_key};
 
 #[derive(Default)]
-pub(super) struct HttpSink(OnceCell<HttpEndpoint>);
+pub(super) struct HttpSink(OnceCell<(HttpEndpoint, Option<BodyEncoder>)>);
 
 impl HttpSink {
     pub(super) async fn send(
@@ -22,11 +23,17 @@ impl HttpSink {
         to: &HttpDestination,
         batch: &SinkBatch,
     ) -> anyhow::Result<Vec<DeliveryOutcome>> {
-        let endpoint = self
-            .0
-            .get_or_try_init(|| async { HttpEndpoint::new(&context.settings, &to.connection, &to.path, to.timeout) })
-            .await?;
-        let bodies: Vec<_> = batch.records.iter().map(|record| encode(&batch.sink, record, to.batch > 1)).collect();
+        let prepare = || async {
+            let endpoint =
+                HttpEndpoint::new(EndpointRole::Destination, &context.settings, &to.connection, &to.path, to.timeout)?;
+            anyhow::Ok((endpoint.with_headers(&to.headers)?, to.body.as_ref().map(BodyEncoder::new)))
+        };
+        let (endpoint, template) = self.0.get_or_try_init(prepare).await?;
+        let bodies = batch.records.iter().map(|record| match template {
+            Some(template) => template.encode(&batch.sink, record),
+            None => encode(&batch.sink, record, to.batch > 1),
+        });
+        let bodies: Vec<_> = bodies.collect();
         let mut outcomes: Vec<_> = bodies.iter().map(|body| check_size(body.len())).collect();
         // The rate limit counts full requests.
         let parallel = if to.spacing.is_some() && to.batch > 1 { 1 } else { to.in_flight };

@@ -1,25 +1,27 @@
 //! Sends records to a topic. With `exactly_once`, each batch is a transaction that also holds the positions.
 
 mod format;
+mod groups;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::Context;
-use featuregrid_actors::sinks::{DeliveryOutcome, SinkBatch, SinkError};
+use featuregrid_actors::sinks::{DeliveryOutcome, SinkBatch};
 use featuregrid_actors::sinks::{SinkTicket, SinkTransaction};
-use featuregrid_base::log::{LogError, RecordRefusal};
+
 use featuregrid_kafka::sink_producer::{SinkMessage, SinkProducer};
-use featuregrid_kafka::{KafkaCluster, create_if_missing, read_topic};
+use featuregrid_kafka::{KafkaCluster, batch_limit, create_if_missing, read_topic};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::plan::sink::{KafkaDestination, SinkDestination, SinkPlan};
-use featuregrid_protocol::sinks::{SinkFailure, SinkPositions};
+use featuregrid_protocol::sinks::SinkPositions;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use self::format::MessageFormat;
-use crate::sinks::{SinkContext, unavailable};
+use self::groups::GroupLimit;
+use crate::sinks::SinkContext;
 
 /// Short segments let compaction keep the topic small: each start of a range reads all of it.
 const POSITIONS_CONFIG: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("segment.ms", "600000")];
@@ -28,6 +30,8 @@ const POSITIONS_CONFIG: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("se
 pub(in crate::sinks) struct KafkaSink {
     format: OnceCell<Arc<MessageFormat>>,
     producer: Mutex<Option<OpenProducer>>,
+    /// `None` until the topic has been asked for its limit.
+    limit: Mutex<Option<GroupLimit>>,
 }
 
 struct OpenProducer {
@@ -117,6 +121,13 @@ impl KafkaSink {
         if !*is_healthy {
             producer.check_topic(&to.topic)?;
         }
+        let mut limit = self.limit.lock();
+        let limit = match &mut *limit {
+            Some(limit) => limit,
+            unknown => {
+                unknown.insert(GroupLimit::new(batch_limit(&cluster(context, to.connection.as_deref())?, &to.topic)))
+            }
+        };
         if let Err(error) = context.check_rights(batch) {
             return Ok(vec![Err(error); messages.len()]);
         }
@@ -124,10 +135,11 @@ impl KafkaSink {
         if to.is_exactly_once {
             producer.begin()?;
         }
+        let encoded: Vec<_> = messages.iter().flatten().collect();
         let mut sent =
-            producer.send(&to.topic, &messages.iter().flatten().collect::<Vec<_>>(), &is_allowed).into_iter();
+            limit.send(&encoded, to.is_exactly_once, |group| producer.send(&to.topic, group, &is_allowed)).into_iter();
         let outcomes: Vec<_> =
-            messages.into_iter().filter_map(|it| it.err().map(Err).or_else(|| sent.next().map(outcome))).collect();
+            messages.into_iter().filter_map(|it| it.err().map(Err).or_else(|| sent.next())).collect();
         *is_healthy = outcomes.iter().all(Result::is_ok);
         if let Some(SinkTransaction { positions, .. }) = &batch.transaction {
             if *is_healthy {
@@ -142,15 +154,6 @@ impl KafkaSink {
         }
         Ok(outcomes)
     }
-}
-
-fn outcome(sent: Result<(), LogError>) -> DeliveryOutcome {
-    sent.map_err(|error| match error {
-        LogError::Refused { refusal: RecordRefusal::Size, .. } => {
-            SinkError::Permanent(SinkFailure::TooLarge, error.to_string())
-        }
-        error => unavailable(error),
-    })
 }
 
 fn cluster(context: &SinkContext, connection: Option<&str>) -> anyhow::Result<KafkaCluster> {

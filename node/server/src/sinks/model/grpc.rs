@@ -1,11 +1,18 @@
 //! The call `ModelInfer` of the Open Inference Protocol, with the fields that a sink uses.
 
+use std::error::Error as _;
+
 use anyhow::Context;
 use featuregrid_actors::sinks::SinkError;
+use featuregrid_base::http_client::{AGENT, HttpProxy};
 use featuregrid_protocol::limits::SINK_RECORD_BYTES_MAX;
 use featuregrid_protocol::plan::sink::ModelPlan;
+use half::{bf16, f16};
+use hyper::HeaderMap;
 use hyper::http::uri::PathAndQuery;
+use parking_lot::Mutex;
 use tonic::client::Grpc;
+use tonic::metadata::MetadataMap;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 use tonic::{Code, Request, Status};
 use tonic_prost::ProstCodec;
@@ -15,6 +22,9 @@ use super::tensors::ModelTensor;
 use crate::sinks::{SinkSettings, duration, excerpt, unavailable};
 
 const METHOD: &str = "/inference.GRPCInferenceService/ModelInfer";
+/// After this many calls in a row without an answer, the connection is taken for dead. Pings would find that too, but
+/// servers close connections that send them often.
+const TIMEOUTS_MAX: u32 = 3;
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct InferRequest {
@@ -36,8 +46,11 @@ struct InferResponse {
 }
 
 pub(super) struct InferenceChannel {
-    channel: Channel,
-    authorization: Option<String>,
+    endpoint: Endpoint,
+    proxy: Option<HttpProxy>,
+    headers: HeaderMap,
+    /// With the number of its latest calls that got no answer.
+    channel: Mutex<Option<(Channel, u32)>>,
 }
 
 impl InferenceChannel {
@@ -51,11 +64,27 @@ impl InferenceChannel {
                 None => ClientTlsConfig::new().with_enabled_roots(),
             })?;
         }
-        let channel = endpoint.connect_timeout(std::time::Duration::from_secs(2)).connect_lazy();
-        Ok(Self { channel, authorization: connection.authorization() })
+        Ok(Self {
+            endpoint: endpoint.user_agent(AGENT)?.connect_timeout(std::time::Duration::from_secs(2)),
+            proxy: connection.proxy.clone(),
+            headers: connection.http_headers().with_context(|| format!("connections.{}", model.connection))?,
+            channel: Mutex::default(),
+        })
     }
 
-    /// The first header is also the id of the request. `None` if the output is missing or has no numbers.
+    fn channel(&self) -> Channel {
+        let connect = || match self.proxy.clone() {
+            Some(proxy) => {
+                self.endpoint.connect_with_connector_lazy(tower::service_fn(move |target| proxy.clone().tunnel(target)))
+            }
+            None => self.endpoint.connect_lazy(),
+        };
+        let mut current = self.channel.lock();
+        current.take_if(|(_, timeouts)| *timeouts >= TIMEOUTS_MAX);
+        current.get_or_insert_with(|| (connect(), 0)).0.clone()
+    }
+
+    /// The first header is also the id of the request. `None` if the output is missing.
     pub(super) async fn infer(
         &self,
         model: &ModelPlan,
@@ -64,30 +93,42 @@ impl InferenceChannel {
     ) -> Result<Option<Vec<f64>>, SinkError> {
         let mut request =
             Request::new(InferRequest { model_name: model.target.clone(), id: headers[0].1.clone(), inputs });
-        for (name, value) in headers.into_iter().chain(self.authorization.clone().map(|value| ("authorization", value)))
-        {
+        *request.metadata_mut() = MetadataMap::from_headers(self.headers.clone());
+        for (name, value) in headers {
             request.metadata_mut().insert(name, value.parse().map_err(unavailable)?);
         }
         let call = async {
-            let mut client = Grpc::new(self.channel.clone()).max_decoding_message_size(SINK_RECORD_BYTES_MAX);
+            let mut client = Grpc::new(self.channel()).max_decoding_message_size(SINK_RECORD_BYTES_MAX);
             client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
             client.unary(request, PathAndQuery::from_static(METHOD), ProstCodec::default()).await
         };
         let answer = tokio::time::timeout(duration(model.timeout), call).await;
+        if let Some((_, timeouts)) = &mut *self.channel.lock() {
+            *timeouts = if answer.is_ok() { 0 } else { *timeouts + 1 };
+        }
         let answer =
             answer.unwrap_or_else(|_| Err(Status::deadline_exceeded(format!("no answer within {}", model.timeout))));
         let InferResponse { outputs, raw_outputs } = answer.map_err(|status| explain(model, &status))?.into_inner();
         let chosen = choose_output(model, outputs.iter().enumerate().map(|(at, output)| (output.name.as_str(), at)));
-        Ok(chosen.and_then(|at| match raw_outputs.get(at) {
-            Some(bytes) => raw_numbers(&outputs[at].datatype, bytes),
-            None => Some(outputs[at].numbers()),
-        }))
+        let Some(at) = chosen else { return Ok(None) };
+        let ModelTensor { name, datatype, .. } = &outputs[at];
+        let numbers = match raw_outputs.get(at) {
+            Some(bytes) => raw_numbers(datatype, bytes),
+            None => Some(outputs[at].numbers()).filter(|_| datatype != "BYTES"),
+        };
+        let why = || format!("the output `{name}` of the model has the type {datatype}; choose an `output` of numbers");
+        numbers.map(Some).ok_or_else(|| unavailable(why()))
     }
 }
 
 fn explain(model: &ModelPlan, status: &Status) -> SinkError {
     let why = excerpt(&format!("connection `{}`: {:?}: {}", model.connection, status.code(), status.message()));
-    if status.code() == Code::InvalidArgument { SinkError::refused(why) } else { SinkError::Unavailable(why) }
+    match status.code() {
+        Code::InvalidArgument => SinkError::refused(why),
+        // An error with a source is one of the connection, and not an answer.
+        Code::Internal | Code::Unknown if status.source().is_none() => SinkError::Internal(why),
+        _ => SinkError::Unavailable(why),
+    }
 }
 
 fn raw_numbers(datatype: &str, bytes: &[u8]) -> Option<Vec<f64>> {
@@ -97,9 +138,16 @@ fn raw_numbers(datatype: &str, bytes: &[u8]) -> Option<Vec<f64>> {
     match datatype {
         "FP64" => each(bytes, f64::from_le_bytes),
         "FP32" => each(bytes, |bytes| f32::from_le_bytes(bytes).into()),
+        "FP16" => each(bytes, |bytes| f16::from_le_bytes(bytes).into()),
+        "BF16" => each(bytes, |bytes| bf16::from_le_bytes(bytes).into()),
         "INT64" => each(bytes, |bytes| i64::from_le_bytes(bytes) as f64),
         "INT32" => each(bytes, |bytes| i32::from_le_bytes(bytes).into()),
-        "BOOL" => each(bytes, |[byte]| byte.into()),
+        "INT16" => each(bytes, |bytes| i16::from_le_bytes(bytes).into()),
+        "INT8" => each(bytes, |bytes| i8::from_le_bytes(bytes).into()),
+        "UINT64" => each(bytes, |bytes| u64::from_le_bytes(bytes) as f64),
+        "UINT32" => each(bytes, |bytes| u32::from_le_bytes(bytes).into()),
+        "UINT16" => each(bytes, |bytes| u16::from_le_bytes(bytes).into()),
+        "UINT8" | "BOOL" => each(bytes, |[byte]| byte.into()),
         _ => None,
     }
 }

@@ -32,6 +32,10 @@ struct TensorContents {
     int32: Vec<i32>,
     #[prost(int64, repeated, tag = "3")]
     int64: Vec<i64>,
+    #[prost(uint32, repeated, tag = "4")]
+    uint32: Vec<u32>,
+    #[prost(uint64, repeated, tag = "5")]
+    uint64: Vec<u64>,
     #[prost(float, repeated, tag = "6")]
     fp32: Vec<f32>,
     #[prost(double, repeated, tag = "7")]
@@ -42,12 +46,13 @@ struct TensorContents {
 
 impl ModelTensor {
     pub(super) fn numbers(&self) -> Vec<f64> {
-        let TensorContents { bools, int32, int64, fp32, fp64, .. } = &self.contents;
-        let whole = bools
+        let TensorContents { bools, int32, int64, uint32, uint64, fp32, fp64, .. } = &self.contents;
+        let narrow = bools
             .iter()
-            .map(|it| i64::from(*it))
-            .chain(int32.iter().map(|it| i64::from(*it)))
-            .chain(int64.iter().copied());
+            .map(|it| i128::from(*it))
+            .chain(int32.iter().map(|it| i128::from(*it)))
+            .chain(uint32.iter().map(|it| i128::from(*it)));
+        let whole = narrow.chain(int64.iter().map(|it| i128::from(*it))).chain(uint64.iter().map(|it| i128::from(*it)));
         whole.map(|int| int as f64).chain(fp32.iter().map(|it| f64::from(*it))).chain(fp64.iter().copied()).collect()
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use anyhow::bail;
 use featuregrid_actors::decode::{DecodedField, RawRecord, RecordDecoder};
+use featuregrid_actors::schemas::NeededSchema;
 use featuregrid_actors::training::EventOrder;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::schema::{ParsedSchema, SchemaId};
@@ -83,11 +84,12 @@ struct SchemaCache {
 }
 
 impl SchemaCache {
-    fn get(&mut self, id: SchemaId) -> anyhow::Result<Arc<ParsedSchema>> {
+    fn get(&mut self, needed: &NeededSchema) -> anyhow::Result<Arc<ParsedSchema>> {
+        let id = needed.id;
         if let Some(failure) = self.failures.get(&id) {
             bail!("{failure}");
         }
-        self.schemas.get(id).inspect_err(|error| _ = self.failures.insert(id, format!("{error:#}")))
+        self.schemas.get(needed).inspect_err(|error| _ = self.failures.insert(id, format!("{error:#}")))
     }
 }
 
@@ -107,7 +109,7 @@ impl SharedSchemas {
             return Ok(());
         }
         decoder.set_json_payloads(record.is_json);
-        decoder.load_schemas(raw, |needed| self.0.lock().get(needed.id))
+        decoder.load_schemas(raw, |needed| self.0.lock().get(needed))
     }
 }
 
@@ -126,7 +128,9 @@ mod tests {
         let store: Arc<dyn ObjectStore> = Arc::new(MemoryStore::default());
         let open = || SharedSchemas::new(OfflineSchemas::new(Some(Arc::clone(&store)), None));
         let id = SchemaId::Number(7);
-        let failure = |schemas: &SharedSchemas| schemas.0.lock().get(id).err().map(|error| format!("{error:#}"));
+        let subject = featuregrid_protocol::schema::SchemaSubject { topic: "t".to_owned(), is_key: false };
+        let needed = NeededSchema { source: SourceId(0), id, subject, level: Default::default(), logged_at: None };
+        let failure = |schemas: &SharedSchemas| schemas.0.lock().get(&needed).err().map(|error| format!("{error:#}"));
         let schemas = open();
         let first = failure(&schemas).unwrap();
         assert!(first.contains("a record needs schema 7"), "{first}");

@@ -10,7 +10,7 @@ use featuregrid_protocol::plan::{FieldKind, FieldPlan, JoinKey, PathStep, Plan, 
 
 use crate::input::cell::{TableCell, is_number};
 use crate::input::column::TableColumn;
-use crate::input::names;
+use crate::input::{ColumnKind, names};
 
 /// The slots of a source, with the names that their columns have in the event history.
 pub(super) fn named_slots(source: &SourcePlan) -> impl Iterator<Item = (&str, &FieldPlan)> {
@@ -40,6 +40,7 @@ pub(super) enum FieldUse {
     Key,
     Time,
     Bool,
+    Number,
     Other,
 }
 
@@ -60,7 +61,9 @@ impl FieldUse {
                 expressions.extend(measure.value.iter().map(|(value, _)| value));
             }
         }
-        let is_read_as = |kind| expressions.iter().any(|expression| expression.inputs().contains(&(slot, kind)));
+        let inputs = expressions.iter().flat_map(|expression| expression.inputs());
+        let types: Vec<ValueType> = inputs.filter(|(own, _)| *own == slot).map(|(_, of)| of).collect();
+        let is_read_as = |of| types.contains(&of);
         let kind = source.fields.get(slot).and_then(|field| field.kind);
         if is_key || slot > source.fields.len() {
             Self::Key
@@ -69,6 +72,8 @@ impl FieldUse {
             Self::Time
         } else if kind == Some(FieldKind::Bool) || is_read_as(ValueType::Bool) {
             Self::Bool
+        } else if !types.is_empty() && types.iter().all(|of| of.is_number()) {
+            Self::Number
         } else {
             Self::Other
         }
@@ -129,13 +134,25 @@ impl<'p> FieldColumn<'p> {
         Ok(found)
     }
 
+    /// `None` if its cells must stay as they are written.
+    pub(super) fn notation(&self, is_event_time: bool) -> Option<ColumnKind> {
+        let rules = &self.field.rules;
+        match self.usage {
+            _ if !self.rest.is_empty() || rules.encoding.is_some() || rules.pattern.is_some() => None,
+            FieldUse::Number => Some(ColumnKind::Number),
+            FieldUse::Time if rules.zone.is_some() => Some(ColumnKind::Time),
+            FieldUse::Time => Some(ColumnKind::TimeWithoutZone { is_required: is_event_time }),
+            FieldUse::Key | FieldUse::Bool | FieldUse::Other => None,
+        }
+    }
+
     /// The cell with the type that a payload would have.
     #[inline(always)]
     pub(super) fn typed<'a>(&self, cell: TableCell<'a>, is_untyped: bool) -> TableCell<'a> {
         match self.usage {
             _ if is_untyped => self.usage.typed(cell, self.field),
             FieldUse::Key | FieldUse::Time => cell.with_whole_floats(),
-            FieldUse::Bool | FieldUse::Other => cell,
+            FieldUse::Bool | FieldUse::Number | FieldUse::Other => cell,
         }
     }
 

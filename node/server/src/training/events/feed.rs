@@ -7,6 +7,7 @@ use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::Plan;
 
 use super::block::{BlockRows, RecordBlock, SharedSchemas};
+use crate::input::TableNotation;
 
 pub(super) enum InputPiece<'p> {
     /// The order of the records that follow.
@@ -26,6 +27,7 @@ pub(super) struct EventFeed<'a, 'p> {
     pub(super) queries: &'a TrainingQueries,
     /// `None` selects the default of each file.
     pub(super) order: Option<EventOrder>,
+    pub(super) notation: &'a TableNotation,
     pub(super) schemas: SharedSchemas,
     pub(super) send: &'a mut dyn FnMut(InputPiece<'p>) -> anyhow::Result<()>,
 }

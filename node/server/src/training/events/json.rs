@@ -37,7 +37,7 @@ pub(super) fn read<'p>(file: EventFile<'p>, mut rows: JsonRows, feed: &mut Event
         RecordFormat::Text => false,
         // kcat prints Avro as JSON if it has the registry.
         _ if is_log => member(&first_members, "payload").is_some_and(|payload| payload.starts_with('{')),
-        RecordFormat::Csv { .. } => !first_members.is_empty(),
+        RecordFormat::Csv(_) => !first_members.is_empty(),
         RecordFormat::Json | RecordFormat::Binary(_) => true,
     };
     // A producer that sends the file line by line sends the mark too, so `reading` determines its effect, as in a topic.

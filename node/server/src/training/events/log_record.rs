@@ -10,7 +10,7 @@ use featuregrid_actors::decode::{DecodedField, ParsedRecord, RawRecord, RecordHe
 use featuregrid_actors::training::EventOrder;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::{LatenessClock, Plan};
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::time::{Timestamp, civil};
 use serde_json::Value as Json;
 
 use crate::input::cell::TableCell;
@@ -129,7 +129,7 @@ impl<'a> FileRecord<'a> {
     ) -> anyhow::Result<(PartitionId, ParsedRecord<'f>)> {
         let (partition, RawRecord { offset, log_timestamp, admit, .. }) = self.to_raw(plan, source, next)?;
         let source = &plan.sources[usize::from(source.0)];
-        let event_time = fields[source.fields.len()].event_time(&source.event_timestamp.rules);
+        let event_time = fields[source.fields.len()].event_time(&source.event_timestamp.rules, source.level);
         Ok((partition, ParsedRecord { offset, log_timestamp, admit, event_time, fields }))
     }
 
@@ -217,13 +217,14 @@ fn whole(cell: TableCell<'_>) -> anyhow::Result<u64> {
     }
 }
 
-/// A timestamp, RFC 3339, or milliseconds since 1970.
+/// A timestamp, RFC 3339, a time as warehouses export it, or milliseconds since 1970.
 fn timestamp(cell: TableCell<'_>) -> anyhow::Result<Timestamp> {
     if let TableCell::Time(time) = cell {
         return Ok(time);
     }
     let text = cell.into_text();
-    Ok(text.parse().ok().and_then(Timestamp::from_millis).map_or_else(|| Timestamp::parse(&text), Ok)?)
+    let time = text.parse().ok().and_then(Timestamp::from_millis).map_or_else(|| Timestamp::parse(&text), Ok);
+    Ok(time.or_else(|error| civil::parse_exported(&text).ok_or(error))?)
 }
 
 /// A text loses its quotes; any other JSON value stays as written.

@@ -19,10 +19,17 @@ use crate::input::cell::TableCell;
 use crate::input::column::TableColumn;
 use crate::input::{CsvTable, ParquetTable, RowLocation, TableBatch};
 
-pub(super) fn read_csv<'p>(file: EventFile<'p>, table: CsvTable, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
+pub(super) fn read_csv<'p>(
+    file: EventFile<'p>,
+    mut table: CsvTable,
+    feed: &mut EventFeed<'_, 'p>,
+) -> anyhow::Result<()> {
     let layout = TableLayout::new(file, table.names.clone(), Vec::new(), feed)?;
     let selected = (0..table.names.len()).collect();
-    Arc::new(TableReader { layout, selected, location: |path, line| RowLocation::Line(path, line) }).send(table, feed)
+    table.rewrite(layout.notations(), feed.notation);
+    let reader = Arc::new(TableReader { layout, selected, location: |path, line| RowLocation::Line(path, line) });
+    reader.send(&mut table, feed)?;
+    table.warning().map_or(Ok(()), |text| feed.warn(reader.layout.file.path(), text))
 }
 
 pub(super) fn read_parquet<'p>(

@@ -1,5 +1,7 @@
 //! Finds the meaning of the columns of a table of events.
 
+use std::collections::BTreeMap;
+
 use anyhow::Context;
 use arrow_schema::DataType;
 use featuregrid_actors::training::EventOrder;
@@ -10,7 +12,7 @@ use super::columns::FieldColumn;
 use super::feed::EventFeed;
 use super::log_record::LogColumn;
 use super::nested::ListColumn;
-use crate::input::names;
+use crate::input::{ColumnKind, names};
 
 pub(super) struct TableLayout<'p> {
     pub(super) file: EventFile<'p>,
@@ -119,6 +121,21 @@ impl<'p> TableLayout<'p> {
             names::find(self.names.iter(), column.name())
         };
         index.filter(|index| self.fields.iter().all(|field| field.column != *index))
+    }
+
+    /// The columns that hold only numbers or only times.
+    pub(super) fn notations(&self) -> impl Iterator<Item = (usize, ColumnKind)> {
+        let event_time = self.file.source.fields.len();
+        let mut kinds = BTreeMap::new();
+        for (slot, field) in self.fields.iter().enumerate() {
+            let own = field.notation(slot == event_time);
+            // A column that is also a key or a text stays as it is written.
+            kinds.entry(field.column).and_modify(|kind: &mut Option<_>| *kind = kind.and(own)).or_insert(own);
+        }
+        let log_times =
+            self.log.iter().filter(|(part, _)| matches!(part, LogColumn::LogTimestamp | LogColumn::AppliedAt));
+        let log_times = log_times.map(|(_, column)| (*column, ColumnKind::TimeWithoutZone { is_required: false }));
+        kinds.into_iter().filter_map(|(column, kind)| Some((column, kind?))).chain(log_times)
     }
 
     pub(super) fn uses(&self, column: usize) -> bool {

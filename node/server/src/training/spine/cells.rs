@@ -4,9 +4,9 @@ use std::borrow::Cow;
 
 use anyhow::{Context, bail};
 use arrow_array::ArrayRef;
-use arrow_schema::FieldRef;
+use arrow_schema::{DataType, FieldRef};
 use featuregrid_protocol::request::RawRequestValue;
-use featuregrid_protocol::time::{Timestamp, epoch};
+use featuregrid_protocol::time::{Timestamp, civil, epoch};
 use serde_json::Value as Json;
 
 use crate::input::cell::{TableCell, is_number, without_trailing_zeros};
@@ -77,12 +77,18 @@ impl SpineCells {
         }))
     }
 
-    /// Accepts RFC 3339, a timestamp, a date, or a count since 1970 whose unit follows from its size.
-    pub(super) fn timestamp(&self, row: usize) -> anyhow::Result<Option<Timestamp>> {
+    /// Accepts a time as text, a timestamp, a date, or a count since 1970 whose unit follows from its size. `zone` is
+    /// that of times without one; for timestamps and dates it defaults to UTC.
+    pub(super) fn timestamp(&self, row: usize, zone: Option<&str>) -> anyhow::Result<Option<Timestamp>> {
+        let has_zone =
+            matches!(self, Self::Arrow(field, _) if matches!(field.data_type(), DataType::Timestamp(_, Some(_))));
         Ok(Some(match self.cell(row).with_whole_floats() {
             TableCell::Null => return Ok(None),
-            TableCell::Time(time) | TableCell::Date(time) => time,
-            TableCell::Text(text) if !is_number(&text) => Timestamp::parse(text.trim())?,
+            TableCell::Time(time) | TableCell::Date(time) => match zone.filter(|_| !has_zone) {
+                Some(zone) => civil::as_local(time, zone).with_context(|| format!("{time} is not a time"))?,
+                None => time,
+            },
+            TableCell::Text(text) if !is_number(&text) => parse_time(text.trim(), zone)?,
             other => {
                 let text = other.into_text();
                 epoch::by_size(&text)
@@ -90,4 +96,13 @@ impl SpineCells {
             }
         }))
     }
+}
+
+fn parse_time(text: &str, zone: Option<&str>) -> anyhow::Result<Timestamp> {
+    let with_offset = Timestamp::parse(text).or_else(|error| civil::parse_exported(text).ok_or(error));
+    with_offset.or_else(|error| match civil::parse(text, zone.unwrap_or("UTC")) {
+        Some(time) if zone.is_some() => Ok(time),
+        Some(_) => bail!("{error}, or name the zone of such times, for example with `--zone UTC`"),
+        None => Err(error.into()),
+    })
 }

@@ -1,17 +1,21 @@
 //! Loads the columns of a spine from a file or a folder, within a memory budget.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use arrow_schema::DataType;
+use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::plan::{FieldKind, Plan};
 use serde_json::Value as Json;
 
-use super::{AS_OF, Budget, SpineCells, SpineColumn};
+use super::{AS_OF, Budget, KNOWN_AT, SpineCells, SpineColumn};
 use crate::input::cell::{TableCell, is_number};
-use crate::input::{self, CsvTable, ExpectedRows, FileRows, JsonRows, ParquetTable, ParquetTypes, RowLocation, names};
+use crate::input::{
+    self, ColumnKind, CsvTable, ExpectedRows, FileRows, JsonRows, ParquetTable, ParquetTypes, RowLocation,
+    TableNotation, names,
+};
 
 /// The allocator's overhead for the text of a cell.
 const ALLOCATION_BYTES: usize = 16;
@@ -26,6 +30,7 @@ pub(super) struct SpineOrigin {
     pub(super) rows: usize,
     /// The notes of pandas on the types of the columns.
     pub(super) pandas: Option<String>,
+    pub(super) warnings: Vec<String>,
 }
 
 impl SpineOrigin {
@@ -44,7 +49,11 @@ struct SpineLoader<'a, 'b> {
 }
 
 /// Returns the columns in order of first mention.
-pub(super) fn load(plan: &Plan, budget: &mut Budget<'_>) -> anyhow::Result<(SpineOrigin, Vec<SpineColumn>)> {
+pub(super) fn load(
+    plan: &Plan,
+    budget: &mut Budget<'_>,
+    notation: &TableNotation,
+) -> anyhow::Result<(SpineOrigin, Vec<SpineColumn>)> {
     let keys = plan.views.iter().flat_map(|view| &view.keys).map(|(name, _)| name.clone());
     let texts = plan.views.iter().flat_map(|view| &view.request).filter(|value| value.kind == FieldKind::Text);
     let texts: Vec<String> = keys.chain(texts.map(|value| value.name.clone())).collect();
@@ -58,7 +67,10 @@ pub(super) fn load(plan: &Plan, budget: &mut Budget<'_>) -> anyhow::Result<(Spin
         loader.origin.files.push((first, file.path.clone()));
         match input::open(&file.path, &expected)? {
             FileRows::Json(rows) => loader.json(&file.path, rows)?,
-            FileRows::Csv(table) => loader.csv(*table)?,
+            FileRows::Csv(mut table) => {
+                table.rewrite(notations(plan, &table.names, &texts).into_iter(), notation);
+                loader.csv(&file.path, *table)?;
+            }
             FileRows::Parquet(table) => loader.parquet(&file.path, *table)?,
         }
         let lines = loader.origin.lines.len();
@@ -126,9 +138,9 @@ impl SpineLoader<'_, '_> {
         Ok(())
     }
 
-    fn csv(&mut self, table: CsvTable) -> anyhow::Result<()> {
+    fn csv(&mut self, path: &Path, mut table: CsvTable) -> anyhow::Result<()> {
         let columns: Vec<usize> = table.names.iter().map(|name| self.column(name, true)).collect();
-        for batch in table {
+        for batch in &mut table {
             let batch = batch?;
             for (row, line) in batch.numbers.into_iter().enumerate() {
                 for (column, array) in columns.iter().zip(&batch.columns) {
@@ -137,6 +149,7 @@ impl SpineLoader<'_, '_> {
                 self.end_row(line)?;
             }
         }
+        self.origin.warnings.extend(table.warning().map(|text| format!("{}: {text}", path.display())));
         Ok(())
     }
 
@@ -144,11 +157,12 @@ impl SpineLoader<'_, '_> {
         let schema = table.schema();
         let file = path.display();
         let mut columns = Vec::new();
+        let mut seen = BTreeSet::new();
         for field in schema.fields() {
             let name = field.name();
             let column = self.column(name, false);
             match &mut self.columns[column].cells {
-                _ if columns.contains(&column) => bail!("{file}: it has two columns `{name}`; rename one"),
+                _ if !seen.insert(column) => bail!("{file}: it has two columns `{name}`; rename one"),
                 // The Parquet library drops their months.
                 _ if matches!(field.data_type(), DataType::Interval(_)) => {
                     bail!("{file}, column `{name}`: an INTERVAL cannot be copied; cast it to text or to seconds")
@@ -160,7 +174,7 @@ impl SpineLoader<'_, '_> {
             columns.push(column);
         }
         for (at, SpineColumn { name, cells }) in self.columns.iter().enumerate() {
-            if matches!(cells, SpineCells::Arrow(..)) && !columns.contains(&at) {
+            if matches!(cells, SpineCells::Arrow(..)) && !seen.contains(&at) {
                 bail!("{file}: column `{name}` of earlier files is missing; use one schema");
             }
         }
@@ -177,6 +191,17 @@ impl SpineLoader<'_, '_> {
         }
         Ok(())
     }
+}
+
+/// The columns of numbers and times that are used. All others are copied as they are written.
+fn notations(plan: &Plan, columns: &[String], texts: &[String]) -> BTreeMap<usize, ColumnKind> {
+    let request = plan.views.iter().flat_map(|view| &view.request).filter(|value| !texts.contains(&value.name));
+    let request = request.filter_map(|value| match ValueType::from(value.kind) {
+        ValueType::Timestamp => Some((value.name.as_str(), ColumnKind::TimeWithoutZone { is_required: false })),
+        of => of.is_number().then_some((value.name.as_str(), ColumnKind::Number)),
+    });
+    let used = request.chain([AS_OF, KNOWN_AT].map(|name| (name, ColumnKind::Time)));
+    used.filter_map(|(name, kind)| Some((names::find(columns.iter(), name)?, kind))).collect()
 }
 
 /// Removes the quotes if all texts are numbers, or all are booleans.

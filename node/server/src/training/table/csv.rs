@@ -1,13 +1,13 @@
 //! Writes a training set as CSV, with the same columns as in Parquet. Null is an empty cell.
 
-use std::path::Path;
+use std::fs::File;
 
 use featuregrid_protocol::value::{Value, ValueStatus};
 
 use crate::training::TrainingSet;
 
-pub(super) fn write(set: &TrainingSet, path: &Path, separator: u8) -> anyhow::Result<()> {
-    let mut out = csv::WriterBuilder::new().delimiter(separator).from_path(path)?;
+pub(super) fn write(set: &TrainingSet, file: &File, separator: u8) -> anyhow::Result<()> {
+    let mut out = csv::WriterBuilder::new().delimiter(separator).from_writer(file);
     let labels = set.spine.columns.iter().map(|column| column.name.clone());
     out.write_record(labels.chain(super::added_columns(set.answers.columns.iter().map(|column| column.name.clone()))))?;
     for row in 0..set.answers.rows() {

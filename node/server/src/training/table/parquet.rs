@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::fs::File;
 use std::ops::Range;
-use std::path::Path;
+
 use std::sync::Arc;
 
 use arrow_array::{
@@ -33,7 +33,7 @@ const GROUP_ROWS: usize = 1 << 20;
 const DIGITS: u8 = 38;
 
 /// Writes each row group column by column, so that a column's data and encoder state stay in the CPU cache.
-pub(super) fn write(set: &TrainingSet, path: &Path) -> anyhow::Result<()> {
+pub(super) fn write(set: &TrainingSet, file: &File) -> anyhow::Result<()> {
     let columns = columns(set);
     let mut fields: Vec<Field> = set.spine.columns.iter().map(labels::field).collect();
     let names = super::added_columns(set.answers.columns.iter().map(|column| column.name.clone()));
@@ -58,7 +58,7 @@ pub(super) fn write(set: &TrainingSet, path: &Path) -> anyhow::Result<()> {
     let pandas = set.spine.pandas_metadata().and_then(labels::pandas_metadata);
     let metadata: HashMap<String, String> = pandas.map(|notes| ("pandas".to_owned(), notes)).into_iter().collect();
     let schema = Arc::new(Schema::new_with_metadata(fields.clone(), metadata));
-    let writer = ArrowWriter::try_new(File::create(path)?, schema, Some(properties.build()))?;
+    let writer = ArrowWriter::try_new(file, schema, Some(properties.build()))?;
     let (mut file, writers) = writer.into_serialized_writer()?;
     for (number, from) in (0..set.answers.rows()).step_by(GROUP_ROWS).enumerate() {
         let until = (from + GROUP_ROWS).min(set.answers.rows());

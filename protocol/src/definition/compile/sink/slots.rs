@@ -1,13 +1,14 @@
-//! Assigns a slot to each key, field and feature of a sink, and resolves the names in its conditions.
+//! Assigns a slot to each key, field and feature of a sink, and resolves the names in its conditions and body.
 
 use crate::definition::compile::fields::FieldResolver;
-use crate::definition::draft::sink::{ModelDraft, RecordDraft, SinkDraft};
+use crate::definition::draft::sink::{BodyDraft, ModelDraft, RecordDraft, SinkDraft};
 use crate::definition::shape::reject;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::expression::{self, Expression, ExpressionFunction, ExpressionKind, NameResolver, TypeClass, ValueType};
 use crate::plan::sink::{
-    ConditionStage, EventInput, ModelPlan, SinkCondition, SinkPlan, SinkSlot, SinkTrigger, SinkView, SlotIndex,
+    BodyTemplate, BodyValue, ConditionStage, EventInput, ModelPlan, SinkCondition, SinkDestination, SinkPlan, SinkSlot,
+    SinkTrigger, SinkView, SlotIndex,
 };
 use crate::plan::{Plan, ResultType, ServiceResult};
 
@@ -72,6 +73,25 @@ impl<'p> SlotResolver<'p> {
             self.reads_previous = reads_previous;
             let Some(condition) = expression::check(tree, Some(TypeClass::Bool), self, errors) else { return };
             self.add_condition(condition);
+        }
+    }
+
+    pub(super) fn add_body(&mut self, draft: &BodyDraft, errors: &mut ErrorCollector) {
+        self.reads_previous = false;
+        let body = draft.map(&mut |(word, tree)| {
+            let feature = word.value.strip_prefix(PREVIOUS).unwrap_or(&word.value);
+            let is_field = word.value.strip_prefix(EVENT).is_some_and(|field| self.fields.contains(field));
+            // A name alone may also be a list, or a field without a type.
+            let value = if is_field || self.find_feature(feature).is_some() {
+                self.slot_of(word, Some(self.class(&word.value).unwrap_or(TypeClass::Text)), errors)
+                    .map(BodyValue::Slot)
+            } else {
+                expression::check(tree, None, self, errors).map(BodyValue::Computed)
+            };
+            value.map_or(BodyTemplate::Null, BodyTemplate::Value)
+        });
+        if let SinkDestination::Http(http) = &mut self.sink.destination {
+            http.body = Some(body);
         }
     }
 

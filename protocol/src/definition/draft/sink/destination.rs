@@ -12,8 +12,10 @@ use crate::time::Span;
 
 pub(in crate::definition) const KAFKA: SectionKeys =
     SectionKeys { known: &["topic", "connection", "format", "delivery"], unsupported: NO_ADDRESS };
-pub(in crate::definition) const HTTP: SectionKeys =
-    SectionKeys { known: &["connection", "path", "batch", "in_flight", "timeout", "limit"], unsupported: NO_ADDRESS };
+pub(in crate::definition) const HTTP: SectionKeys = SectionKeys {
+    known: &["connection", "path", "batch", "in_flight", "timeout", "limit", "headers", "body"],
+    unsupported: NO_ADDRESS,
+};
 pub(in crate::definition) const REDIS: SectionKeys =
     SectionKeys { known: &["connection", "layout", "ttl", "entity_types"], unsupported: NO_ADDRESS };
 pub(in crate::definition) const PARQUET: SectionKeys = SectionKeys { known: &["every"], unsupported: &[] };
@@ -64,6 +66,9 @@ fn http(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<SinkDe
         in_flight: section.count("in_flight", 1..=256, errors).unwrap_or(8),
         timeout: section.timeout(Span::seconds(5), errors),
         spacing,
+        headers: super::request::headers(section, errors).unwrap_or_default(),
+        // Its names are resolved with those of the conditions.
+        body: None,
         connection: section.connection(errors)?,
     }))
 }

@@ -5,6 +5,7 @@ use crate::definition::shape::{SectionKeys, YamlSection, duration, nonzero_durat
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::diagnostics::suggest;
+use crate::format_level::FormatLevel;
 use crate::limits;
 use crate::plan::{CalendarUnit, CalendarWindow, LadderLevel, SessionWindow, Window, default_hop};
 use crate::time::{Span, zone};
@@ -271,6 +272,9 @@ fn calendar(
     }
     let is_complete = is_complete(which, what, errors)?;
     let unit = unit?;
+    if !CalendarUnit::SHORT.contains(&unit) {
+        errors.require_level(FormatLevel::THREE, word.at, format!("`calendar {}`", unit.name()));
+    }
     let calendar = CalendarWindow::new(unit, place.map_or(UTC, |place| place.value.as_str()))?;
     let name = if is_complete { "last_calendar" } else { "calendar" };
     Some(WindowEntry::one(word.at, format!("{name}_{}", unit.name()), Window::Calendar { calendar, is_complete }))

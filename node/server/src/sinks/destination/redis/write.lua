@@ -14,16 +14,46 @@ local cluster, epoch, sequence = parse(ARGV[1])
 local old_cluster, old_epoch, old_sequence = parse(stored)
 if cluster == old_cluster and (epoch < old_epoch or epoch == old_epoch and sequence < old_sequence) then return end
 
-if is_hash then
-  redis.call('HSET', KEYS[1], ARGV[3], ARGV[1])
-  -- In pieces, because Lua bounds the number of arguments.
-  for at = 4, #ARGV, 2000 do redis.call('HSET', KEYS[1], unpack(ARGV, at, math.min(at + 1999, #ARGV))) end
-else
+local ttl = tonumber(ARGV[2])
+if not is_hash then
   redis.call('SET', KEYS[1], ARGV[1])
   for at = 2, #KEYS do
     if ARGV[at + 1] == '' then redis.call('DEL', KEYS[at]) else redis.call('SET', KEYS[at], string.sub(ARGV[at + 1], 2)) end
   end
+  if ttl > 0 then
+    for _, key in ipairs(KEYS) do redis.call('PEXPIRE', key, ARGV[2]) end
+  end
+  return
 end
-if ARGV[2] ~= '0' then
-  for _, key in ipairs(KEYS) do redis.call('PEXPIRE', key, ARGV[2]) end
+
+-- Other sinks and Feast write to the same hash, and their fields must outlive this sink's.
+-- A remaining lifetime is -2 for what does not exist, and -1 for what does not expire.
+local hash = KEYS[1]
+local hash_left = redis.call('PTTL', hash)
+local fields_expire = ttl > 0 and not redis.pcall('HPTTL', hash, 'FIELDS', 1, ARGV[3]).err
+local own, shared_left = { ARGV[3] }, {}
+if fields_expire then
+  for at = 4, #ARGV, 2 do
+    local field = ARGV[at]
+    local is_shared = #field > 4 and string.sub(field, 1, 4) == '_ts:'
+    local left = is_shared and redis.call('HPTTL', hash, 'FIELDS', 1, field)[1] or 0
+    if left > ttl then shared_left[field] = left elseif left ~= -1 then own[#own + 1] = field end
+  end
+end
+
+-- This also removes the expiry of the fields. It is done in pieces, because Lua bounds the number of arguments.
+redis.call('HSET', hash, ARGV[3], ARGV[1])
+for at = 4, #ARGV, 2000 do redis.call('HSET', hash, unpack(ARGV, at, math.min(at + 1999, #ARGV))) end
+
+if fields_expire then
+  for at = 1, #own, 2000 do
+    local last = math.min(at + 1999, #own)
+    redis.call('HPEXPIRE', hash, ARGV[2], 'FIELDS', last - at + 1, unpack(own, at, last))
+  end
+  for field, left in pairs(shared_left) do redis.call('HPEXPIRE', hash, string.format('%d', left), 'FIELDS', 1, field) end
+end
+if ttl == 0 then
+  if hash_left >= 0 then redis.call('PERSIST', hash) end
+elseif hash_left >= 0 and hash_left < ttl or hash_left == -2 and not fields_expire then
+  redis.call('PEXPIRE', hash, ARGV[2])
 end

@@ -1,0 +1,60 @@
+//! Where and how the meaning of a schema id is stored.
+//!
+//! The contexts of a registry count their ids separately, so two topics may use one number for different schemas. From
+//! format level 3 on, `schema/ID` therefore names the topic that used the number first, and each other topic gets an
+//! object of its own. An object without a topic holds for all.
+
+use featuregrid_protocol::codec::{self, CodecError};
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::schema::{KnownSchema, SchemaId, SchemaSubject, SubjectSchema};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::NeededSchema;
+use crate::ports::ObjectKey;
+
+/// The objects in which a topic looks for an id, in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SchemaPlace {
+    First,
+    Own,
+}
+
+impl SchemaPlace {
+    #[must_use]
+    pub fn key(self, id: SchemaId, topic: &str) -> ObjectKey {
+        match self {
+            Self::First => ObjectKey::Schema(id),
+            Self::Own => ObjectKey::TopicSchema(id, xxh3_64(topic.as_bytes())),
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredSchema {
+    pub subject: Option<SchemaSubject>,
+    pub known: KnownSchema,
+}
+
+impl StoredSchema {
+    pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
+        match codec::decode(bytes) {
+            Ok(SubjectSchema { subject, known }) => Ok(Self { subject: Some(subject), known }),
+            Err(CodecError::Kind { .. }) => codec::decode(bytes).map(|known| Self { subject: None, known }),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// `None` if it belongs to another topic.
+    #[must_use]
+    pub fn for_topic(self, topic: &str) -> Option<KnownSchema> {
+        self.subject.is_none_or(|subject| subject.topic == topic).then_some(self.known)
+    }
+
+    pub(super) fn encode(needed: &NeededSchema, known: KnownSchema) -> Result<Vec<u8>, CodecError> {
+        // GUIDs and Apicurio's global ids are unique in a registry.
+        if needed.level >= FormatLevel::THREE && matches!(needed.id, SchemaId::Number(_)) {
+            return codec::encode(&SubjectSchema { subject: needed.subject.clone(), known });
+        }
+        codec::encode(&known)
+    }
+}

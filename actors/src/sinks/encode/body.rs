@@ -1,0 +1,83 @@
+//! Fills the `body` of an HTTP sink with the values of a record.
+
+use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::plan::ResultType;
+use featuregrid_protocol::plan::sink::{BodyTemplate, BodyValue, SinkPlan, SlotIndex};
+use featuregrid_protocol::sinks::SinkRecord;
+use featuregrid_protocol::value::Value;
+
+use super::{json, with_row};
+use crate::expression::{CompiledExpression, ExpressionCell, ExpressionInputs, ExpressionRow};
+
+#[derive(Debug)]
+pub struct BodyEncoder {
+    template: BodyTemplate<CompiledValue>,
+    inputs: ExpressionInputs,
+}
+
+#[derive(Debug)]
+enum CompiledValue {
+    Slot(SlotIndex),
+    Computed(CompiledExpression, ValueType),
+}
+
+impl BodyEncoder {
+    pub fn new(body: &BodyTemplate) -> Self {
+        let mut inputs = ExpressionInputs::default();
+        let template = body.map(&mut |value| {
+            BodyTemplate::Value(match value {
+                BodyValue::Slot(slot) => CompiledValue::Slot(*slot),
+                BodyValue::Computed(it) => CompiledValue::Computed(CompiledExpression::new(it, &mut inputs), it.of),
+            })
+        });
+        Self { template, inputs }
+    }
+
+    pub fn encode(&self, sink: &SinkPlan, record: &SinkRecord) -> Vec<u8> {
+        let mut out = Vec::new();
+        with_row(sink, record, &self.inputs, |row| {
+            write(&self.template, &mut out, &|leaf, out| match leaf {
+                CompiledValue::Slot(slot) => json::write_value(sink.slots[*slot].of, &record.values[*slot], out),
+                CompiledValue::Computed(code, of) => json::write_value(ResultType::Scalar(*of), &run(code, row), out),
+            });
+        });
+        out
+    }
+}
+
+fn write(part: &BodyTemplate<CompiledValue>, out: &mut Vec<u8>, leaf: &impl Fn(&CompiledValue, &mut Vec<u8>)) {
+    match part {
+        BodyTemplate::Null => out.extend(b"null"),
+        BodyTemplate::Value(value) => leaf(value, out),
+        BodyTemplate::List(items) => {
+            out.push(b'[');
+            for (at, item) in items.iter().enumerate() {
+                out.extend((at > 0).then_some(b','));
+                write(item, out, leaf);
+            }
+            out.push(b']');
+        }
+        BodyTemplate::Map(members) => {
+            out.push(b'{');
+            for (at, (name, member)) in members.iter().enumerate() {
+                out.extend((at > 0).then_some(b','));
+                let _ = serde_json::to_writer(&mut *out, name);
+                out.push(b':');
+                write(member, out, leaf);
+            }
+            out.push(b'}');
+        }
+    }
+}
+
+/// Decimals and timestamps are integers, as in slots.
+fn run(code: &CompiledExpression, row: &ExpressionRow<'_>) -> Value {
+    code.run(row, |cell| match cell {
+        ExpressionCell::Null | ExpressionCell::Bad => Value::Null,
+        ExpressionCell::Bool(truth) => Value::Bool(truth),
+        ExpressionCell::Number(unscaled) => Value::Int(unscaled),
+        ExpressionCell::Float(float) => Value::Float(float),
+        ExpressionCell::Text(text) => Value::Text(text.into()),
+        ExpressionCell::Timestamp(time) => Value::Int(time.0.into()),
+    })
+}

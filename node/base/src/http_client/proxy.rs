@@ -1,0 +1,144 @@
+//! Connections through an HTTP proxy. It forwards plain HTTP/1.1, and opens a tunnel for everything else.
+
+use std::error::Error;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::{fmt, io};
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use hyper::Uri;
+use hyper::header::HeaderValue;
+use hyper::rt::{Read, ReadBufCursor, Write};
+use hyper_util::client::legacy::connect::proxy::Tunnel;
+use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
+use hyper_util::rt::TokioIo;
+use percent_encoding::percent_decode_str;
+use tokio::net::TcpStream;
+use tower::{Service, ServiceExt as _};
+
+type ConnectError = Box<dyn Error + Send + Sync>;
+
+#[derive(Clone, PartialEq, Eq)]
+pub struct HttpProxy {
+    /// Without credentials.
+    address: Uri,
+    pub(super) authorization: Option<HeaderValue>,
+}
+
+impl HttpProxy {
+    /// Reads `http://USER:PASSWORD@HOST:PORT`. The error does not repeat the text, which may hold a password.
+    pub fn parse(url: &str) -> Result<Self, &'static str> {
+        const FORM: &str = "write http://HOST:PORT, or http://USER:PASSWORD@HOST:PORT";
+        let rest = url.trim().strip_prefix("http://").ok_or(FORM)?.trim_end_matches('/');
+        let (login, host) = rest.rsplit_once('@').map_or((None, rest), |(login, host)| (Some(login), host));
+        let address = Uri::builder().scheme("http").authority(host).path_and_query("/").build().map_err(|_| FORM)?;
+        let basic = |login: &str| BASE64_STANDARD.encode(percent_decode_str(login).collect::<Vec<_>>());
+        let authorization = login.map(|login| format!("Basic {}", basic(login)).parse()).transpose();
+        Ok(Self { address, authorization: authorization.map_err(|_| FORM)? })
+    }
+
+    /// A connection to the host of `target`, on which any protocol can be spoken.
+    pub async fn tunnel(self, target: Uri) -> Result<TokioIo<TcpStream>, ConnectError> {
+        let port = target.port_u16().unwrap_or(if is_plain(&target) { 80 } else { 443 });
+        let target = format!("{}:{port}", target.host().unwrap_or_default()).parse()?;
+        let tunnel = Tunnel::new(self.address.clone(), tcp_connector());
+        let tunnel = self.authorization.iter().cloned().fold(tunnel, Tunnel::with_auth);
+        tunnel.oneshot(target).await.map_err(|error| self.failed(&error))
+    }
+
+    fn failed(&self, error: &(dyn Error + 'static)) -> ConnectError {
+        format!("the proxy {self:?}: {}", super::connection_error(error)).into()
+    }
+}
+
+impl fmt::Debug for HttpProxy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.address.authority().map_or(Ok(()), |host| f.write_str(host.as_str()))
+    }
+}
+
+pub(super) fn is_plain(target: &Uri) -> bool {
+    target.scheme_str() == Some("http")
+}
+
+fn tcp_connector() -> HttpConnector {
+    let mut connector = HttpConnector::new();
+    connector.enforce_http(false);
+    connector
+}
+
+/// Connects to the proxy if there is one, and else to the host.
+#[derive(Clone, Debug)]
+pub(super) struct ProxyConnector(pub(super) Option<HttpProxy>);
+
+impl Service<Uri> for ProxyConnector {
+    type Response = ProxyStream;
+    type Error = ConnectError;
+    type Future = Pin<Box<dyn Future<Output = Result<ProxyStream, ConnectError>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), ConnectError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, target: Uri) -> Self::Future {
+        let proxy = self.0.clone();
+        Box::pin(async move {
+            let is_forwarded = proxy.is_some() && is_plain(&target);
+            let stream = match proxy {
+                None => tcp_connector().oneshot(target).await?,
+                Some(proxy) if is_forwarded => {
+                    tcp_connector().oneshot(proxy.address.clone()).await.map_err(|error| proxy.failed(&error))?
+                }
+                Some(proxy) => proxy.tunnel(target).await?,
+            };
+            Ok(ProxyStream { stream, is_forwarded })
+        })
+    }
+}
+
+/// Tells hyper whether requests must name the whole URL.
+pub(super) struct ProxyStream {
+    stream: TokioIo<TcpStream>,
+    is_forwarded: bool,
+}
+
+impl Connection for ProxyStream {
+    fn connected(&self) -> Connected {
+        self.stream.connected().proxy(self.is_forwarded)
+    }
+}
+
+impl Read for ProxyStream {
+    fn poll_read(mut self: Pin<&mut Self>, task: &mut Context<'_>, buffer: ReadBufCursor<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(task, buffer)
+    }
+}
+
+impl Write for ProxyStream {
+    fn poll_write(mut self: Pin<&mut Self>, task: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(task, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(task)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(task)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn credentials_are_decoded_and_never_shown() {
+        let proxy = HttpProxy::parse("http://ann:p%40ss@proxy.example:3128/\n").unwrap();
+        assert_eq!(proxy.authorization.as_ref().unwrap(), "Basic YW5uOnBAc3M=");
+        assert_eq!(format!("{proxy:?}"), "proxy.example:3128");
+        for wrong in ["proxy.example:3128", "socks5://proxy.example", "http://", "http://proxy.example/path"] {
+            assert!(HttpProxy::parse(wrong).is_err(), "{wrong}");
+        }
+    }
+}

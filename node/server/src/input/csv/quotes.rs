@@ -1,0 +1,60 @@
+//! Finds stray quotes. The parser takes everything between two of them for one cell, and so would swallow rows.
+
+use std::io::{self, Read};
+
+/// Bytes of rows that were parsed are dropped in pieces of at least this size.
+const DROPPED_BYTES_MIN: usize = 64 << 10;
+
+/// Keeps what the parser has read, because its cells no longer show their quotes.
+pub(super) struct RecordedInput<R> {
+    pub(super) input: R,
+    bytes: Vec<u8>,
+    /// The position of the first of them in the file.
+    start: u64,
+}
+
+impl<R> RecordedInput<R> {
+    pub(super) fn new(input: R) -> Self {
+        Self { input, bytes: Vec::new(), start: 0 }
+    }
+
+    pub(super) fn between(&self, from: u64, until: u64) -> &[u8] {
+        &self.bytes[(from - self.start) as usize..(until - self.start) as usize]
+    }
+
+    pub(super) fn forget(&mut self, until: u64) {
+        let count = (until - self.start) as usize;
+        if count >= DROPPED_BYTES_MIN {
+            self.bytes.drain(..count);
+            self.start = until;
+        }
+    }
+}
+
+impl<R: Read> Read for RecordedInput<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.input.read(buffer)?;
+        self.bytes.extend_from_slice(&buffer[..count]);
+        Ok(count)
+    }
+}
+
+/// The index of a quote that opens a cell of several lines with text after its closing quote.
+pub(super) fn stray_quote(row: &[u8], separator: u8) -> Option<usize> {
+    let is_line_end = |byte: &u8| matches!(byte, b'\r' | b'\n');
+    let ends_cell = |byte: &u8| *byte == separator || is_line_end(byte);
+    let mut at = 0;
+    loop {
+        let opening = at;
+        // Two quotes inside a cell look like its end and a new beginning.
+        while row.get(at) == Some(&b'"') {
+            at += row[at + 1..].iter().position(|byte| *byte == b'"')? + 2;
+        }
+        let rest = row[at..].split(ends_cell).next()?;
+        if row[opening..at].iter().any(is_line_end) && !rest.trim_ascii().is_empty() {
+            return Some(opening);
+        }
+        at += rest.len() + 1;
+        row.get(at)?;
+    }
+}

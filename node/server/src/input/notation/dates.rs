@@ -1,0 +1,54 @@
+//! Dates as spreadsheets show them: `3/5/2026 10:00 AM`, `05.03.2026 10:00`, `2026/03/05 10:00:00`.
+
+use std::borrow::Cow;
+
+use featuregrid_protocol::time::civil;
+
+const CLOCKS: [&str; 5] = ["", " %H:%M", " %H:%M:%S%.f", " %I:%M %p", " %I:%M:%S%.f %p"];
+
+/// The date and time in ISO 8601, without an offset. `None` for any other notation, also for ISO 8601 itself.
+pub(super) fn read(cell: &str, is_day_first: bool) -> Option<Cow<'_, str>> {
+    let text = cell.trim();
+    // Spreadsheets may also write it with an hour of one digit.
+    if text.as_bytes().get(4) == Some(&b'-') && text.as_bytes().get(12) != Some(&b':') {
+        return None;
+    }
+    let (date, clock) = text.split_at(text.find(' ').unwrap_or(text.len()));
+    let separator = date.chars().find(|it| matches!(it, '/' | '.' | '-'))?;
+    let [first, second, third] = date.split(separator).collect::<Vec<_>>()[..] else { return None };
+    let (year, month, day) = match (first.len(), third.len()) {
+        (4, _) => (first, second, third),
+        // A year of two digits may be a birthday of another century, unless it has a time of day.
+        (_, digits) if digits != 4 && (digits != 2 || clock.is_empty() || separator == '-') => return None,
+        // Dots are always written with the day first.
+        _ if is_day_first || separator == '.' => (third, second, first),
+        _ => (third, first, second),
+    };
+    let text = format!("{year}-{month}-{day}{clock}");
+    let date = if year.len() == 2 { "%y-%m-%d" } else { "%Y-%m-%d" };
+    let time = CLOCKS.iter().find_map(|clock| civil::parse_pattern(&text, &[date, clock].concat(), Some("UTC")))?;
+    Some(time.to_string().trim_end_matches('Z').to_owned().into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_date_has_one_or_two_readings() {
+        for (text, month_first, day_first) in [
+            ("3/5/2026 10:00", "2026-03-05T10:00:00", "2026-05-03T10:00:00"),
+            ("3/25/26 1:02:03 PM", "2026-03-25T13:02:03", ""),
+            ("25/03/2026", "", "2026-03-25T00:00:00"),
+            ("05.03.2026 10:00:00.5", "2026-03-05T10:00:00.5", "2026-03-05T10:00:00.5"),
+            ("2026/3/5 0:00", "2026-03-05T00:00:00", "2026-03-05T00:00:00"),
+            ("2026-03-05 9:00", "2026-03-05T09:00:00", "2026-03-05T09:00:00"),
+            ("2026-03-05 10:00:00", "", ""),
+            ("3/5/68", "", ""),
+            ("3/5/2026 10:00 +01:00", "", ""),
+            ("1.250.000", "", ""),
+        ] {
+            assert_eq!([false, true].map(|it| read(text, it).unwrap_or_default()), [month_first, day_first], "{text}");
+        }
+    }
+}

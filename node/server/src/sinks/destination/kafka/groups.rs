@@ -1,0 +1,113 @@
+//! Sends messages in groups that fit a topic. Its `max.message.bytes` bounds a whole batch, and the client fails all
+//! records of a batch that is refused. So only a record that was refused alone is known to be too large.
+
+use featuregrid_actors::sinks::{DeliveryOutcome, SinkError};
+use featuregrid_base::log::{LogError, RecordRefusal};
+use featuregrid_kafka::sink_producer::SinkMessage;
+use featuregrid_protocol::sinks::SinkFailure;
+
+use crate::sinks::unavailable;
+
+/// The client's `batch.size`. A topic that takes as much needs no groups.
+const CLIENT_BATCH_BYTES: usize = 1_000_000;
+/// At least the lengths, offset and time of a record, or the lengths of a header.
+const FRAMING_BYTES: usize = 32;
+/// At least the header of a batch, and what compression may add.
+const BATCH_HEADER_BYTES: usize = 128;
+
+/// The size of a group. It halves when the topic refuses one, so it stays above half of the topic's limit.
+#[derive(Debug)]
+pub(super) struct GroupLimit(usize);
+
+impl GroupLimit {
+    pub(super) fn new(topic_limit: Option<usize>) -> Self {
+        let small = topic_limit.filter(|limit| *limit < CLIENT_BATCH_BYTES);
+        Self(small.map_or(usize::MAX, |limit| limit.saturating_sub(BATCH_HEADER_BYTES)))
+    }
+
+    /// One outcome per message. After a failure that is retried, or any in a transaction, the rest is not sent.
+    pub(super) fn send(
+        &mut self,
+        messages: &[&SinkMessage],
+        is_transaction: bool,
+        mut send: impl FnMut(&[&SinkMessage]) -> Vec<Result<(), LogError>>,
+    ) -> Vec<DeliveryOutcome> {
+        let mut outcomes = Vec::with_capacity(messages.len());
+        while let rest @ [_, ..] = &messages[outcomes.len()..] {
+            let mut total = 0;
+            let fitting = rest.iter().take_while(|message| {
+                total += bytes(message);
+                total <= self.0
+            });
+            let group = &rest[..fitting.count().max(1)];
+            let first = outcomes.len();
+            for sent in send(group) {
+                outcomes.push(sent.map_err(|error| self.judge(group, &error)));
+            }
+            let sent = &outcomes[first..];
+            if let Some(retried) = sent.iter().find(|it| matches!(it, Err(SinkError::Unavailable(_)))).cloned() {
+                outcomes.resize(messages.len(), retried);
+            } else if is_transaction && sent.iter().any(Result::is_err) {
+                // The transaction is aborted, so these are sent again like those before.
+                outcomes.resize(messages.len(), Ok(()));
+            }
+        }
+        outcomes
+    }
+
+    fn judge(&mut self, group: &[&SinkMessage], error: &LogError) -> SinkError {
+        if !matches!(error, LogError::Refused { refusal: RecordRefusal::Size, .. }) {
+            return unavailable(error);
+        }
+        if group.len() == 1 {
+            return SinkError::Permanent(SinkFailure::TooLarge, error.to_string());
+        }
+        self.0 = self.0.min(group.iter().map(|message| bytes(message)).sum::<usize>() / 2);
+        unavailable("the topic's max.message.bytes does not allow a batch of this size; trying smaller ones")
+    }
+}
+
+fn bytes(message: &SinkMessage) -> usize {
+    let headers = message.headers.iter().map(|(name, value)| name.len() + value.len() + FRAMING_BYTES / 4);
+    message.key.len() + message.payload.len() + FRAMING_BYTES + headers.sum::<usize>()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_record_that_is_refused_alone_is_too_large() {
+        let message = |at| SinkMessage {
+            key: format!("{at}"),
+            payload: vec![0; if at == 70 { 5000 } else { 100 }],
+            headers: Vec::new(),
+        };
+        let messages: Vec<_> = (0..200).map(message).collect();
+        for known in [Some(4096), None] {
+            let mut limit = GroupLimit::new(known);
+            let mut waiting: Vec<_> = messages.iter().collect();
+            let mut written = Vec::new();
+            let mut dead = Vec::new();
+            while !waiting.is_empty() {
+                let outcomes = limit.send(&waiting, false, |group| {
+                    let fits = group.iter().map(|message| message.payload.len()).sum::<usize>() <= 4096;
+                    written.extend(group.iter().filter(|_| fits).map(|message| message.key.parse::<u32>().unwrap()));
+                    let refused = || LogError::Refused { topic: "out".to_owned(), refusal: RecordRefusal::Size };
+                    group.iter().map(|_| if fits { Ok(()) } else { Err(refused()) }).collect()
+                });
+                let mut outcomes = outcomes.into_iter();
+                waiting.retain(|message| match outcomes.next().unwrap() {
+                    Err(SinkError::Permanent(..)) => {
+                        dead.push(message.key.clone());
+                        false
+                    }
+                    outcome => outcome.is_err(),
+                });
+            }
+            assert_eq!(dead, ["70"]);
+            assert_eq!(written, (0..200).filter(|at| *at != 70).collect::<Vec<_>>());
+            assert!(limit.0 >= 2048);
+        }
+    }
+}

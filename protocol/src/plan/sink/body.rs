@@ -1,0 +1,35 @@
+//! The JSON that an HTTP sink sends in place of its record.
+
+use super::SlotIndex;
+use crate::expression::Expression;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BodyTemplate<Leaf = BodyValue> {
+    Null,
+    Value(Leaf),
+    List(Vec<Self>),
+    /// In the order of the definitions.
+    Map(Vec<(String, Self)>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BodyValue {
+    /// Of any type, also a list or a histogram.
+    Slot(SlotIndex),
+    /// Its inputs are slots.
+    Computed(Expression),
+}
+
+impl<Leaf> BodyTemplate<Leaf> {
+    /// Replaces each leaf, in order.
+    pub fn map<Other>(&self, replace: &mut impl FnMut(&Leaf) -> BodyTemplate<Other>) -> BodyTemplate<Other> {
+        match self {
+            Self::Null => BodyTemplate::Null,
+            Self::Value(leaf) => replace(leaf),
+            Self::List(items) => BodyTemplate::List(items.iter().map(|item| item.map(replace)).collect()),
+            Self::Map(members) => {
+                BodyTemplate::Map(members.iter().map(|(name, member)| (name.clone(), member.map(replace))).collect())
+            }
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Finds the message that a record names: Confluent's serializers write its position, and Apicurio's its name.
+
+use super::ProtobufSchema;
+
+/// The message that a record names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MessageChoice {
+    One(usize),
+    /// Two of the messages that it may mean.
+    Ambiguous(usize, usize),
+}
+
+impl MessageChoice {
+    #[must_use]
+    pub fn one(self) -> Option<usize> {
+        if let Self::One(message) = self { Some(message) } else { None }
+    }
+
+    /// `declared` is the message of the definitions, which settles an ambiguity.
+    fn among(mut candidates: impl Iterator<Item = usize> + Clone, declared: Option<usize>) -> Option<Self> {
+        let first = candidates.clone().find(|it| Some(*it) == declared).or(candidates.clone().next())?;
+        let other = candidates.find(|other| *other != first).filter(|_| Some(first) != declared);
+        Some(other.map_or(Self::One(first), |other| Self::Ambiguous(first, other)))
+    }
+}
+
+impl ProtobufSchema {
+    /// The message at these positions, outermost first.
+    ///
+    /// A map declares a hidden message for its entries. All writers count it if the registered schema spells it out. If
+    /// the schema has `map<...>`, Java does not count it, and Python, Go and .NET do.
+    #[must_use]
+    pub fn message_at(&self, indexes: &[usize], declared: Option<usize>) -> Option<MessageChoice> {
+        let [outermost, inner @ ..] = indexes else { return self.message(None).map(MessageChoice::One) };
+        let follow = |counts_implied: bool| {
+            let is_counted = |nested: &&usize| match self.is_level_two {
+                true => !self.is_map_entry(**nested),
+                false => counts_implied || !self.messages[**nested].is_implied,
+            };
+            let step =
+                |parent: usize, at: &usize| self.messages[parent].nested.iter().filter(is_counted).nth(*at).copied();
+            inner.iter().try_fold(*self.top_level.get(*outermost)?, step).filter(|found| !self.is_map_entry(*found))
+        };
+        MessageChoice::among([follow(false), follow(true)].into_iter().flatten(), declared)
+    }
+
+    /// The message with this name, which may lack the package and the enclosing messages.
+    #[must_use]
+    pub fn message_named(&self, name: &str, declared: Option<usize>) -> Option<MessageChoice> {
+        let is_named = |message: &usize| {
+            let scope = self.messages[*message].full_name.strip_suffix(name);
+            scope.is_some_and(|scope| scope.is_empty() || scope.ends_with('.'))
+        };
+        MessageChoice::among(self.own.iter().copied().filter(is_named), declared).filter(|_| !self.is_level_two)
+    }
+}

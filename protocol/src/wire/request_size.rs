@@ -1,0 +1,73 @@
+//! Counts the parts of a read before it is decoded. An empty entity has 2 bytes on the wire, and 40 in memory.
+
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+
+use crate::limits::{READ_ENTITIES_MAX, REQUEST_PARTS_MAX};
+
+/// A smaller request takes little memory whatever it holds, and its handler gives a more precise message.
+const COUNTED_BYTES_MIN: usize = 256 << 10;
+// The numbers of fields in `GetFeaturesRequest`. That of request values is the same in `PushRequest`.
+const ENTITIES: u32 = 1;
+const REQUEST_VALUES: u32 = 6;
+const KEYS: u32 = 8;
+
+/// Why a `GetFeaturesRequest`, or else a `PushRequest`, is refused.
+pub(super) fn refusal(request: &[u8], is_read: bool) -> Option<String> {
+    if request.len() < COUNTED_BYTES_MIN {
+        return None;
+    }
+    let mut entities = 0;
+    let mut parts = 0;
+    for (tag, content) in delimited(request) {
+        entities += usize::from(is_read && tag == ENTITIES);
+        parts += 1 + match tag {
+            ENTITIES | KEYS if is_read => delimited(content).count(),
+            REQUEST_VALUES => delimited(content).map(|(_, values)| 1 + delimited(values).count()).sum(),
+            _ => 0,
+        };
+    }
+    if entities > READ_ENTITIES_MAX {
+        return Some(format!("the request has {entities} entities; the limit is {READ_ENTITIES_MAX}: split it"));
+    }
+    (parts > REQUEST_PARTS_MAX).then(|| {
+        let limits = format!("the limit is {REQUEST_PARTS_MAX}, for at most {READ_ENTITIES_MAX} entities");
+        format!("the request has {parts} keys, names and texts; {limits}: split it")
+    })
+}
+
+/// The fields with a length, up to the first error, which decoding will report.
+fn delimited(mut message: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
+    std::iter::from_fn(move || {
+        while !message.is_empty() {
+            let (tag, wire_type) = decode_key(&mut message).ok()?;
+            if wire_type == WireType::LengthDelimited {
+                let length = usize::try_from(decode_varint(&mut message).ok()?).ok()?;
+                return Some((tag, message.split_off(..length)?));
+            }
+            skip_field(wire_type, tag, &mut message, DecodeContext::default()).ok()?;
+        }
+        None
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message as _;
+
+    use super::*;
+    use crate::wire::v1::{EntityKey, GetFeaturesRequest, KeyColumn};
+
+    #[test]
+    fn entities_and_keys_are_counted_on_the_wire() {
+        let entities = |count| GetFeaturesRequest {
+            entities: vec![EntityKey { parts: vec!["k".repeat(100); 8], as_of_micros: Some(1) }; count],
+            as_of_micros: Some(1),
+            ..Default::default()
+        };
+        assert_eq!(refusal(&entities(4096).encode_to_vec(), true), None);
+        assert!(refusal(&entities(4097).encode_to_vec(), true).unwrap().contains("has 4097 entities"));
+        let keys = vec![KeyColumn { name: "user_id".to_owned(), values: vec![String::new(); 1_000_000] }];
+        let request = GetFeaturesRequest { keys, ..Default::default() };
+        assert!(refusal(&request.encode_to_vec(), true).unwrap().contains("has 1000002 keys"));
+    }
+}

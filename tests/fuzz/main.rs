@@ -1,8 +1,9 @@
 //! Fuzzes every format that is read from a store. Inputs get valid checksums, so that they reach the decoders behind
-//! the checksum test. `payloads` fuzzes the record formats.
+//! the checksum test. `payloads` fuzzes the record formats, and `schemas` the compilers of their schemas.
 #![no_main]
 
 mod payloads;
+mod schemas;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -18,7 +19,7 @@ use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::RangeId;
-use featuregrid_protocol::schema::KnownSchema;
+use featuregrid_protocol::schema::{KnownSchema, SubjectSchema};
 use featuregrid_protocol::snapshot::{RangeHead, SnapshotPage, read_part, unseal_pages};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::topics::KnownTopic;
@@ -34,7 +35,7 @@ static PLANS: LazyLock<Vec<Arc<Plan>>> = LazyLock::new(|| {
 
 fuzz_target!(|bytes: &[u8]| {
     let Some((which, bytes)) = bytes.split_first() else { return };
-    match which % 8 {
+    match which % 9 {
         0 => drop(read_part(bytes)),
         1 => drop(read_part(&part_with_head(bytes))),
         2 => page(bytes),
@@ -42,6 +43,7 @@ fuzz_target!(|bytes: &[u8]| {
         4 => payloads::decode(&payloads::AVRO, bytes),
         5 => payloads::decode(&payloads::PROTOBUF, bytes),
         6 => payloads::decode(&payloads::CSV, bytes),
+        7 => schemas::compile(bytes),
         _ => records(bytes),
     }
 });
@@ -103,6 +105,7 @@ fn records(body: &[u8]) {
     record::<HistoryCoverage>(body);
     record::<LogEnds>(body);
     record::<KnownSchema>(body);
+    record::<SubjectSchema>(body);
 }
 
 fn record<T: StoredRecord>(body: &[u8]) {

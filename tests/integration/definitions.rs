@@ -68,7 +68,7 @@ impl SingleNode {
 }
 
 fn released_definitions() -> String {
-    std::fs::read_to_string(golden("definitions.yaml")).expect("the file exists")
+    std::fs::read_to_string(golden("02b0c23/definitions.yaml")).expect("the file exists")
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn plan_and_apply_refuse_a_new_source_that_a_start_adds() {
 
 #[test]
 fn released_folder_stays_at_level_1_until_upgrade_and_then_coverage_clears() {
-    let node = SingleNode::new(unpack("data.tar.xz"));
+    let node = SingleNode::new(unpack("02b0c23/data.tar.xz"));
     let released = released_definitions();
     let process = node.start(&released);
     let index = node.apply(&format!("{released}# edited\n"))["control_index"].as_u64().expect("an index is a number");
@@ -146,7 +146,7 @@ fn released_folder_stays_at_level_1_until_upgrade_and_then_coverage_clears() {
 
 #[test]
 fn definitions_of_level_2_are_refused_by_start_plan_and_apply_until_upgrade() {
-    let node = SingleNode::new(unpack("data.tar.xz"));
+    let node = SingleNode::new(unpack("02b0c23/data.tar.xz"));
     let newer = released_definitions().replace("path: shop,", "path: [shop],");
     let start = node.serve(&newer, FinishedCommand::of);
     let _process = node.start(&released_definitions());
@@ -160,7 +160,7 @@ fn definitions_of_level_2_are_refused_by_start_plan_and_apply_until_upgrade() {
 
 #[test]
 fn node_refuses_to_start_in_a_cluster_at_a_newer_level() {
-    let node = SingleNode::new(unpack("data.tar.xz"));
+    let node = SingleNode::new(unpack("02b0c23/data.tar.xz"));
     let newer = FormatLevel(FormatLevel::NEWEST.0 + 1);
     let path = node.data.at("objects/control/00000000000000000001.decision");
     let mut object = std::fs::read(&path).expect("the object exists");

@@ -1,10 +1,12 @@
-//! Runs the fuzz targets of the record formats on seeded input, because the fuzzer itself is not part of CI.
+//! Runs the fuzz targets of the record formats and their schemas on seeded input, because the fuzzer itself is not part of CI.
 
 #[path = "../fuzz/payloads.rs"]
 mod payloads;
+#[path = "../fuzz/schemas.rs"]
+mod schemas;
 
 #[test]
-fn record_formats_take_arbitrary_bytes() {
+fn record_formats_and_schemas_take_arbitrary_bytes() {
     // Tags, lengths and delimiters get further than uniform bytes.
     const BYTES: &[u8] = b"\0\0\0\0\0\0\x01\x02\x02\x04\x0a\x1a\x2a\x32\x3a\x4a\x80\xff,,\"a";
     let mut state = 1_u64;
@@ -17,5 +19,7 @@ fn record_formats_take_arbitrary_bytes() {
         for variants in [&payloads::AVRO, &payloads::PROTOBUF, &payloads::CSV] {
             payloads::decode(variants, &bytes);
         }
+        schemas::compile(&[draw(256) as u8, draw(128) as u8]);
+        schemas::compile(&bytes);
     }
 }

@@ -1,7 +1,7 @@
-//! Compatibility with commit 02b0c23: its data folder and bucket open with the same values, and its commands and flags
-//! are accepted. `tests/golden/write` recorded the files and describes them.
+//! Compatibility with the releases: their data folders and buckets open with the same values, and their commands and
+//! flags are accepted. `tests/golden/write` recorded the files and describes them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::Command;
 
@@ -9,12 +9,13 @@ use serde_json::Value;
 
 use crate::harness::{BackgroundProcess, FinishedCommand, S3Server, TestFolder, free_address};
 
+const RELEASES: [&str; 2] = ["02b0c23", "e8495e68"];
 const STORE: &str = "s3://grid/golden";
 /// Records at the end of the recorded log that are in no snapshot.
 const TAIL: u64 = 10;
 
 pub(crate) fn golden(name: &str) -> String {
-    format!("{}/golden/02b0c23/{name}", env!("CARGO_MANIFEST_DIR"))
+    format!("{}/golden/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
 fn json_lines(path: &str) -> Vec<Value> {
@@ -53,8 +54,8 @@ fn upload(s3: &S3Server, path: &Path, key: &str) {
 
 /// Starts a node twice: on the recorded state, then on the snapshots that it has added to it. All recorded reads have
 /// `--as-of`, so the date does not matter.
-fn assert_same_replies(replies: &str, environment: &[(&str, &str)], flags: &[&str]) {
-    let definitions = golden("definitions.yaml");
+fn assert_same_replies(release: &str, replies: &str, environment: &[(&str, &str)], flags: &[&str]) {
+    let definitions = golden(&format!("{release}/definitions.yaml"));
     for replayed in [TAIL, 0] {
         let address = free_address();
         let serve = ["serve", "--definitions", &definitions, "--listen", &address, "--ranges", "4"];
@@ -66,7 +67,7 @@ fn assert_same_replies(replies: &str, environment: &[(&str, &str)], flags: &[&st
             run
         };
         call("snapshot wait --wait 120s");
-        for recorded in json_lines(&golden(replies)) {
+        for recorded in json_lines(&golden(&format!("{release}/{replies}"))) {
             let command = recorded["command"].as_str().expect("a command is text");
             let reply = call(&format!("{command} -o json")).last_line();
             for (key, value) in recorded["reply"].as_object().expect("a reply is an object") {
@@ -83,12 +84,19 @@ fn assert_same_replies(replies: &str, environment: &[(&str, &str)], flags: &[&st
 
 #[test]
 fn released_data_folder_opens_with_the_same_values_and_digest() {
-    let data = unpack("data.tar.xz");
-    assert_same_replies("data.jsonl", &[], &["--data", &data.at("")]);
+    for release in RELEASES {
+        let data = unpack(&format!("{release}/data.tar.xz"));
+        assert_same_replies(release, "data.jsonl", &[], &["--data", &data.at("")]);
+    }
 }
 
 #[test]
 fn released_bucket_opens_with_the_same_values_digest_and_history() {
+    RELEASES.into_iter().for_each(assert_bucket_opens);
+}
+
+fn assert_bucket_opens(release: &str) {
+    let golden = |name| golden(&format!("{release}/{name}"));
     let s3 = S3Server::start();
     upload(&s3, Path::new(&golden("bucket")), STORE.trim_start_matches("s3://"));
     let mut environment = s3.environment();
@@ -102,15 +110,15 @@ fn released_bucket_opens_with_the_same_values_digest_and_history() {
     assert_eq!(run.code, Some(0), "{}", run.stderr);
     assert_eq!(json_lines(&output), json_lines(&golden("training.jsonl")));
 
-    let data = unpack("log.tar.xz");
-    assert_same_replies("bucket.jsonl", &environment, &["--data", &data.at(""), "--store", STORE]);
+    let data = unpack(&format!("{release}/log.tar.xz"));
+    assert_same_replies(release, "bucket.jsonl", &environment, &["--data", &data.at(""), "--store", STORE]);
 }
 
 /// A column whose id changes is taken for another one when the control log is read again.
 #[test]
 fn released_definitions_keep_their_column_ids() {
     let scratch = TestFolder::new();
-    for recorded in json_lines(&golden("../column_ids.1.jsonl")) {
+    for recorded in json_lines(&golden("column_ids.1.jsonl")) {
         let file = scratch.write("definitions.yaml", recorded["definitions"].as_str().expect("definitions are text"));
         let report = FinishedCommand::of(&["validate", &file, "-o", "json"]).report();
         let views = report["views"].as_array().expect("views are a list");
@@ -139,9 +147,11 @@ fn is_accepted(line: &str) -> bool {
 
 #[test]
 fn released_commands_and_flags_are_accepted() {
-    let commands = std::fs::read_to_string(golden("commands.txt")).expect("the file exists");
-    assert!(commands.lines().count() > 300, "commands.txt is incomplete");
-    let refused: Vec<&str> = commands.lines().filter(|line| !is_accepted(line)).collect();
+    let files =
+        RELEASES.map(|it| std::fs::read_to_string(golden(&format!("{it}/commands.txt"))).expect("the file exists"));
+    let commands: BTreeSet<&str> = files.iter().flat_map(|file| file.lines()).collect();
+    assert!(commands.len() > 300, "commands.txt is incomplete");
+    let refused: Vec<&str> = commands.into_iter().filter(|line| !is_accepted(line)).collect();
     assert!(refused.is_empty(), "keep these, if only as hidden aliases: {refused:#?}");
 }
 

@@ -11,7 +11,7 @@ import pytest
 
 pytest.register_assert_rewrite("servers", "clusters", "kafka_topics", "schema_topics", "sink_grid")
 
-from servers import ROOT, Servers, run  # noqa: E402
+from servers import Servers, release  # noqa: E402
 from sink_grid import SinkGrid  # noqa: E402
 
 SOAK_TIMEOUT_SECONDS = 6 * 3600
@@ -50,8 +50,8 @@ def grid(servers, kafka):
 
 @pytest.fixture(scope="session")
 def released():
-    """The program of commit 02b0c23. The first use on a machine builds it."""
-    return run(ROOT / "tests/released", "02b0c23").stdout.split()[-1]
+    """The program of the first release."""
+    return release("02b0c23")
 
 
 @pytest.fixture

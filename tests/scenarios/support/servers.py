@@ -57,6 +57,11 @@ def featuregrid(*arguments, program=PROGRAM, **options):
     return run(program, *arguments, *(DEADLINE if reads and program == PROGRAM else []), **options)
 
 
+def release(commit):
+    """The program of a released commit. The first use on a machine builds it."""
+    return run(ROOT / "tests/released", commit).stdout.split()[-1]
+
+
 def json_lines(text):
     return [json.loads(line) for line in text.splitlines() if line.startswith("{")]
 
@@ -108,10 +113,10 @@ class Service:
 class Redis:
     """A Redis server. Call it with the words of a command: `redis("GET", "u1")`."""
 
-    def __init__(self, servers, flags):
+    def __init__(self, servers, flags, program):
         self.address = free_address()
         self.port = self.address.split(":")[1]
-        command = ["redis-server", "--bind", "127.0.0.1", "--port", self.port, "--save", "", *flags]
+        command = [program, "--bind", "127.0.0.1", "--port", self.port, "--save", "", *flags]
         servers.spawn(*command, cwd=servers.folder, stdout=subprocess.DEVNULL)
         until("Redis answers", lambda: self("PING"))
 
@@ -233,13 +238,12 @@ class Servers(contextlib.ExitStack):
         super().__init__()
         self.folder = Path(self.enter_context(tempfile.TemporaryDirectory()))
         self.enter_context(mock.patch.dict(os.environ))
-        self.count = 0
+        self.numbers = itertools.count(1)
         self.nodes = []
 
     def path(self, name):
         """A new path in the folder."""
-        self.count += 1
-        return self.folder / f"{self.count}-{name}"
+        return self.folder / f"{next(self.numbers)}-{name}"
 
     def write(self, name, text):
         path = self.path(name)
@@ -281,11 +285,13 @@ class Servers(contextlib.ExitStack):
         service.files = service.folder / "data" / os.environ["BUCKET"]
         return service
 
-    def redis(self, *flags):
-        return Redis(self, flags)
+    def redis(self, *flags, program="redis-server"):
+        return Redis(self, flags, program)
 
-    def node(self, *flags, **options):
-        node = Node(self.path("node"), flags, **options)
+    def node(self, *flags, prepare=lambda _: None, **options):
+        """`prepare` gets the path of the data folder, which does not exist yet."""
+        prepare(data := self.path("node"))
+        node = Node(data, flags, **options)
         self.callback(node.kill)
         self.nodes.append(node)
         return node

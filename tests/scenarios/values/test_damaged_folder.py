@@ -114,7 +114,8 @@ def test_any_changed_byte_or_truncation_is_harmless_or_named(stopped, seeds):
             content[at] ^= draw.randrange(1, 256)
         try:
             outcome = stopped.start_after(lambda data: (data / path).write_bytes(content))
-            assert outcome == SERVED or str(path).removeprefix("objects/") in outcome, outcome
+            name = path.name if "part" in path.parts else str(path).removeprefix("objects/")
+            assert outcome == SERVED or name in outcome, outcome
         except AssertionError as error:
             return f"seed {seed}, {path} at {at} of {len(content)}: {error}"[:900]
         return outcome == SERVED

@@ -11,6 +11,7 @@ import grpc
 import pytest
 
 import mock_http
+from forms import sizes
 from kafka_topics import Topic
 from mock_registry import compile_protobuf
 from one_view import SPEND, definitions, pay, sink, start_node
@@ -226,3 +227,18 @@ def test_event_that_arrives_while_the_claims_are_held_back_is_sent(servers, kafk
     topic.produce([json.dumps({"user": "u1", "amount": 1, "at": int(time.time())})])
     released.set()
     until("the record is sent", lambda: web.requests["alerts"], 120)
+
+
+@sizes("starts", 20, soak=200)
+def test_event_that_is_pushed_at_once_after_a_start_is_sent(servers, starts):
+    """A race between the reader threads and the attachment of the ranges, which busy cores provoke."""
+    web = Web(servers)
+
+    def start_and_push(number):
+        node = serving(servers, web, {"alerts": posting(f"alerts{number}")}, ranges=256)
+        until("the event is pushed", lambda: pay(node, check=False).returncode == 0)
+        until("the record is sent", lambda: web.requests[f"alerts{number}"], 120)
+        node.kill()
+
+    with ThreadPoolExecutor(5) as pool:
+        list(pool.map(start_and_push, range(starts)))

@@ -35,12 +35,12 @@ def test_tombstones_beside_last_over_lifetime_are_warned_of_once(servers, kafka)
     fields = {"user": {"from": "key", "type": "text"}} | AMOUNT
     profile = definitions({"limit": {"last": "amount", "window": "lifetime"}}, fields=fields)
     changes = [(it, {"key": "u1"}) for it in ({"amount": 500}, None, None)]
-    assert evaluate(servers, profile, changes).messages.count("tombstones delete nothing") == 1
-    assert "delete nothing" not in evaluate(servers, definitions(fields=fields), changes).messages
+    assert evaluate(servers, profile, changes).messages.count("a tombstone deletes nothing") == 1
+    assert "deletes nothing" not in evaluate(servers, definitions(fields=fields), changes).messages
     Topic(kafka, name="s").produce(['{"amount": 500}', None, None], key="u1")
     node = start_node(servers, profile, "--brokers", kafka.address)
     until("all records are read", lambda: node.total("records") == 3)
-    assert node.log().count("tombstones delete nothing") == 1
+    assert node.log().count("a tombstone deletes nothing") == 1
 
 
 @pytest.mark.quick

@@ -49,7 +49,7 @@ def test_message_after_a_map_is_the_one_that_was_written(servers, registry):
     # For this text, Java's index of a refund is Python's of a payment.
     registry.contexts[""][0]["schema"] = EVENTS % MAP
     ambiguous = read()
-    assert ambiguous.column("amount") == [None, 500] and "`message`" in ambiguous.messages
+    assert ambiguous.column("amount") == [None, 500] and "message: NAME" in ambiguous.messages
     assert read({"protobuf": {"message": "shop.Events.Payment"}}).column("amount") == [500, 500]
 
 

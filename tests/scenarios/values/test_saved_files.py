@@ -123,7 +123,7 @@ def test_table_in_any_notation_gives_the_clean_values_or_names_the_flag_that_doe
         }
         answers = {"--decimal-mark": "point" if mark == "." else "comma", "--zone": "Europe/Berlin"}
         answers["--date-order"] = "day-first" if pattern.startswith("%d") else "month-first"
-        # Only the user can know that a lone `1.250` is from a spreadsheet, if nothing else in the file says so.
+        # Only the user can know that a lone `1.250` is from a spreadsheet, if nothing else in the file shows it.
         is_disguised = (
             group == "."
             and dialect["delimiter"] != ";"

@@ -1,5 +1,5 @@
 # All values of the chart with their defaults. Three have none and are required: definitions, brokers and a bucket.
-# OPERATIONS.md has the command.
+# docs/operate/kubernetes.md has the command.
 # Helm refuses unknown names and values of the wrong type before it installs anything (values.schema.json).
 
 # grid: several nodes that share Kafka and a bucket. standalone: one node that needs neither; its log is on its own volume.

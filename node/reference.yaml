@@ -187,6 +187,14 @@ schema_registry:
   # Range: path of a file. Default: not set. Flag: --schema-registry-password-file.
   password_file: ~
 
+  # File with a bearer token, instead of a user and a password. It is read for each request, so you can replace it at any time.
+  # Range: path of a file. Default: not set. Flag: --schema-registry-token-file.
+  token_file: ~
+
+  # HTTP proxy through which the registry is reached. The variables HTTP_PROXY and HTTPS_PROXY are not used.
+  # Range: http://HOST:PORT or http://USER:PASSWORD@HOST:PORT. Default: not set. Flag: --schema-registry-proxy.
+  proxy: ~
+
   # Certificates of the CAs that sign the registry's certificate. Without it, those of the system are used.
   # Range: path of a PEM file. Default: not set. Flag: --schema-registry-ca.
   ca: ~
@@ -224,5 +232,7 @@ sinks:
 #     password: ~  # That of the user.
 #     token: ~     # For HTTP and gRPC: a bearer token.
 #     ca: ~        # PEM file with the authorities to trust, instead of those of the system.
+#     proxy: ~     # For HTTP and gRPC: a proxy, as http://HOST:PORT or http://USER:PASSWORD@HOST:PORT.
+#     headers: ~   # For HTTP and gRPC: headers of every request as NAME=VALUE, one per line.
 #     cluster: ~   # Whether the URL is that of a Redis cluster.
 #     settings: ~  # For Kafka: settings of librdkafka as NAME=VALUE, one per line.

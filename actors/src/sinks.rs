@@ -1,4 +1,4 @@
-//! Sinks: which records leave the cluster, and how far each range has sent them (PROTOCOLS.md, S).
+//! Sinks: which records leave the cluster, and how far each range has sent them (docs/internals/protocols.md, S).
 //!
 //! ```text
 //! frames --> feed --> cursors --> evaluator --> predictor --> outbox --> destination

@@ -49,6 +49,9 @@
     {{- fail (printf "config.kafka.settings.%s would be readable in a ConfigMap: put the line %s=... into a Secret under `settings`, and its name into secrets.kafka" $name $name) }}
   {{- end }}
 {{- end }}
+{{- if contains "@" (print (dig "schema_registry" "proxy" "" .Values.config)) }}
+  {{- fail "the password in config.schema_registry.proxy would be readable in a ConfigMap: set FEATUREGRID_SCHEMA_REGISTRY__PROXY from a Secret, in extraEnv" }}
+{{- end }}
 {{- range $name, $connection := .Values.config.connections | default dict }}
   {{- if or $connection.password $connection.token $connection.headers (contains "@" (print $connection.url $connection.proxy)) (regexMatch "password|secret|jaas" ($connection.settings | default "")) }}
     {{- fail (printf "the credentials in config.connections.%s would be readable in a ConfigMap: put them into a Secret under %s__KEY, and its name into secrets.connections" $name (upper $name)) }}

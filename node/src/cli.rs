@@ -25,6 +25,7 @@ mod ops;
 mod output;
 mod produce;
 mod push;
+mod reference;
 mod selftest;
 mod serve;
 mod setting_flags;
@@ -191,6 +192,9 @@ enum CliCommand {
     /// Print the reference of all commands.
     #[command(hide = true)]
     Commands(commands::CommandsArguments),
+    /// Print a table of the manual.
+    #[command(hide = true)]
+    Reference { table: reference::ReferenceTable },
 }
 
 /// How results are printed.
@@ -225,6 +229,7 @@ fn run(command: CliCommand) -> anyhow::Result<ExitCode> {
         CliCommand::Bench(command) => block_on(bench::run(command)),
         CliCommand::Completions(arguments) => completions::run(&arguments),
         CliCommand::Commands(arguments) => Ok(commands::run(&arguments)),
+        CliCommand::Reference { table } => Ok(reference::run(table)),
         CliCommand::Demo(arguments) => block_on(demo::run(arguments)),
         CliCommand::Eval(arguments) => eval::run(&arguments),
         CliCommand::Feast(arguments) => feast::run(&arguments),

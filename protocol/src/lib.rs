@@ -45,6 +45,7 @@ pub mod manifest;
 pub mod node_record;
 pub mod number;
 pub mod partitioner;
+mod path;
 pub mod plan;
 pub mod mutations;
 pub mod position;

@@ -24,7 +24,7 @@ pub use calendar::{CalendarUnit, CalendarWindow, ZoneName};
 pub use coverage::CoverageStart;
 pub use derived::{DerivedFeature, FormulaInput, RequestValue};
 pub use entity_size::{LargestEntity, LargestPage};
-pub use field::{ErrorPolicy, FieldEncoding, FieldPlan, FieldRules, PathStep, ReadingVersion, RecordPart};
+pub use field::{ErrorPolicy, FieldEncoding, FieldPlan, FieldRules, ReadingVersion, RecordPart};
 pub use format::{BinaryFormat, CsvFormat, RecordFormat, SchemaIdKind};
 pub use operator::{
     AccumulatorSet, AnomalyBaseline, Operator, OperatorArgument, PercentileLevel, ResultType, SECONDS, SigmaThreshold,
@@ -39,6 +39,7 @@ use crate::format_level::FormatLevel;
 use crate::ids::{ColumnId, ControlIndex, SourceId, ViewId};
 use crate::limits;
 use crate::number::NumericDomain;
+pub use crate::path::PathStep;
 pub use crate::time::epoch::TimeUnit;
 use crate::time::{Span, Timestamp};
 

@@ -12,7 +12,7 @@ use self::avro::AvroSchema;
 pub use self::id::{SchemaId, uuid_text};
 use self::protobuf::ProtobufSchema;
 use crate::format_level::FormatLevel;
-use crate::plan::PathStep;
+use crate::path::PathStep;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SchemaKind {

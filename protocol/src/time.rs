@@ -12,8 +12,6 @@ use std::ops::{Add, Sub};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::diagnostics::errors::quoted;
-
 /// Microseconds since 1970-01-01T00:00:00Z.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -28,7 +26,7 @@ pub struct Span(pub i64);
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum TimeError {
     /// Not RFC 3339 with an offset, or outside the years 1 to 9999.
-    #[error("{} is not a time; write RFC 3339 with an offset, for example 2026-01-01T12:00:00Z", quoted(.0))]
+    #[error("`{:.60}` is not a time; write RFC 3339 with an offset, for example 2026-01-01T12:00:00Z", .0.escape_debug().to_string())]
     Timestamp(String),
     /// Not a whole number followed by a unit.
     #[error("`{0}` is not a duration; write a whole number and one of us, ms, s, m, h, d, for example 5m")]

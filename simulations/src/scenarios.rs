@@ -1,7 +1,7 @@
 //! Named scenarios, each of which expands a seed to an explicit plan.
 //!
 //! [`random`] draws faults from the seed. `activation`, `feed`, `ownership` and `values` are scripted with `script`:
-//! one scenario per trace of PROTOCOLS.md and per further mutation, in which the seed varies only irrelevant details.
+//! one scenario per trace of docs/internals/protocols.md and per further mutation, in which the seed varies only irrelevant details.
 //! `operation` covers routine operation, `schemas` the schema registry, `replicas` the replica table, `sinks`
 //! protocol S.
 

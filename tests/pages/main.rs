@@ -1,4 +1,4 @@
-//! Runs the examples of the documentation: each `example` block of a page in `protocol/` is a script, and each of its
+//! Runs the examples of the documentation: each `example` block of a page in `docs/reference` is a script, and each of its
 //! lines must hold.
 //!
 //! A script passes record by record through the same decoder and shard that serve reads. `featuregrid eval` must return
@@ -22,8 +22,8 @@ use self::runner::ScriptRunner;
 use self::script::{ExamplePage, ExampleScript, ExpectedResult, ScriptLine};
 
 /// The folder of the pages, and the page with the definitions that all examples share.
-const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../protocol");
-const SHARED: &str = "EVENTS.md";
+const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference");
+const SHARED: &str = "docs/reference/notation.md";
 
 /// All pages that have an example, as one. Sections are named by page, because two pages may use the same heading.
 fn page() -> ExamplePage {
@@ -35,7 +35,8 @@ fn page() -> ExamplePage {
         if !text.contains("```example") {
             continue;
         }
-        let page = ExamplePage::parse(&format!("protocol/{name}"), &text).unwrap_or_else(|mistake| panic!("{mistake}"));
+        let name = format!("docs/reference/{name}");
+        let page = ExamplePage::parse(&name, &text).unwrap_or_else(|mistake| panic!("{mistake}"));
         if name == SHARED {
             all.definitions = page.definitions;
         }

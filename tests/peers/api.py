@@ -1,4 +1,4 @@
-"""Runs the README's quick start and the examples of protocol/API.md against a real node, and checks the page's errors and limits.
+"""Runs the README's quick start and the examples of docs/use/clients.md against a real node, and checks the page's errors and limits.
 
     api.py BINARY
     api.py --fetch     only builds the Go generators and libraries, so that a later run needs no network
@@ -26,7 +26,7 @@ import grpc
 
 ROOT = Path(__file__).resolve().parents[2]
 GO_MODULE = ROOT / "tests/peers/go"
-PAGE = (ROOT / "protocol/API.md").read_text()
+PAGE = (ROOT / "docs/use/clients.md").read_text()
 RUNNERS = {
     "sh": ["bash", "-eu", "example.sh"],
     "python": [sys.executable, "example.py"],

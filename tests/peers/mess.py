@@ -4,7 +4,7 @@
 
 FILE gets the expected outcomes, {"records", "late", "dead_lettered", "tombstones", "unmatched", "routed", "letters"}, where the
 letters are [partition, offset] of every late and dead record if the topic was empty. The counts follow from the generated
-input and protocol/EVENTS.md, independently of featuregrid's code.
+input and docs/reference/events.md, independently of featuregrid's code.
 """
 
 import argparse

@@ -16,6 +16,7 @@ pub use report::InputReport;
 use serde::de::IgnoredAny;
 
 use super::fault::FieldFault;
+use super::field::one_line;
 use super::field::{DecodedField, excerpt};
 
 use super::json::JsonDecoder;
@@ -159,9 +160,4 @@ fn undecodable_json(payload: &[u8]) -> String {
         },
     };
     format!("the payload `{}` {problem}", one_line(&excerpt(payload)))
-}
-
-/// Keeps the control characters of a record out of terminals and logs.
-pub(super) fn one_line(text: &str) -> String {
-    text.replace(|c: char| c.is_control() || c == '\u{feff}', " ").trim().to_owned()
 }

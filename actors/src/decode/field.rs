@@ -258,3 +258,8 @@ pub(super) fn decimal_text(unscaled: &[u8], scale: u8) -> String {
     }
     text
 }
+
+/// Keeps the control characters of a record out of terminals and logs.
+pub(super) fn one_line(text: &str) -> String {
+    text.replace(|c: char| c.is_control() || c == '\u{feff}', " ").trim().to_owned()
+}

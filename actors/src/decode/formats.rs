@@ -20,8 +20,7 @@ use self::by_schema::SchemaDecoder;
 
 use self::csv::CsvValue;
 use self::selection::PathTree;
-use super::explain::one_line;
-use super::field::excerpt;
+use super::field::{excerpt, one_line};
 use super::{DeadReason, DecodedField, RawRecord, RecordHeaders};
 
 #[derive(Debug)]

@@ -14,7 +14,7 @@ use crate::shard::{InstallError, RangeSnapshot, Shard};
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum RebuildError {
     /// A part is damaged.
-    #[error("part {name}: {error}; run `featuregrid snapshot verify`, and see node/RECOVERY.md")]
+    #[error("part {name}: {error}; run `featuregrid snapshot verify`, and see docs/operate/recovery.md")]
     Part { name: String, error: PartError },
     /// The parts do not fit together, or not with the control log.
     #[error(transparent)]

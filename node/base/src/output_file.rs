@@ -39,7 +39,8 @@ mod tests {
     #[test]
     fn a_failed_write_leaves_the_earlier_file_and_nothing_else() {
         let folder = tempfile::tempdir().unwrap();
-        let (path, link) = (folder.path().join("table.csv"), folder.path().join("latest.csv"));
+        let path = folder.path().join("table.csv");
+        let link = folder.path().join("latest.csv");
         write(&path, |mut file| Ok(file.write_all(b"first")?)).unwrap();
         let failed = write(&path, |mut file| {
             file.write_all(b"half")?;

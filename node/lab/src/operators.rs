@@ -3,7 +3,7 @@
 //! ```text
 //! catalogue      operators, window types, and the supported combinations
 //! descriptions   texts of the reference page
-//! page           the reference page, protocol/OPERATORS.md
+//! page           the reference page, docs/reference/operators.md
 //! verify         a node serves all combinations over gRPC, with late events and a restart; every value is compared
 //! ```
 

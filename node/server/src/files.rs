@@ -12,8 +12,6 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
 use serde_json::Value as Json;
 
-use crate::input::utf16_unit;
-
 /// The text of a definitions file.
 ///
 /// # Errors
@@ -98,6 +96,15 @@ pub(crate) fn line(file: &mut impl BufRead) -> anyhow::Result<Option<String>> {
     let mut line = String::from_utf8(line).context("it is not UTF-8 text")?;
     line.truncate(line.trim_end_matches(['\r', '\n']).len());
     Ok(Some(line))
+}
+
+/// How to read a code unit, if the text that begins with these bytes is UTF-16.
+pub(crate) fn utf16_unit(head: &[u8]) -> Option<fn([u8; 2]) -> u16> {
+    match head {
+        [0xFF, 0xFE, ..] | [1..=0x7F, 0, 1..=0x7F, 0, ..] => Some(u16::from_le_bytes),
+        [0xFE, 0xFF, ..] | [0, 1..=0x7F, 0, 1..=0x7F, ..] => Some(u16::from_be_bytes),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

@@ -29,7 +29,6 @@ pub(crate) use self::notation::ColumnKind;
 pub use self::notation::{DateOrder, DecimalMark, TableNotation};
 pub(crate) use self::parquet::{ParquetTable, ParquetTypes};
 use self::stream::PeekedStream;
-pub(crate) use self::stream::utf16_unit;
 
 /// Rows per batch, chosen so that a few columns fit in the L2 cache.
 pub(crate) const BATCH_ROWS: usize = 8192;

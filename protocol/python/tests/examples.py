@@ -1,4 +1,4 @@
-"""examples.py FOLDER: writes the code of the README and of the notebook as modules, for the type checkers."""
+"""examples.py FOLDER: writes the code of the manual and of the notebook as modules, for the type checkers."""
 
 import json
 import re
@@ -6,10 +6,11 @@ import sys
 from pathlib import Path
 
 PACKAGE = Path(__file__).resolve().parents[1]
+PAGE = PACKAGE.parents[1] / "docs/reference/python.md"
 
 
-def readme_code() -> str:
-    return "\n".join(re.findall(r"```python\n(.*?)```", (PACKAGE / "README.md").read_text(), re.DOTALL))
+def manual_code() -> str:
+    return "\n".join(re.findall(r"```python\n(.*?)```", PAGE.read_text(), re.DOTALL))
 
 
 def notebook_code() -> str:
@@ -18,5 +19,5 @@ def notebook_code() -> str:
 
 
 if __name__ == "__main__":
-    Path(sys.argv[1], "readme.py").write_text(readme_code())
+    Path(sys.argv[1], "manual.py").write_text(manual_code())
     Path(sys.argv[1], "tour.py").write_text(f"# pyright: reportUnusedExpression=false\n{notebook_code()}")

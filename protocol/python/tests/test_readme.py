@@ -3,7 +3,7 @@
 from functools import partialmethod
 
 import pytest
-from examples import readme_code
+from examples import manual_code
 from harness import DEFINITIONS, PATIENCE
 
 import featuregrid as fg
@@ -13,5 +13,5 @@ def test_examples_run(address: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(DEFINITIONS.parent)
     monkeypatch.setenv("FEATUREGRID_ADDRESS", address)
     monkeypatch.setattr(fg.Client, "__init__", partialmethod(fg.Client.__init__, timeout=PATIENCE))
-    assert readme_code()
-    exec(readme_code(), {})
+    assert manual_code()
+    exec(manual_code(), {})

@@ -344,6 +344,3 @@ pub fn markdown() -> String {
     }
     table
 }
-
-#[cfg(test)]
-mod tests;

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::SchemaDocument;
-use crate::plan::PathStep;
+use crate::path::PathStep;
 use crate::time::epoch::TimeUnit;
 
 /// Types refer to each other by their index in `types`, so they may be recursive.

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::selection::MessageChoice;
 use super::SchemaDocument;
-use crate::plan::PathStep;
+use crate::path::PathStep;
 
 /// Messages and enums are referred to by their index.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,4 +1,4 @@
-//! Runs `tests/input/cases` and the examples of INPUT.md through `featuregrid eval`.
+//! Runs `tests/input/cases` and the manual's examples of input through `featuregrid eval`.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::harness::{FinishedCommand, TestFolder};
 
 const CASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/input/cases");
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../protocol/INPUT.md");
+const PAGES: [&str; 2] = ["docs/reference/input.md", "docs/use/formats.md"];
 
 fn eval(definitions: &str, events: &str, spine: &str) -> FinishedCommand {
     FinishedCommand::of(&["eval", definitions, "--events", events, "--spine", spine])
@@ -59,7 +59,8 @@ fn definitions(settings: &str, key: &str) -> String {
 /// An example is three blocks: `yaml`, `jsonl`, and `text` with reads (`KEY=VALUE -> {...}`) and messages.
 #[test]
 fn examples_of_the_page_hold() {
-    let page = fs::read_to_string(PAGE).unwrap();
+    let page =
+        PAGES.map(|page| fs::read_to_string(format!("{}/../{page}", env!("CARGO_MANIFEST_DIR"))).unwrap()).concat();
     let blocks: Vec<_> = page.split("```").skip(1).step_by(2).filter_map(|block| block.split_once('\n')).collect();
     let mut examples = 0;
     for blocks in blocks.windows(3) {
@@ -82,6 +83,6 @@ fn examples_of_the_page_hold() {
         }
         examples += 1;
     }
-    assert!(examples >= 7);
+    assert!(examples >= 12);
     assert_eq!(examples, page.matches("```jsonl").count(), "an example lacks one of its blocks");
 }

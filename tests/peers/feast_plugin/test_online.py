@@ -114,7 +114,7 @@ def test_only_other_views_can_be_written(shop):
 
 
 def test_the_repository_of_the_manual_is_applied_and_read(shop, tmp_path):
-    manual = (ROOT / "protocol/python/FEAST.md").read_text().replace("grid:7450", shop.node.address)
+    manual = (ROOT / "docs/use/feast.md").read_text().replace("grid:7450", shop.node.address)
     settings, declarations = re.findall(r"```\w+\n(.*?)```", manual, re.DOTALL)[:2]
     settings = yaml.safe_load(settings)
     settings["online_store"] = online_store(**settings["online_store"])

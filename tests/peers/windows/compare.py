@@ -5,7 +5,7 @@ sessions as gaps and islands, the last events as ranks.
 
 Random events go through `featuregrid eval`; the same events and instants go into DuckDB, which uses no tiles. A line
 for each definition says how many values were compared and how many differ; the exit code is 1 if one does. What is and is
-not comparable: README.md beside this file.
+not comparable: docs/internals/tests.md.
 """
 
 import argparse
@@ -220,7 +220,7 @@ def number(name: str, got: Any) -> int | float:
 
 
 def allowed(name: str, want: float, different: int) -> float:
-    """How far a value may be from the true one: not at all, but where protocol/AGGREGATES.md says that it is an estimate."""
+    """How far a value may be from the true one: not at all, but where docs/reference/aggregates.md says that it is an estimate."""
     if name == "distinct_count" and different > 128:
         return 5 * 0.033 * want  # five times the standard error
     if name == "median" and different > 256:

@@ -3,7 +3,7 @@
     feast_tiling.py
 
 100 and 5, five minutes apart, a gap, 7 and 3; a window of ten minutes with tiles of five. Each pair of lines is what Feast
-says of the window that ends there, and what is in it. What it shows: README.md beside this file.
+says of the window that ends there, and what is in it. What it shows: docs/internals/tests.md.
 """
 
 import json

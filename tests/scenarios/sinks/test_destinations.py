@@ -229,5 +229,5 @@ def test_independent_clients_read_every_destination(servers, grid, registry):
     check_redis(node, redis, shards)
     check_parquet(node, store)
     check_parquet_readers(grid, store / "sinks/files", definitions)
-    documented = re.findall(r"featuregrid_(?:sink|model)\w+", (ROOT / "node/METRICS.md").read_text())
+    documented = re.findall(r"featuregrid_(?:sink|model)\w+", (ROOT / "docs/reference/metrics.md").read_text())
     assert documented and all(f"\n{name}" in node.http("/metrics")[1] for name in documented)

@@ -58,7 +58,7 @@ def test_store_that_ignores_conditions_is_refused(servers, s3):
 def test_manual_names_the_lifecycle_rule_for_rewritten_leases(servers):
     limit = LeaseLimit(servers, 0)
     until("the lease is rewritten", lambda: limit.counts["written"] > 3)
-    assert "NoncurrentVersionExpiration" in (ROOT / "node/STORAGE.md").read_text()
+    assert "NoncurrentVersionExpiration" in (ROOT / "docs/operate/object-store.md").read_text()
 
 
 def test_profile_of_aws_sso_login_opens_the_bucket(servers, s3):

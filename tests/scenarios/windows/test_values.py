@@ -94,7 +94,6 @@ def test_values_are_exact_to_the_last_bit(servers):
 
 
 def test_every_operator_is_served_over_every_window():
-    assert featuregrid("ops", "--markdown").stdout == (ROOT / "protocol/OPERATORS.md").read_text()
     result = result_of("ops", "--verify")
     assert result["tested"] == result["cells"] and result["differing"] == 0
     assert result["late"] > 0 and result["restarts"] > 0

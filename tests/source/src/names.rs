@@ -91,8 +91,7 @@ fn public_types() -> BTreeMap<(String, String), Vec<String>> {
 
 /// The terms in the first column of the glossary.
 fn glossary() -> BTreeSet<&'static str> {
-    let (_, rest) = include_str!("../../../actors/ARCHITECTURE.md").split_once("\n## Glossary\n").unwrap();
-    let rows = rest.lines().take_while(|line| !line.starts_with("## "));
+    let rows = include_str!("../../../docs/concepts/glossary.md").lines();
     rows.filter_map(|row| row.split('|').nth(1)).flat_map(|terms| terms.split([',', ';'])).map(str::trim).collect()
 }
 

@@ -113,7 +113,7 @@ fn mistakes_in_a_format_are_reported_with_advice() {
     for (format, expected) in [
         ("csv", "needs its columns"),
         ("{ csv: { columns: [b, c] } }", "have no `a`; write one of b, c"),
-        ("{ csv: { columns: [a], delimiter: '||' } }", "one ASCII character"),
+        ("{ csv: { columns: [a], delimiter: '§' } }", "ASCII character"),
         ("text", "the whole text is `value`"),
         (r#"{ avro: { schema: '{"type": "array", "items": "lng"}' } }"#, "`lng` is not defined"),
         ("{ avro: { schemas: { seven: none } } }", "not a schema id"),

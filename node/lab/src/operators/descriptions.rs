@@ -1,4 +1,4 @@
-//! Texts of `protocol/OPERATORS.md`: what each operator returns, and how the state of tiles is merged.
+//! Texts of `docs/reference/operators.md`: what each operator returns, and how the state of tiles is merged.
 
 use featuregrid_protocol::plan::{AccumulatorSet, Operator, VarianceKind};
 

@@ -52,7 +52,8 @@ fn connection(effective: &EffectiveSettings, name: &str) -> Result<ConnectionSet
 fn headers(lines: &str) -> Result<HeaderMap, String> {
     let header = |line: &str| {
         let (name, value) = line.split_once('=').ok_or("write NAME=VALUE")?;
-        let (name, value) = (name.trim(), value.trim());
+        let name = name.trim();
+        let value = value.trim();
         HttpDestination::check_header(name, value)?;
         name.parse::<HeaderName>().ok().zip(value.parse().ok()).ok_or("it is too long")
     };

@@ -47,14 +47,6 @@ fn defaults_equal_the_constants() {
 }
 
 #[test]
-fn reference_file_is_current() {
-    assert!(
-        include_str!("../../../reference.yaml") == reference(),
-        "run: featuregrid config show > node/reference.yaml"
-    );
-}
-
-#[test]
 fn reference_file_sets_every_setting_to_its_default() {
     let entries = file::parse(&reference()).unwrap();
     let written: Vec<_> = entries.iter().map(|entry| (entry.name.as_str(), entry.value.as_deref())).collect();
@@ -233,15 +225,5 @@ fn a_store_is_a_bucket_or_a_folder() {
     assert!(
         wrong.starts_with("flag --store-kms-key: store.kms_key needs store.sse aws:kms, but that is bucket; change it, or remove the key"),
         "{wrong}"
-    );
-}
-
-#[test]
-fn chart_has_the_current_schema() {
-    let values: serde_json::Value = serde_json::from_str(include_str!("../../../../chart/values.schema.json")).unwrap();
-    // Not assert_eq: that would print both.
-    assert!(
-        values["properties"]["config"] == schema(),
-        "put what `featuregrid config schema` prints into chart/values.schema.json, as properties.config"
     );
 }

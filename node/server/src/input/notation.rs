@@ -176,7 +176,8 @@ impl Decision {
             match &*self {
                 Self::ByUser(_) => break,
                 Self::ByCell(way, earlier) if read(cell, *way).is_none() && read(cell, 1 - way).is_some() => {
-                    let (own, other) = (names[1 - way], names[*way]);
+                    let own = names[1 - way];
+                    let other = names[*way];
                     bail!(
                         "{}: `{cell:.60}` has {own}, but {earlier} has {other}; correct the file, or {advice}",
                         place(row)
@@ -224,7 +225,7 @@ impl Decision {
     }
 }
 
-/// Copies the column only if a cell changes.
+/// The column is copied only if a cell changes.
 fn replace(cells: &mut StringArray, read: impl Fn(&str) -> Option<Cow<'_, str>>) {
     if cells.iter().flatten().any(|cell| matches!(read(cell), Some(Cow::Owned(_)))) {
         *cells = cells.iter().map(|cell| cell.map(|cell| read(cell).unwrap_or(cell.into()))).collect();

@@ -6,6 +6,8 @@ use std::io::{self, BufRead, BufReader, Cursor, Read, Write as _};
 use anyhow::{Context, bail};
 use lz4_flex::frame::FrameDecoder;
 
+use crate::files::utf16_unit;
+
 /// The bytes from which the format is detected, and the size of buffers.
 const HEAD_BYTES: usize = 64 << 10;
 
@@ -81,15 +83,6 @@ impl PeekedStream {
             text.head = rest.to_vec();
         }
         Ok(text)
-    }
-}
-
-/// How to read a code unit, if the text that begins with these bytes is UTF-16.
-pub(crate) fn utf16_unit(head: &[u8]) -> Option<fn([u8; 2]) -> u16> {
-    match head {
-        [0xFF, 0xFE, ..] | [1..=0x7F, 0, 1..=0x7F, 0, ..] => Some(u16::from_le_bytes),
-        [0xFE, 0xFF, ..] | [0, 1..=0x7F, 0, 1..=0x7F, ..] => Some(u16::from_be_bytes),
-        _ => None,
     }
 }
 

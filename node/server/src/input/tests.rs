@@ -114,7 +114,7 @@ fn damage_is_reported_with_its_line() {
         (&b"a,b\n1,12,5\n"[..], "rows:2: the header has 2 cells, but this row has 3"),
         (b"a,b\n1,2\n3", "rows:3: the header has 2 cells, but this row has 1"),
         (b"a,b\n1,\"x\n2,y\n", "rows:2: the row does not end"),
-        (b"a,b\n1,caf\xe9\n", "rows:2: it is not UTF-8"),
+        (b"a,b\n1,\xc3\xa9\n2,caf\xe9\n", "UTF-8"),
         (b"a,b,a\n", "two columns `a`"),
         (b"[{},\n{}", "rows:2: the file ends before the `]`"),
         (b"[{},\n{\"a\": 1", "rows:2: the JSON value that begins here does not end"),

@@ -22,7 +22,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
-use self::lateness::Lateness;
+use self::lateness::PushLateness;
 use super::append::append;
 use super::requested::RequestedResults;
 use super::response::response;
@@ -98,7 +98,7 @@ pub(super) async fn push(
     let (before, after) = read(node, &plan, &requested, selected, &decoded, &token, deadline).await?;
     let positions_after = lateness::positions(node, &token, deadline).await;
     let source = &plan.sources[usize::from(source.0)];
-    let lateness = Lateness::of(source, times, at, [&positions_before, &positions_after]);
+    let lateness = PushLateness::of(source, times, at, [&positions_before, &positions_after]);
     let warnings: Vec<String> = lateness.warning(source).into_iter().chain(decoded.warning).collect();
     Ok(v1::PushResponse {
         partition: at.partition.number(),
@@ -108,7 +108,7 @@ pub(super) async fn push(
         before: Some(before),
         after: Some(after),
         warning: warnings.join("; "),
-        late: lateness == Lateness::Late,
+        late: lateness == PushLateness::Late,
     })
 }
 

@@ -1,4 +1,4 @@
-//! Names, types, labels and help texts of all metrics. `METRICS.md` contains them as a table, which a test compares.
+//! Names, types, labels and help texts of all metrics. The manual has them as a table.
 //!
 //! Label values are names from the definitions (sources, views), topics, partitions, or the words listed in the help
 //! text; never an entity's key.
@@ -415,7 +415,16 @@ pub const SINK_HOLDS_INGEST: MetricDescriptor =
     gauge("featuregrid_sink_holds_ingest", &["sink"], "1 while events of a backlog wait for a sink");
 pub const MODEL: MetricDescriptor = seconds("featuregrid_model_seconds", &["sink"], "Duration of a request to a model");
 
-/// All metrics, in the order of `METRICS.md`.
+/// The table of the manual.
+pub fn markdown() -> String {
+    let row = |metric: &&MetricDescriptor| {
+        let labels = metric.labels.iter().map(|label| format!("`{label}`")).collect::<Vec<_>>().join(", ");
+        format!("| `{}` | {} | {labels} | {} |\n", metric.name, metric.kind.name(), metric.help)
+    };
+    "| metric | kind | labels | meaning |\n|---|---|---|---|\n".to_owned() + &ALL.iter().map(row).collect::<String>()
+}
+
+/// All metrics, in the order of the manual.
 pub const ALL: &[&MetricDescriptor] = &[
     &EVENTS_INGESTED,
     &EVENTS_REJECTED,

@@ -12,7 +12,7 @@ Decimals: TypeAlias = Literal["float", "exact"]
 
 
 class Status(str, Enum):
-    """Why a feature has its value, or none. A status equals its name as text. See protocol/READS.md."""
+    """Why a feature has its value, or none. A status equals its name as text. See docs/reference/reads.md."""
 
     PRESENT = "PRESENT"
     NULL_VALUE = "NULL_VALUE"

@@ -131,7 +131,7 @@ fn invalid_features_are_reported() {
         ),
         (
             "a: { mode: timestamp(user_id), windows: [5m] }",
-            "15:18 this is a timestamp; convert it to a number or text, for example epoch_seconds(...)",
+            "15:18 this is a timestamp; convert it to a number, for example to seconds: ... - timestamp(\"1970-01-01T00:00:00Z\")",
         ),
         (
             "a: { top_k: lower(kind), k: 3, windows: [5m], default: x }",

@@ -1,4 +1,4 @@
-//! Checks DEFINITIONS.md against the schema and the compiler: each key has a row in the table of its section, each row
+//! Checks docs/reference/definitions.md against the schema and the compiler: each key has a row in the table of its section, each row
 //! names a key, and each example compiles.
 
 use std::collections::BTreeSet;
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::*;
 
-const PAGE: &str = include_str!("../../../DEFINITIONS.md");
+const PAGE: &str = include_str!("../../../../docs/reference/definitions.md");
 
 /// A table of the page and, in the schema, the section that it describes.
 const TABLES: [(&str, &str); 7] = [

@@ -69,7 +69,8 @@ fn level_one_refuses_sinks() {
 
 #[test]
 fn the_examples_of_the_page_compile() {
-    let blocks = include_str!("../../../SINKS.md").split("```").filter_map(|block| block.strip_prefix("yaml\n"));
+    let blocks =
+        include_str!("../../../../docs/use/sinks.md").split("```").filter_map(|block| block.strip_prefix("yaml\n"));
     let examples = blocks.filter(|block| block.starts_with("sinks:"));
     assert!(examples.map(|block| plan(&[FRAUD, block].concat()).sinks.len()).sum::<usize>() >= 5);
 }

@@ -26,7 +26,7 @@ pub enum InventoryError {
     #[error(transparent)]
     Unavailable(#[from] StoreTimeoutError),
     /// A manifest does not decode.
-    #[error("{0} in {1}: {2}; see node/RECOVERY.md")]
+    #[error("{0} in {1}: {2}; see docs/operate/recovery.md")]
     Damaged(ObjectKey, String, CodecError),
     /// The store contains no manifests.
     #[error("{0} contains no snapshots; check the bucket and the prefix")]

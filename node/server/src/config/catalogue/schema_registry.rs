@@ -64,12 +64,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         default: None,
         meaning: "HTTP proxy through which the registry is reached. The variables HTTP_PROXY and HTTPS_PROXY are not used.",
         range: "http://HOST:PORT or http://USER:PASSWORD@HOST:PORT",
-        flag: Some(SettingFlag {
-            name: "--schema-registry-proxy",
-            value_name: "URL",
-            group: FlagGroup::Ingest,
-            help: "HTTP proxy for the schema registry",
-        }),
+        flag: None,
     },
     SettingSpec {
         name: "schema_registry.ca",

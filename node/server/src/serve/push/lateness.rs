@@ -10,7 +10,7 @@ use featuregrid_protocol::time::Timestamp;
 use crate::node::Node;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Lateness {
+pub(super) enum PushLateness {
     InTime,
     Late,
     /// The events that arrived around it are so far apart that its place among them decides.
@@ -24,7 +24,7 @@ pub(super) async fn positions(node: &Node, at_least: &OffsetVector, deadline: In
     positions.unwrap_or_default().into_values().next().unwrap_or_default()
 }
 
-impl Lateness {
+impl PushLateness {
     /// `oldest` is the event's time, and `logged` that of its record.
     pub(super) fn of(
         source: &SourcePlan,

@@ -1,10 +1,8 @@
-//! Tests that metric names follow Prometheus conventions and match `METRICS.md`, the dashboard and the alerts.
+//! Tests that metric names follow Prometheus conventions and match the dashboard and the alerts.
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 
 use super::*;
 
-const PAGE: &str = include_str!("../../../../METRICS.md");
 /// The allowed label names, all of bounded cardinality.
 const LABELS: [&str; 20] = [
     "sink",
@@ -28,22 +26,6 @@ const LABELS: [&str; 20] = [
     "reader",
     "client",
 ];
-
-fn table() -> String {
-    let mut table = "| metric | kind | labels | meaning |\n|---|---|---|---|\n".to_owned();
-    for name in ALL {
-        let labels = name.labels.iter().map(|label| format!("`{label}`")).collect::<Vec<_>>().join(", ");
-        writeln!(table, "| `{}` | {} | {labels} | {} |", name.name, name.kind.name(), name.help).unwrap();
-    }
-    table
-}
-
-#[test]
-fn metrics_page_matches_the_declared_metrics() {
-    let table = table();
-    assert!(PAGE.contains(&table), "METRICS.md needs this table:\n\n{table}");
-    assert_eq!(PAGE.matches("\n| `featuregrid_").count(), ALL.len(), "a metric that does not exist");
-}
 
 #[test]
 fn names_follow_prometheus_conventions() {

@@ -1,4 +1,4 @@
-"""featuregrid as the online and offline store of Feast. Needs the extra `feast`; see FEAST.md."""
+"""featuregrid as the online and offline store of Feast. Needs the extra `feast`; see docs/use/feast.md."""
 
 from ._objects import objects
 from ._source import FeatureGridSource

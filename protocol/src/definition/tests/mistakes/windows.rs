@@ -135,8 +135,8 @@ fn invalid_windows_are_reported() {
             "15:33 feature `a`, `window`: 366 windows of 1000d are longer than 36500d, the limit",
         ),
         (
-            "a: { count: true, window: calendar year }",
-            "15:33 feature `a`, `window`: `year` is not a calendar unit; available: `hour`, `day`, `week`, `month`",
+            "a: { count: true, window: calendar decade }",
+            "15:33 feature `a`, `window`: `decade` is not a calendar unit; available: `hour`, `day`, `week`, `month`, `quarter`, `year`",
         ),
         (
             "a: { count: true, window: { calendar: huor } }",

@@ -117,7 +117,7 @@ fn suspicious_input_is_pointed_out() {
     assert_says(&eval(EVENTS, "user_id,as_of\n7,20260305"), 0, "spine:2: `as_of` is read as 1970");
     assert_says(&eval(EVENTS, ""), 0, "the spine has no rows");
     assert_says(&eval("", SPINE), 0, "the events have no rows");
-    assert_says(&eval("user_id;amount;ts\n7;1,5;1772700000000", SPINE), 1, "events:2: amount");
+    assert_eq!(spend(&DEFINITIONS, "user_id;amount;ts\n7;1,5;1772700000000"), 1.5);
     assert!(!eval(EVENTS, SPINE).stderr.contains("warning"));
 }
 

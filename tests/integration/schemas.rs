@@ -33,7 +33,7 @@ impl Fixture {
         let registry = MockRegistry::start();
         let reference = json!({ "name": "Order", "subject": "shop/order", "version": 3 });
         registry.set("/schemas/ids/1", 200, json!({ "schema": "\"Order\"", "references": [reference] }));
-        registry.set("/subjects/shop%2Forder/versions/3", 200, json!({ "schema": ORDER }));
+        registry.set("/subjects/shop%2Forder/versions/3?deleted=true", 200, json!({ "schema": ORDER }));
         let address = free_address();
         let config = json!({
             "node": { "data": folder.at("data"), "ranges": 2 },

@@ -1,7 +1,7 @@
 //! Deduplication: the recent event ids of a range. `list` stores those of one partition and view.
 //!
 //! Per view, key and partition, the first offset of an id counts. The id is retained until the partition's maximum
-//! event time exceeds the event's time by more than the source's `ids_known_for`, and for at most [`ID_OFFSETS_MAX`]
+//! event time exceeds the id's [anchor](IdAnchor) by more than the source's `id_retention`, and for at most [`ID_OFFSETS_MAX`]
 //! offsets, which bounds memory if event time does not advance. So duplicates are a function of the partition's prefix.
 //!
 //! Ids are stored outside the pages for two reasons. A duplicate applies to all ladders of a view, which are added and
@@ -17,9 +17,10 @@ use featuregrid_protocol::ids::{Offset, PartitionId, ViewId};
 use featuregrid_protocol::limits::ID_OFFSETS_MAX;
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
+use featuregrid_protocol::plan::{IdAnchor, IdRules};
 use featuregrid_protocol::row::Row;
 use featuregrid_protocol::snapshot::KnownId;
-use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::time::Timestamp;
 
 use self::list::EventIdList;
 
@@ -41,8 +42,8 @@ pub(crate) struct DedupHorizon {
 
 impl DedupHorizon {
     /// The horizon at `offset`, where `max` is the maximum event time before it.
-    pub(crate) fn of(max: Timestamp, offset: Offset, known_for: Span) -> Self {
-        let ts = if mutations::enabled(Mutation::IdKeptTooShort) { max } else { max - known_for };
+    pub(crate) fn of<'p>(max: Timestamp, offset: Offset, rules: impl Into<IdRules<'p>>) -> Self {
+        let ts = if mutations::enabled(Mutation::IdKeptTooShort) { max } else { rules.into().horizon(max) };
         Self { ts, offset: offset.saturating_sub(ID_OFFSETS_MAX) }
     }
 
@@ -55,18 +56,30 @@ impl DedupHorizon {
 impl KnownIds {
     /// Records the row's id and returns false for a duplicate. Rows without an id are always admitted. The rows of a
     /// partition must arrive in offset order.
-    pub fn admit(&mut self, partition: PartitionId, view: ViewId, row: &Row<'_>, known_for: Span) -> bool {
+    pub fn admit<'p>(
+        &mut self,
+        partition: PartitionId,
+        view: ViewId,
+        row: &Row<'_>,
+        rules: impl Into<IdRules<'p>>,
+    ) -> bool {
         let Some(id) = row.id else { return true };
-        let mut horizon = DedupHorizon::of(id.max_before, row.head.place.offset(), known_for);
+        let rules = rules.into();
+        let mut horizon = DedupHorizon::of(id.max_before, row.head.place.offset(), rules);
         if mutations::enabled(Mutation::IdKeptByArrival) {
             horizon.offset = 0;
         }
-        let known = KnownId { key: row.head.hash, ts: row.head.ts, place: row.head.place, hash: id.hash };
+        let ts = match rules.anchor {
+            IdAnchor::Arrival => row.head.ts.max(id.max_before),
+            IdAnchor::ArrivalIfExpired if row.head.ts < horizon.ts => id.max_before,
+            IdAnchor::ArrivalIfExpired | IdAnchor::EventTime => row.head.ts,
+        };
+        let known = KnownId { key: row.head.hash, ts, place: row.head.place, hash: id.hash };
         let list = self.lists.get(&(partition, view));
         if list.is_some_and(|list| list.contains(&known, horizon)) {
             return false;
         }
-        // A late event that was accepted is already outside the horizon.
+        // Below format level 3, an admitted event may be outside the horizon already.
         if horizon.contains(&known) {
             self.insert(partition, view, known);
         }
@@ -95,14 +108,14 @@ impl KnownIds {
         self.bytes += list.bytes() - before;
     }
 
-    /// Removes a partition's ids outside `horizon`. An expired id queued behind a newer one may stay in memory, but
+    /// Removes a partition's ids outside the `horizon` of their view. An expired id queued behind a newer one may stay in memory, but
     /// lookups ignore it.
-    pub(crate) fn expire(&mut self, partition: PartitionId, horizon: DedupHorizon) {
+    pub(crate) fn expire(&mut self, partition: PartitionId, horizon: impl Fn(ViewId) -> DedupHorizon) {
         let mut empty = Vec::new();
         let all = (partition, ViewId(u64::MIN))..=(partition, ViewId(u64::MAX));
         for (place, list) in self.lists.range_mut(all) {
             let before = list.bytes();
-            if list.expire(horizon) {
+            if list.expire(horizon(place.1)) {
                 self.bytes -= before - list.bytes();
             }
             if list.is_empty() {
@@ -119,12 +132,18 @@ impl KnownIds {
     /// The ids within their partition's horizon, in offset order per partition and view.
     pub(crate) fn known(
         &self,
-        horizon_of: impl Fn(PartitionId) -> DedupHorizon,
+        horizon_of: impl Fn(PartitionId, ViewId) -> DedupHorizon,
     ) -> impl Iterator<Item = (PartitionId, ViewId, KnownId)> {
         self.lists.iter().flat_map(move |((partition, view), list)| {
-            let horizon = horizon_of(*partition);
+            let horizon = horizon_of(*partition, *view);
             list.iter().filter(move |known| horizon.contains(known)).map(|known| (*partition, *view, *known))
         })
+    }
+
+    pub(crate) fn remove_view(&mut self, view: ViewId) {
+        for (_, list) in self.lists.extract_if(.., |(_, of), _| *of == view) {
+            self.bytes -= list.bytes() + EventIdList::EMPTY_BYTES;
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -6,7 +6,7 @@
 //! [`aggregate`] cells. [`ownership`] contains leases, range ownership, placement and the control log. [`training`]
 //! computes past values from the events that [`history`] archives. [`ports`] defines the object store interface.
 //! [`replicas`] decides which ranges a node holds and serves, [`schemas`] what the schema id of a record means, and
-//! [`sinks`] which records leave the cluster.
+//! [`sinks`] which records leave the cluster. [`backfill`] decides what is read for new features, and when they answer.
 
 pub mod ports;
 pub mod schemas;
@@ -21,6 +21,7 @@ pub mod window;
 pub mod aggregate;
 pub mod history;
 pub mod training;
+pub mod backfill;
 pub mod ownership;
 pub mod replicas;
 pub mod sinks;

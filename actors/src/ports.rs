@@ -113,7 +113,9 @@ impl StoreRequest {
             Self::Get { key, .. } | Self::Put { key, .. } | Self::Delete { key, .. } => key.deadline(),
             // These listings have thousands of entries, and no lease depends on them.
             Self::List {
-                prefix: ObjectPrefix::Parts | ObjectPrefix::History | ObjectPrefix::SinkDeadLetters, ..
+                prefix:
+                    ObjectPrefix::Parts | ObjectPrefix::History | ObjectPrefix::Imports | ObjectPrefix::SinkDeadLetters,
+                ..
             } => PART_DEADLINE,
             Self::List { .. } => STORE_DEADLINE,
         }

@@ -7,7 +7,7 @@
 //! - `assignment`, `frame_batch`: which rows go to a shard, and how they are collected for it.
 //! - `apply`, `read`: applying frames and reading features. `answers`: the results of a batch of reads.
 //! - `entities`: what sinks ask besides.
-//! - `switch`, `translate`: plan changes.
+//! - `switch`, `translate`: plan changes. `backfill`: past rows for the prepared views.
 //! - `scan`, `mark`, `snapshot`, `install`: taking and restoring snapshots.
 //! - `bounded`, `eviction`: the memory limit and eviction to disk.
 //! - `digest`, `inspect`, `hot_keys`: diagnostics.
@@ -15,6 +15,7 @@
 mod answers;
 mod apply;
 mod assignment;
+mod backfill;
 mod bounded;
 mod hot_keys;
 mod digest;
@@ -136,8 +137,9 @@ impl Shard {
     }
 
     /// Adds an empty range at `positions` under the newest plan, replacing any existing one.
-    pub fn add_range(&mut self, range: RangeId, positions: PartitionPositions) {
+    pub fn add_range(&mut self, range: RangeId, mut positions: PartitionPositions) {
         self.remove_range(range);
+        self.layout.plan.backfills.pass_ended(&mut positions);
         let marks = GenerationStarts::at(&positions);
         let frontier = self.frontiers.join(positions);
         let state = RangeState::new(range, Arc::clone(&self.layout), frontier, marks);

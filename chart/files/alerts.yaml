@@ -118,6 +118,13 @@ groups:
         annotations:
           summary: "{{ $value | humanize }} records expired in the topic before they were written to the event history"
           runbook_url: RUNBOOK.md#featuregridhistoryhasholes
+      - alert: FeaturegridBackfillIsStalled
+        expr: sum(featuregrid_backfill_running) > 0 and sum(delta(featuregrid_backfill_records{state="left"}[15m])) >= 0
+        for: 20m
+        labels: { severity: warning }
+        annotations:
+          summary: "A backfill has come no closer to its end for 20 minutes"
+          runbook_url: RUNBOOK.md#featuregridbackfillisstalled
       - alert: FeaturegridAccountingBroken
         expr: featuregrid_accounting_holds == 0
         for: 1m

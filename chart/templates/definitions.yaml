@@ -22,9 +22,12 @@ spec:
           {{- include "featuregrid.container" . | nindent 10 }}
           {{- include "featuregrid.small" . | nindent 10 }}
           args: [apply, /etc/featuregrid/definitions.yaml, --address, "{{ include "featuregrid.name" . }}:7450"]
-          {{- if .Values.secrets.tls }}
-          env: {{- include "featuregrid.certificates" . | nindent 12 }}
-          {{- end }}
+          env:
+            # Ends the job when a backfill has begun. An image from before backfills would refuse the flag --detach.
+            - { name: FEATUREGRID_DETACH, value: "true" }
+            {{- if .Values.secrets.tls }}
+            {{- include "featuregrid.certificates" . | nindent 12 }}
+            {{- end }}
           volumeMounts:
             - { name: config, mountPath: /etc/featuregrid, readOnly: true }
             {{- include "featuregrid.certificates.mount" . | nindent 12 }}

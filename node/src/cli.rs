@@ -5,6 +5,7 @@
 
 mod actor;
 mod apply;
+mod backfill;
 mod bench;
 mod commands;
 mod completions;
@@ -18,6 +19,7 @@ mod event_files;
 mod feast;
 mod get;
 mod huge_pages;
+mod import;
 mod load;
 mod members;
 mod node;
@@ -76,8 +78,8 @@ enum CliCommand {
     Validate(definitions::ValidateArguments),
     /// Show what a change of definitions does and how much memory it takes.
     ///
-    /// Each changed feature either has its whole history at once, starts empty when the change is applied, or is
-    /// refused. With one file, it is compared with a running cluster, and refused if `apply` would refuse it.
+    /// With one file, it is compared with a running cluster: each change takes effect at once or after a backfill, and
+    /// the file is refused if `apply` would refuse it. With two files, no past events are considered.
     Plan(definitions::PlanArguments),
     /// Evaluate definitions on files of events, without a node.
     ///
@@ -140,10 +142,15 @@ enum CliCommand {
     Drain(members::DrainArguments),
     /// Apply new definitions to a running cluster.
     ///
-    /// All nodes pause their log readers until each has reported its offsets; reads continue. New features count the
-    /// events from the printed offsets on. To go back, apply the previous file: that is another change, and what it
-    /// adds begins empty.
+    /// New and changed features are first computed from past events, while the earlier definitions answer. Then all
+    /// nodes switch at the printed offsets. To go back, apply the previous file. The exit code is 3 if --wait ends
+    /// before the switch; the backfill then continues.
     Apply(apply::ApplyArguments),
+    /// Add past events from files to a source of a running cluster.
+    ///
+    /// The files count before --until and the topic from then on, so the two may overlap. The command returns when reads
+    /// include the events. A second import replaces the first.
+    Import(import::ImportArguments),
     /// Print the definitions of a running cluster.
     Definitions(apply::DefinitionsArguments),
     /// Raise the format level of a cluster, after all nodes run this release.
@@ -254,6 +261,7 @@ fn run(command: CliCommand) -> anyhow::Result<ExitCode> {
             block_on(load::run(arguments))
         }
         CliCommand::Apply(arguments) => block_on(apply::run(arguments)),
+        CliCommand::Import(arguments) => block_on(import::run(arguments)),
         CliCommand::Definitions(arguments) => block_on(apply::definitions(arguments)),
         CliCommand::Upgrade(arguments) => block_on(upgrade::run(arguments)),
         CliCommand::Members(arguments) => block_on(members::members(arguments)),

@@ -11,6 +11,7 @@ use thiserror::Error;
 use crate::control::{ControlDecision, ControlEntry, PartitionStart};
 use crate::format_level::FormatLevel;
 use crate::history::{HistoryBookmark, HistoryCoverage};
+use crate::import::ImportIndex;
 use crate::lease::Lease;
 use crate::limits::OBJECT_BYTES_MAX;
 use crate::log_ends::LogEnds;
@@ -58,6 +59,7 @@ stored! {
     19 1 HistoryCoverage, "coverage of the event history";
     21 1 KnownSchema, "schema";
     22 1 SubjectSchema, "schema";
+    23 1 ImportIndex, "index of an import";
     40 1 SinkPositions, "positions of sinks";
     41 1 SinkDeadLetters, "dead letters of a sink";
 }

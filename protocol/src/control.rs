@@ -3,12 +3,17 @@
 
 mod point;
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 pub use self::point::ActivationPoint;
+use crate::backfill::{BackfillEnd, BackfillRequest};
 use crate::format_level::FormatLevel;
+use crate::ids::SourceId;
 use crate::ids::{ControlIndex, Incarnation, Nonce, Offset, PartitionId};
 use crate::position::OffsetVector;
+use crate::time::Timestamp;
 
 /// A numbered, immutable entry. State depends only on these entries and the events.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +46,19 @@ pub enum ControlChange {
     },
     /// Entry 0 of a cluster that begins above format level 1; otherwise like [`Self::Genesis`].
     GenesisAt { level: FormatLevel, ranges: u32, v0: OffsetVector, definitions: String },
+    /// Like [`Self::GenesisAt`], on topics that have deleted records.
+    TruncatedGenesis {
+        level: FormatLevel,
+        ranges: u32,
+        v0: OffsetVector,
+        definitions: String,
+        /// No deleted event of the source is newer.
+        newest_deleted: BTreeMap<SourceId, Timestamp>,
+    },
+    /// Begins a backfill, and ends a running one. The `definitions` in force stay.
+    Backfill { definitions: String, start_offsets: OffsetVector, request: Box<BackfillRequest> },
+    /// Ends the running backfill. `definitions` are in force from here on.
+    EndBackfill { definitions: String, end: BackfillEnd },
 }
 
 impl ControlChange {
@@ -58,26 +76,32 @@ impl ControlChange {
     pub fn level(&self) -> FormatLevel {
         match self {
             Self::Genesis { .. } | Self::Definitions { .. } => FormatLevel::ONE,
-            Self::GenesisAt { level, .. } => *level,
+            Self::GenesisAt { level, .. } | Self::TruncatedGenesis { level, .. } => *level,
+            Self::Backfill { .. } | Self::EndBackfill { .. } => FormatLevel::THREE,
         }
     }
 
-    /// Text of the definitions.
+    /// Text of the definitions that answer from this entry on.
     #[must_use]
     pub fn definitions(&self) -> &str {
         let (Self::Genesis { definitions, .. }
         | Self::GenesisAt { definitions, .. }
-        | Self::Definitions { definitions, .. }) = self;
+        | Self::TruncatedGenesis { definitions, .. }
+        | Self::Definitions { definitions, .. }
+        | Self::Backfill { definitions, .. }
+        | Self::EndBackfill { definitions, .. }) = self;
         definitions
     }
 
     /// Start offsets of the partitions that this entry introduces.
     #[must_use]
     pub fn start_offsets(&self) -> &OffsetVector {
-        let (Self::Genesis { v0: start_offsets, .. }
-        | Self::GenesisAt { v0: start_offsets, .. }
-        | Self::Definitions { start_offsets, .. }) = self;
-        start_offsets
+        static NONE: OffsetVector = OffsetVector(BTreeMap::new());
+        match self {
+            Self::Genesis { v0, .. } | Self::GenesisAt { v0, .. } | Self::TruncatedGenesis { v0, .. } => v0,
+            Self::Definitions { start_offsets, .. } | Self::Backfill { start_offsets, .. } => start_offsets,
+            Self::EndBackfill { .. } => &NONE,
+        }
     }
 }
 

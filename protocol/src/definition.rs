@@ -2,8 +2,9 @@
 //!
 //! The stages are `document` (a YAML tree), `draft` (syntax checks, using `shape`) and `compile` (names, types,
 //! columns, ladders). Each continues after an error where possible, so that one run reports all errors. `change`
-//! compares two plans, and `running` checks a change for a running cluster.
+//! compares two plans, `running` checks a change for a running cluster, and `activation` follows the control log.
 
+mod activation;
 mod change;
 mod compile;
 mod document;
@@ -12,15 +13,21 @@ mod running;
 mod shape;
 mod warnings;
 
-pub use self::change::{ChangeEffect, ChangeKind, PlanChange, changes};
+pub use self::activation::next_plan;
+pub use self::change::{ChangeEffect, ChangeKind, PlanChange, changes, lost_coverage};
 pub use self::running::{ChangeRefusal, compile_change};
 pub use self::warnings::warnings;
+use crate::backfill::BackfillRequest;
+use crate::backfill::SourceBackfill;
 use crate::diagnostics::errors::{DefinitionErrors, ErrorCollector};
 use crate::diagnostics::location::{SourceText, TextLocation};
 use crate::format_level::FormatLevel;
 use crate::ids::ControlIndex;
+use crate::ids::SourceId;
 use crate::limits;
 use crate::plan::Plan;
+use crate::plan::{CoverageStart, SourcePlan};
+use crate::time::Timestamp;
 
 /// The JSON schema of a definitions file, for editors. It covers the structure; only [`compile()`] resolves names.
 pub const SCHEMA: &str = include_str!("definition/schema.json");
@@ -47,6 +54,43 @@ pub fn compile_at_level(
     index: ControlIndex,
     level: FormatLevel,
 ) -> Result<Plan, DefinitionErrors> {
+    compile_entry(text, file, previous, index, level, None)
+}
+
+/// Compiles the definitions that answer after a backfill that begins at entry `index`.
+///
+/// # Errors
+/// All errors in the file.
+pub fn compile_backfill(
+    request: &BackfillRequest,
+    file: &str,
+    served: &Plan,
+    index: ControlIndex,
+) -> Result<Plan, DefinitionErrors> {
+    let mut plan = compile_entry(&request.definitions, file, Some(served), index, FormatLevel::NEWEST, Some(request))?;
+    for (source, SourcePlan { past, .. }) in (0..).map(SourceId).zip(&mut plan.sources) {
+        let SourceBackfill { newest_missing, import, .. } =
+            request.sources.get(&source).copied().unwrap_or(SourceBackfill::at(Timestamp::MIN));
+        if served.source(source).is_none() {
+            past.newest_deleted = newest_missing;
+        }
+        if let Some(import) = import {
+            past.import = Some(import);
+            past.clock_floor = past.clock_floor.max(import.newest);
+        }
+        plan.coverage.push(CoverageStart { since: index, source, newest_missing });
+    }
+    Ok(plan)
+}
+
+fn compile_entry(
+    text: &str,
+    file: &str,
+    previous: Option<&Plan>,
+    index: ControlIndex,
+    level: FormatLevel,
+    backfill: Option<&BackfillRequest>,
+) -> Result<Plan, DefinitionErrors> {
     let mut errors = ErrorCollector::at_level(level);
     let source = SourceText::new(text);
     if text.len() > limits::DEFINITIONS_BYTES_MAX {
@@ -56,7 +100,7 @@ pub fn compile_at_level(
     }
     let plan = document::parse(text, &mut errors).and_then(|root| {
         let draft = draft::read(&root, &source, &mut errors);
-        compile::plan(&draft, previous, index, &mut errors)
+        compile::plan(&draft, previous, index, backfill, &mut errors)
     });
     match plan {
         Some(plan) if errors.is_empty() => Ok(plan),

@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::limits::SOURCES_MAX;
+
 /// Next or last position in one source partition. Offsets are sparse: transaction markers and
 /// compaction leave holes, so `last + 1` is never assumed to hold a record.
 pub type Offset = u64;
@@ -60,6 +62,7 @@ impl PartitionId {
     const NUMBER_BITS: u32 = 20;
     /// How many partitions a log may have.
     pub const NUMBERS: u32 = 1 << Self::NUMBER_BITS;
+    const FIRST_BACKFILL: u32 = SOURCES_MAX as u32 * Self::NUMBERS;
 
     /// `None` if the source id or the partition number is too large.
     #[must_use]
@@ -77,6 +80,34 @@ impl PartitionId {
     #[must_use]
     pub const fn number(self) -> u32 {
         self.0 % Self::NUMBERS
+    }
+
+    /// The partition whose records are the imported rows of a source. No log has it.
+    #[must_use]
+    pub const fn import(source: SourceId) -> Self {
+        Self((source.0 as u32 + 1) * Self::NUMBERS - 1)
+    }
+
+    #[must_use]
+    pub const fn is_import(self) -> bool {
+        self.number() == Self::NUMBERS - 1
+    }
+
+    /// The partition whose position says how far a backfill has read this one. It belongs to no source.
+    #[must_use]
+    pub const fn backfill(self) -> Self {
+        Self(self.0 + Self::FIRST_BACKFILL)
+    }
+
+    #[must_use]
+    pub const fn is_backfill(self) -> bool {
+        self.0 >= Self::FIRST_BACKFILL
+    }
+
+    /// The inverse of [`Self::backfill`].
+    #[must_use]
+    pub const fn live(self) -> Self {
+        Self(self.0 % Self::FIRST_BACKFILL)
     }
 }
 

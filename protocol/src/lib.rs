@@ -26,6 +26,7 @@
 //! Reading order: [`ids`], [`time`], [`number`], [`key`], [`range`], [`expression`], [`plan`], [`row`], [`position`],
 //! [`frame`], then the stored formats [`control`], [`lease`], [`manifest`], [`node_record`] and their [`codec`].
 
+pub mod backfill;
 #[cfg(feature = "client")]
 pub mod client;
 pub mod codec;
@@ -37,6 +38,7 @@ pub mod format_level;
 pub mod frame;
 pub mod history;
 pub mod ids;
+pub mod import;
 pub mod key;
 pub mod lease;
 pub mod limits;

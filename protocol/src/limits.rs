@@ -306,3 +306,16 @@ pub const SINK_FIELD_BYTES_MAX: usize = 1024;
 pub const SINK_RECORD_BYTES_MAX: usize = 1 << 20;
 /// A frame ends when the fields of its trigger rows have this size, and cannot exceed twice as much.
 pub const TRIGGER_BYTES_MAX: usize = 256 << 10;
+
+/// Backfills that a cluster can run in all: their number shares 64 bits with an offset.
+pub const BACKFILLS_MAX: u64 = 4095;
+
+/// Distance in offsets from which a range keeps the live rows that its backfill has yet to reach. A backfill closes it
+/// in a fraction of a second, and the rows take a few megabytes per partition and view.
+pub const BACKFILL_TAIL_OFFSETS_MAX: u64 = 1 << 16;
+
+/// Offsets of a topic that a backfill reads before it turns to the next partition.
+pub const BACKFILL_TURN_OFFSETS_MAX: u64 = 1 << 18;
+
+/// Uncompressed size at which a file of an import ends. With one more record, it fits into a request.
+pub const IMPORT_FILE_BYTES: usize = 4 << 20;

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{ControlIndex, Epoch, Incarnation, Nonce};
-use crate::position::{OffsetVector, PartitionPositions, advance, offsets};
+use crate::position::{OffsetVector, PartitionPositions, advance, all_offsets};
 use crate::range::RangeId;
 
 /// The one object per range; changed only by conditional write, so each version has one writer.
@@ -41,7 +41,7 @@ impl Manifest {
     /// The offsets that the parts cover. The range has no rows between them and the manifest's positions.
     #[must_use]
     pub fn parts_offsets(&self) -> OffsetVector {
-        self.parts.last().map_or_else(|| offsets(&self.positions), |part| part.v.clone())
+        self.parts.last().map_or_else(|| all_offsets(&self.positions), |part| part.v.clone())
     }
 
     /// Advances the positions. The parts must contain every row of the range before the new positions.

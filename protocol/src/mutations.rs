@@ -163,6 +163,22 @@ mutations! {
     S16NoFencing => "s16_no_fencing",
     /// An interval may close as late as the slack allows.
     S18WaitWholeSlack => "s18_wait_whole_slack",
+    /// A rebuilt view continues with the event ids of the view that it replaces.
+    G1IdsNotHandedOver => "g1_ids_not_handed_over",
+    /// A replica switches although its backfill is not complete.
+    G2IncompleteReplica => "g2_incomplete_replica",
+    /// A backfill frame is applied beyond the live offset of its range.
+    G3PassesLive => "g3_passes_live",
+    /// A range takes a backfill frame that begins after its position.
+    G4FrameAfterGap => "g4_frame_after_gap",
+    /// A frame of a cancelled backfill is applied to the views of the next one.
+    G5CancelledFrame => "g5_cancelled_frame",
+    /// A delta has only the event ids after the live offsets of the previous part.
+    G6DeltaLacksIds => "g6_delta_lacks_ids",
+    /// The switch does not wait for complete snapshots.
+    G7SwitchBeforeDurable => "g7_switch_before_durable",
+    /// After the allowed lateness has grown, ids that had expired count again where they are still in memory.
+    G15ExpiredIdsReturn => "g15_expired_ids_return",
     /// A fault, not a bug: a shard of a real node accepts no rows for some seconds, which the cluster must tolerate.
     StalledShard => "stalled_shard",
 }

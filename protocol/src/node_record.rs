@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{Epoch, Nonce};
 use crate::manifest::Manifest;
-use crate::position::{PartitionPositions, offsets};
+use crate::position::{PartitionPositions, all_offsets};
 use crate::range::RangeId;
 
 /// Ranges grouped by position. An entry is valid for only one version of the range's manifest.
@@ -57,7 +57,7 @@ impl NodeRecord {
         let version = ManifestVersion::of(manifest);
         let of_range = |group: &&PositionGroup| group.versions.iter().any(|other| other.range == version.range);
         let group = self.groups.iter().find(of_range).filter(|group| !group.versions.contains(&version));
-        group.is_some_and(|group| !offsets(&manifest.positions).covers(&offsets(&group.positions)))
+        group.is_some_and(|group| !all_offsets(&manifest.positions).covers(&all_offsets(&group.positions)))
     }
 
     pub fn ranges(&self) -> impl Iterator<Item = RangeId> + '_ {
@@ -104,7 +104,7 @@ mod tests {
         record.add(&positions(&[(0, 9), (1, 4)]), [&manifest(1, 7, &[])]);
         let raised = |mut manifest: Manifest| {
             record.raise(&mut manifest);
-            offsets(&manifest.positions).0.into_values().collect::<Vec<u64>>()
+            all_offsets(&manifest.positions).0.into_values().collect::<Vec<u64>>()
         };
         // Each partition gets the later of its two positions.
         assert_eq!(raised(manifest(1, 7, &[(0, 5), (1, 6)])), [9, 6]);

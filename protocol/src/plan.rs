@@ -1,10 +1,12 @@
 //! The plan: compiled definitions with fields by slot, measures by index and windows by ladder level. Its parts are
-//! `operator`, `calendar` and `session` windows, `derived` features, `coverage`, and size bounds in `entity_size`.
+//! `operator`, `calendar` and `session` windows, `derived` features, `coverage`, size bounds in `entity_size`, a
+//! running `backfill`, and what a source carries over from its `past`.
 //!
 //! A plan depends only on the control log: `compile(definitions n, plan n - 1)`. A measure of plan n - 1 keeps its
 //! column; a new one starts at the activation of n (`since`). Windows that the ladders of n - 1 do not cover get their
 //! own ladder, so that adding a feature never changes another and no state depends on when a node switched.
 
+mod backfill;
 mod calendar;
 mod coverage;
 mod derived;
@@ -13,6 +15,7 @@ mod field;
 mod format;
 mod key_spelling;
 mod operator;
+mod past;
 mod session;
 pub mod sink;
 mod undated;
@@ -20,8 +23,10 @@ mod undated;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub use backfill::{BackfillLog, BackfillPlan, ViewBackfill};
 pub use calendar::{CalendarUnit, CalendarWindow, ZoneName};
 pub use coverage::CoverageStart;
+pub(crate) use coverage::first_whole_time;
 pub use derived::{DerivedFeature, FormulaInput, RequestValue};
 pub use entity_size::{LargestEntity, LargestPage};
 pub use field::{ErrorPolicy, FieldEncoding, FieldPlan, FieldRules, ReadingVersion, RecordPart};
@@ -30,6 +35,7 @@ pub use operator::{
     AccumulatorSet, AnomalyBaseline, Operator, OperatorArgument, PercentileLevel, ResultType, SECONDS, SigmaThreshold,
     VarianceKind,
 };
+pub use past::{EarlierTimeRules, IdAnchor, IdRules, SourcePast};
 use serde::{Deserialize, Serialize};
 pub use session::SessionWindow;
 pub use undated::UndatedPolicy;
@@ -62,9 +68,12 @@ pub struct Plan {
     /// What the columns lack that began at an activation, where it is known: see [`Plan::activated_at`].
     #[serde(default)]
     pub coverage: Vec<CoverageStart>,
-    /// In order of name. The trigger rows of sink n have the view index `views.len() + n`. No state depends on sinks.
+    /// In order of name. The trigger rows of sink n have the view index [`Plan::first_trigger`] + n. No state
+    /// depends on sinks.
     #[serde(skip)]
     pub sinks: Vec<Arc<sink::SinkPlan>>,
+    #[serde(skip)]
+    pub backfills: BackfillLog,
 }
 
 impl Plan {
@@ -168,7 +177,7 @@ pub struct SourcePlan {
     pub lateness_clock: LatenessClock,
     /// How far an event may be ahead of its record's log timestamp.
     pub max_skew: Span,
-    /// How far before T a read may be evaluated: max(allowed_lateness, max_skew) unless declared larger.
+    /// How far before T a read may be evaluated; at least `max_skew`.
     pub slack: Span,
     pub late_policy: LatePolicy,
     pub undated: UndatedPolicy,
@@ -176,6 +185,11 @@ pub struct SourcePlan {
     /// that nodes of different releases agree on every record.
     #[serde(default)]
     pub level: FormatLevel,
+    /// How long an event id is known after its arrival, instead of the allowed lateness after its event time.
+    #[serde(default)]
+    pub dedup_window: Option<Span>,
+    #[serde(skip)]
+    pub past: SourcePast,
 }
 
 /// The reference time against which lateness is measured.
@@ -233,14 +247,10 @@ impl SourcePlan {
         self.fields.iter().chain([&self.event_timestamp]).chain(&self.event_id)
     }
 
-    /// How far the partition's maximum event time may pass an event before its id is dropped; any duplicate is late by
-    /// then. That maximum is at most `max_skew` ahead of its record's append time.
+    /// Whether all rows of an exploded record have the same event id.
     #[must_use]
-    pub fn id_retention(&self) -> Span {
-        match self.lateness_clock {
-            LatenessClock::EventTime => self.allowed_lateness,
-            LatenessClock::AppendTime => self.allowed_lateness + self.max_skew,
-        }
+    pub fn rows_share_ids(&self) -> bool {
+        self.explode.as_ref().zip(self.event_id.as_ref()).is_some_and(|(list, id)| !id.path.starts_with(list))
     }
 
     /// How far behind T rows stay raw: never further than a read may look.
@@ -302,6 +312,9 @@ pub struct ViewPlan {
     pub derived: Vec<DerivedFeature>,
     /// The request values that a read may send per entity, in order of definition.
     pub request: Vec<RequestValue>,
+    /// `None` unless a backfill has built some of its ladders.
+    #[serde(skip)]
+    pub backfilled: Option<ViewBackfill>,
 }
 
 impl ViewPlan {

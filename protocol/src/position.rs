@@ -133,13 +133,43 @@ impl PartitionPosition {
     }
 }
 
+/// All that a decoder needs to continue in a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LogCursor {
+    pub next: Offset,
+    /// The maximum event time before `next`.
+    pub max: Timestamp,
+}
+
+impl LogCursor {
+    /// No event lies before `next`.
+    #[must_use]
+    pub fn start(next: Offset) -> Self {
+        Self { next, max: Timestamp::MIN }
+    }
+}
+
+impl From<LogCursor> for PartitionPosition {
+    fn from(LogCursor { next, max }: LogCursor) -> Self {
+        Self { max, ..Self::start(next) }
+    }
+}
+
 /// Positions of all partitions. Together with the control log they determine the state.
 pub type PartitionPositions = BTreeMap<PartitionId, PartitionPosition>;
 
 pub type RangePositions = BTreeMap<RangeId, PartitionPositions>;
 
+/// The offsets in the log, as tokens have them.
 #[must_use]
 pub fn offsets(positions: &PartitionPositions) -> OffsetVector {
+    let live = positions.iter().take_while(|(partition, _)| !partition.is_backfill());
+    OffsetVector(live.map(|(partition, position)| (*partition, position.next)).collect())
+}
+
+/// Like [`offsets`], with those of backfills. Snapshots are ordered by these.
+#[must_use]
+pub fn all_offsets(positions: &PartitionPositions) -> OffsetVector {
     OffsetVector(positions.iter().map(|(partition, position)| (*partition, position.next)).collect())
 }
 

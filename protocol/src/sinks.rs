@@ -4,4 +4,5 @@ mod dead_letter;
 mod positions;
 
 pub use self::dead_letter::{DeadLetterContent, SinkDeadLetter, SinkDeadLetters, SinkFailure, SinkRecord};
-pub use self::positions::{IntervalProgress, LogCursor, PositionTable, PositionVersion, SinkPosition, SinkPositions};
+pub use self::positions::{IntervalProgress, PositionTable, PositionVersion, SinkPosition, SinkPositions};
+pub use crate::position::LogCursor;

@@ -56,6 +56,9 @@ pub struct ClusterPlan {
     /// Nodes that stand for the previous release: they never confirm a higher level.
     #[serde(default)]
     pub old_nodes: Vec<u32>,
+    /// Whether a backfill is switched to as soon as the snapshots allow it, without waiting for all replicas.
+    #[serde(default)]
+    pub switches_early: bool,
 }
 
 /// The generated events and reads.
@@ -88,6 +91,12 @@ pub struct WorkloadPlan {
     /// Interval at which the producer changes its Avro schema, milliseconds; 0: records are JSON.
     #[serde(default)]
     pub schema_ms: u32,
+    /// Seconds by which each text of the definitions raises the allowed lateness.
+    #[serde(default)]
+    pub lateness_step_s: u32,
+    /// Whether the source has a `dedup_window`.
+    #[serde(default)]
+    pub has_dedup_window: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sinks: Option<SinkWorkload>,
 }
@@ -147,6 +156,10 @@ pub enum SimFaultKind {
     Write { rule: StoreRule, for_ms: u32 },
     /// The next definitions are applied at a node.
     Apply { node: u32 },
+    /// The same with a backfill, which may compute all views again.
+    Backfill { node: u32, rebuilds: bool },
+    /// The running backfill is cancelled at a node.
+    Cancel { node: u32 },
     /// A node makes one attempt to raise the format level.
     Upgrade { node: u32 },
     /// A range is moved to a node.
@@ -192,6 +205,8 @@ impl SimFaultKind {
             Self::StoreCut { .. } => "store_cut",
             Self::Write { .. } => "write",
             Self::Apply { .. } => "apply",
+            Self::Backfill { .. } => "backfill",
+            Self::Cancel { .. } => "cancel",
             Self::Upgrade { .. } => "upgrade",
             Self::Move { .. } => "move",
             Self::Join { .. } => "join",

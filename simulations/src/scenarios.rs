@@ -3,9 +3,10 @@
 //! [`random`] draws faults from the seed. `activation`, `feed`, `ownership` and `values` are scripted with `script`:
 //! one scenario per trace of docs/internals/protocols.md and per further mutation, in which the seed varies only irrelevant details.
 //! `operation` covers routine operation, `schemas` the schema registry, `replicas` the replica table, `sinks`
-//! protocol S.
+//! protocol S, and `backfill` protocol G.
 
 mod activation;
+mod backfill;
 mod feed;
 mod operation;
 mod ownership;
@@ -46,6 +47,7 @@ pub fn all() -> Vec<Scenario> {
         schemas::ALL,
         replicas::ALL,
         sinks::ALL,
+        backfill::ALL,
     ]
     .concat()
 }
@@ -67,11 +69,12 @@ pub fn random_of(seed: u64) -> Scenario {
     random::ALL[(seed % random::ALL.len() as u64) as usize]
 }
 
-/// The scenario that `all` runs for a seed: random and scripted ones alternate. `sinks` is run by its name.
+/// The scenario that `all` runs for a seed: random and scripted ones alternate. `sinks` and `backfill` are run by
+/// their names.
 #[must_use]
 pub fn of_seed(seed: u64) -> Scenario {
     let all = all();
-    let scripted = &all[random::ALL.len()..all.len() - sinks::ALL.len()];
+    let scripted = &all[random::ALL.len()..all.len() - sinks::ALL.len() - backfill::ALL.len()];
     if seed.is_multiple_of(2) || scripted.is_empty() {
         random_of(seed / 2)
     } else {
@@ -103,6 +106,7 @@ impl RunPlanBuilder {
             suspect_ms: *random.pick(&[700, 1_500]).unwrap_or(&1_500),
             begins_at_level_one: false,
             old_nodes: Vec::new(),
+            switches_early: false,
         };
         let workload = WorkloadPlan {
             events_per_s: random.between(55, 120) as u32,
@@ -116,6 +120,8 @@ impl RunPlanBuilder {
             spell_ms: 0,
             rows: 0,
             schema_ms: 0,
+            lateness_step_s: 0,
+            has_dedup_window: false,
             sinks: None,
         };
         let safety_ms = random.between(35_000, 60_000) as u32;

@@ -2,7 +2,7 @@
 //! [`crate::invariants`].
 //!
 //! - Environment: [`crate::environment`], [`clock`], [`log`], `gossip`, `schemas`, `sinks`, [`faults`].
-//! - Participants: `node` and its [`ports`], [`message`], [`plan_cache`], [`producer`], [`clients`].
+//! - Participants: `node` and its [`ports`], [`message`], [`plan_cache`], [`producer`], [`clients`], `changes`.
 //! - Observation: [`observer`], [`mod@reference`], [`inspection`], `supervision`, [`durable`].
 
 pub mod clock;
@@ -19,6 +19,7 @@ mod schemas;
 mod sinks;
 mod supervision;
 mod activation;
+mod changes;
 pub mod clients;
 pub mod inspection;
 pub mod producer;
@@ -57,6 +58,7 @@ use crate::environment::registry::{SimRegistry, as_avro};
 use crate::environment::store::{SimStore, WriteClass};
 use crate::invariants::ObservedFact;
 use crate::plan::RunPlan;
+use crate::plan::SimFaultKind;
 use crate::random::RandomStream;
 use crate::report::RunReport;
 use crate::sinks::destination::SimDestination;
@@ -136,8 +138,8 @@ struct Machine {
     /// Number of the current process; replies to earlier ones are dropped.
     process: u64,
     node: Option<SimNode>,
-    /// Definitions that an operator wants to apply here.
-    definitions: VecDeque<String>,
+    /// What an operator wants to apply here.
+    changes: VecDeque<changes::SimChange>,
     /// Events deferred while the machine is paused.
     deferred: Vec<SimEvent>,
     stalled: BTreeSet<PartitionId>,
@@ -183,8 +185,8 @@ struct SimWorld<'p, 't> {
     /// Total duration of store outages; extends the bound on holds.
     outage: SimMicros,
     outage_since: Option<SimMicros>,
-    /// When the last read that the store does not answer times out. For a part that takes a minute.
-    last_read_timeout: SimMicros,
+    /// When the last needed request that the store does not answer times out. For a part that takes a minute.
+    last_timeout: SimMicros,
 }
 
 impl<'p, 't> SimWorld<'p, 't> {
@@ -202,7 +204,7 @@ impl<'p, 't> SimWorld<'p, 't> {
                 clock,
                 process: 0,
                 node: None,
-                definitions: VecDeque::new(),
+                changes: VecDeque::new(),
                 deferred: Vec::new(),
                 stalled: BTreeSet::new(),
                 paused: 0,
@@ -237,7 +239,7 @@ impl<'p, 't> SimWorld<'p, 't> {
             healed: false,
             outage: 0,
             outage_since: None,
-            last_read_timeout: 0,
+            last_timeout: 0,
         }
     }
 
@@ -255,7 +257,7 @@ impl<'p, 't> SimWorld<'p, 't> {
         let safety = i64::from(self.plan.safety_ms) * 1_000;
         self.run_until(safety);
         self.heal();
-        self.await_recovery(safety.max(self.last_read_timeout));
+        self.await_recovery(safety.max(self.last_timeout));
         self.observer.report.simulated_ms = (self.heap.now() / 1_000) as u64;
         self.observer.report.events = self.log.partitions().values().map(|log| log.history().len() as u64).sum();
         let (sent, lost) = self.net.counts();
@@ -436,11 +438,15 @@ impl<'p, 't> SimWorld<'p, 't> {
             (StoreRequest::Put { .. }, Some(crate::environment::store::InjectedFailure::Timeout), None) => {
                 self.observer.mark("unknown_lost")
             }
-            (StoreRequest::Get { .. }, Some(_), _) => {
-                self.last_read_timeout = self.last_read_timeout.max(schedule.answers)
-            }
+            (StoreRequest::Get { .. }, Some(_), _) => self.last_timeout = self.last_timeout.max(schedule.answers),
             (_, _, Some(_)) => self.durable.on_sent(&request),
             _ => {}
+        }
+        // A backfill needs new snapshots of all ranges, and a range writes one at a time.
+        if schedule.failure.is_some()
+            && self.plan.faults.iter().any(|it| matches!(it.kind, SimFaultKind::Backfill { .. }))
+        {
+            self.last_timeout = self.last_timeout.max(schedule.answers);
         }
         if let Some(failure) = schedule.failure {
             let reply = SimStore::failure_reply(&request, failure);
@@ -557,6 +563,7 @@ impl<'p, 't> SimWorld<'p, 't> {
             | ObjectKey::LogEnds
             | ObjectKey::HistoryCoverage
             | ObjectKey::Bookmark(_)
+            | ObjectKey::Import(..)
             | ObjectKey::History(_) => {}
         }
     }

@@ -38,6 +38,7 @@ tests:
       - { eval_time: 390m, alertname: FeaturegridMemoryIsFull }
       - { eval_time: 210m, alertname: FeaturegridNodesComeAndGo }
       - { eval_time: 390m, alertname: FeaturegridHistoryHasHoles }
+      - { eval_time: 390m, alertname: FeaturegridBackfillIsStalled }
       - { eval_time: 390m, alertname: FeaturegridAccountingBroken }
 
   - name: FeaturegridReadsFail
@@ -229,6 +230,21 @@ tests:
             exp_annotations:
               summary: "100 records expired in the topic before they were written to the event history"
               runbook_url: RUNBOOK.md#featuregridhistoryhasholes
+
+  - name: FeaturegridBackfillIsStalled
+    interval: 1m
+    input_series:
+      - { series: 'featuregrid_backfill_running{instance="a"}', values: '0x9 1x110' }
+      - { series: 'featuregrid_backfill_records{instance="a",state="left"}', values: '0x9 9000-100x50 4000x59' }
+    alert_rule_test:
+      - { eval_time: 60m, alertname: FeaturegridBackfillIsStalled }
+      - eval_time: 100m
+        alertname: FeaturegridBackfillIsStalled
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations:
+              summary: "A backfill has come no closer to its end for 20 minutes"
+              runbook_url: RUNBOOK.md#featuregridbackfillisstalled
 
   - name: FeaturegridAccountingBroken
     interval: 1m

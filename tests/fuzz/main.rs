@@ -13,6 +13,7 @@ use featuregrid_protocol::codec::{StoredRecord, decode};
 use featuregrid_protocol::control::{ControlDecision, ControlEntry, PartitionStart};
 use featuregrid_protocol::history::{HistoryBookmark, HistoryCoverage};
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
+use featuregrid_protocol::import::ImportIndex;
 use featuregrid_protocol::lease::Lease;
 use featuregrid_protocol::log_ends::LogEnds;
 use featuregrid_protocol::manifest::Manifest;
@@ -106,6 +107,7 @@ fn records(body: &[u8]) {
     record::<LogEnds>(body);
     record::<KnownSchema>(body);
     record::<SubjectSchema>(body);
+    record::<ImportIndex>(body);
 }
 
 fn record<T: StoredRecord>(body: &[u8]) {

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-pytest.register_assert_rewrite("servers", "clusters", "kafka_topics", "schema_topics", "sink_grid")
+pytest.register_assert_rewrite("servers", "clusters", "kafka_topics", "past_payments", "schema_topics", "sink_grid")
 
 from servers import Servers, release  # noqa: E402
 from sink_grid import SinkGrid  # noqa: E402

@@ -33,7 +33,11 @@ impl RecordDecoder {
         let source = self.source_plan();
         let payload = record.payload.unwrap_or_default();
         let time = self.last_event_time();
+        let edge = source.stays_late_before(self.partition());
         Some(match outcome {
+            RecordOutcome::Late if time < edge => {
+                format!("event_timestamp: {time} lies before {edge}, and was late when allowed_lateness was raised")
+            }
             RecordOutcome::Late => {
                 let (clock, what) = match source.lateness_clock {
                     LatenessClock::EventTime => (self.position().max, "the newest event before it"),

@@ -10,6 +10,7 @@ use featuregrid_protocol::expression::Expression;
 use featuregrid_protocol::ids::{SourceId, ViewId};
 use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::limits::{KEY_PART_BYTES_MAX, TEXT_BYTES_MAX};
+use featuregrid_protocol::plan::ViewBackfill;
 use featuregrid_protocol::plan::{
     ErrorPolicy, FieldSlot, JoinKey, MeasureType, Plan, ReadingVersion, SourcePlan, ViewPlan,
 };
@@ -59,6 +60,7 @@ pub(super) struct ProjectionInput<'a> {
 pub(super) struct ViewProjector {
     pub(super) index: u16,
     id: ViewId,
+    pub(super) backfilled: Option<ViewBackfill>,
     /// The inputs of its expressions; each is read once per record.
     inputs: ExpressionInputs,
     filter: Option<Condition>,
@@ -150,7 +152,20 @@ impl ViewProjector {
         let filter_results = Vec::new();
         let row = Vec::new();
         let texts = TextBuffer::default();
-        Self { index, id: view.id, inputs, filter, keys, filters, measures, key, filter_results, row, texts }
+        Self {
+            index,
+            id: view.id,
+            backfilled: view.backfilled.clone(),
+            inputs,
+            filter,
+            keys,
+            filters,
+            measures,
+            key,
+            filter_results,
+            row,
+            texts,
+        }
     }
 
     /// Appends the view's row for a record, if the view accepts it.

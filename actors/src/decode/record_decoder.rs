@@ -3,6 +3,7 @@
 //! Lateness depends only on the record and, with the event-time clock, on the earlier records of its partition. It
 //! never depends on the wall clock, other partitions or definitions, so every replay gives the same result.
 
+mod backfill;
 mod draft;
 mod exploded;
 mod schemas;
@@ -62,6 +63,7 @@ struct SourceRules {
     allowed_lateness: Span,
     lateness_clock: LatenessClock,
     max_skew: Span,
+    stays_late_before: Timestamp,
 }
 
 /// The classification of a record. Each increments exactly one counter of the partition's accounting.
@@ -159,6 +161,10 @@ pub struct RecordDecoder {
     triggers: Option<Box<TriggerProjector>>,
     /// The chunk that had to end before the last record.
     ended: Option<DecodedChunk>,
+    /// Adds the rows of the prepared views while a backfill runs.
+    prepared: Option<Box<Self>>,
+    /// If the current record is a replayed dead letter, the offset at which the views rejected it.
+    rejected_at: Option<Offset>,
 }
 
 /// The chunk being filled.
@@ -204,6 +210,8 @@ impl RecordDecoder {
             reads_log: false,
             triggers: None,
             ended: None,
+            prepared: None,
+            rejected_at: None,
         }
     }
 
@@ -252,11 +260,17 @@ impl RecordDecoder {
         record: &RawRecord<'_>,
         inspect: impl FnMut(&ParsedRecord<'_>),
     ) -> Option<RecordOutcome> {
-        self.process(record.offset, |this| this.classify(record, inspect))
+        let max_before = self.position.max;
+        let outcome = self.process(record.offset, |this| this.classify(record, inspect))?;
+        if self.prepared.is_some() {
+            self.prepare(record, outcome, max_before);
+        }
+        Some(outcome)
     }
 
     /// Like [`Self::record`], for a record that was read from columns instead of a payload.
     pub fn event(&mut self, event: &ParsedRecord<'_>) -> Option<RecordOutcome> {
+        self.rejected_at = None;
         self.process(event.offset, |this| {
             let source = this.source();
             let Some(ts) = event.event_time else { return this.without_time(event.fields) };
@@ -341,6 +355,7 @@ impl RecordDecoder {
         if payload.len() > RECORD_BYTES_MAX {
             return RecordOutcome::Dead(DeadReason::TooLarge);
         }
+        self.rejected_at = if record.admit { record.headers.rejected_offset() } else { None };
         if let Some(triggers) = &mut self.triggers {
             triggers.begin_record(record.headers);
         }
@@ -371,7 +386,8 @@ impl RecordDecoder {
     fn source(&self) -> SourceRules {
         let source = self.source_plan();
         let SourcePlan { allowed_lateness, lateness_clock, max_skew, .. } = *source;
-        SourceRules { fields: source.fields.len(), allowed_lateness, lateness_clock, max_skew }
+        let stays_late_before = source.stays_late_before(self.partition);
+        SourceRules { fields: source.fields.len(), allowed_lateness, lateness_clock, max_skew, stays_late_before }
     }
 
     fn classify_event(&mut self, source: SourceRules, event: &ParsedRecord<'_>, ts: Timestamp) -> RecordOutcome {
@@ -399,7 +415,7 @@ impl RecordDecoder {
             LatenessClock::EventTime => self.position.max,
             LatenessClock::AppendTime => event.log_timestamp,
         };
-        if oldest < clock - source.allowed_lateness && !event.admit {
+        if oldest < source.stays_late_before.max(clock - source.allowed_lateness) && !event.admit {
             if mutations::enabled(Mutation::LateMovesPrefix) {
                 self.position.max = oldest;
             }
@@ -434,6 +450,12 @@ impl RecordDecoder {
         let mut taken = 0;
         let mut rejected = 0;
         for (projector, counters) in self.projectors.iter_mut().zip(&mut self.open.views) {
+            // A backfill has read the original (trace G12).
+            if let (Some(original), Some(backfilled)) = (self.rejected_at, &projector.backfilled)
+                && backfilled.has_read(self.partition, original)
+            {
+                continue;
+            }
             match projector.project(event, &mut self.open.rows, &mut self.faults) {
                 ProjectionOutcome::Unmatched => {}
                 ProjectionOutcome::Row => {
@@ -447,7 +469,9 @@ impl RecordDecoder {
                 }
             }
         }
-        if let Some(triggers) = &mut self.triggers {
+        if let Some(triggers) = &mut self.triggers
+            && !source.is_replaced(self.partition, ts)
+        {
             triggers.project(event, &self.projectors, &self.open.rows.heads()[self.open.rows.len() - taken..]);
         }
         match (taken, rejected) {
@@ -508,6 +532,7 @@ impl RecordDecoder {
         (self.extractor, self.projectors) = compile(&plan, self.partition);
         self.open = OpenChunk::at(&self.position, self.projectors.len());
         self.plan = plan;
+        self.prepared = None;
         self.unseen = (0..self.source_plan().slots().count()).collect();
         before
     }

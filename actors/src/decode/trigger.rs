@@ -76,7 +76,8 @@ impl TriggerProjector {
     /// `None` if the source has no sinks.
     pub(super) fn new(plan: &Plan, source: SourceId) -> Option<Box<Self>> {
         let mut cells = ExpressionInputs::default();
-        let own = plan.sinks.iter().zip(plan.views.len()..).filter(|(it, _)| it.source == source && it.follows_log());
+        let own =
+            plan.sinks.iter().zip(plan.first_trigger()..).filter(|(it, _)| it.source == source && it.follows_log());
         let sinks: Vec<_> =
             own.map(|(sink, row_view)| CompiledInputs::new(sink, row_view as u16, &mut cells)).collect();
         let span = chunk_span(plan.source(source).filter(|_| !sinks.is_empty())?.slack);

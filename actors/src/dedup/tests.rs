@@ -3,6 +3,7 @@
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::ID_BYTES_MAX;
 use featuregrid_protocol::row::{EventId, PackedTexts, RowHead, RowPlace};
+use featuregrid_protocol::time::Span;
 use proptest::prelude::*;
 
 use super::*;
@@ -67,11 +68,11 @@ proptest! {
             if at % forget_every == 0 {
                 let max = max[partition as usize];
                 let next = next[partition as usize];
-                ids.expire(PartitionId(partition), DedupHorizon::of(Timestamp(max), next, LATENESS));
+                ids.expire(PartitionId(partition), |_| DedupHorizon::of(Timestamp(max), next, LATENESS));
             }
         }
         // Only retained ids are listed, in offset order.
-        let now = |p: PartitionId| DedupHorizon::of(Timestamp(max[p.0 as usize]), next[p.0 as usize], LATENESS);
+        let now = |p: PartitionId, _| DedupHorizon::of(Timestamp(max[p.0 as usize]), next[p.0 as usize], LATENESS);
         let known: Vec<_> = ids.known(now).collect();
         let mut want: Vec<_> = applied.into_iter().map(|(p, offset, v, key, ts, hash)| {
             (PartitionId(p), ViewId(v), KnownId { key: KeyHash(key), ts: Timestamp(ts), place: RowPlace::of(offset), hash })
@@ -86,7 +87,7 @@ proptest! {
         ids.known(now).for_each(|(p, v, id)| copy.insert(p, v, id));
         prop_assert!(copy.known(now).eq(ids.known(now)));
         for partition in [0, 1] {
-            ids.expire(PartitionId(partition), DedupHorizon::of(Timestamp::MAX, 0, Span(0)));
+            ids.expire(PartitionId(partition), |_| DedupHorizon::of(Timestamp::MAX, 0, Span(0)));
         }
         prop_assert_eq!(ids.bytes(), 0);
     }
@@ -102,7 +103,7 @@ fn memory_is_bounded_by_the_horizon() {
         let ts = event / 100;
         let hash = u128::from(event.unsigned_abs()).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c834);
         assert!(admit(&mut ids, (0, event.unsigned_abs(), ts), 0, 7, ts, hash));
-        ids.expire(PartitionId(0), DedupHorizon::of(Timestamp(ts), 0, LATENESS));
+        ids.expire(PartitionId(0), |_| DedupHorizon::of(Timestamp(ts), 0, LATENESS));
         if event == 250_000 {
             quarter = ids.bytes();
         }
@@ -116,7 +117,7 @@ fn memory_is_bounded_by_the_horizon() {
     let each = ids.bytes() / 100_000;
     assert!((40..ID_BYTES_MAX as usize).contains(&each), "{each}");
     assert!(admit(&mut ids, (0, 1_100_000, 30_000), 0, 7, 30_000, 1));
-    ids.expire(PartitionId(0), DedupHorizon::of(Timestamp(30_000), 1_100_001, LATENESS));
+    ids.expire(PartitionId(0), |_| DedupHorizon::of(Timestamp(30_000), 1_100_001, LATENESS));
     assert!(ids.bytes() < 4_000, "{}", ids.bytes());
 }
 
@@ -128,7 +129,7 @@ fn memory_is_bounded_by_offsets_if_event_time_is_frozen() {
     for event in 0..100_000 {
         let offset = event * (ID_OFFSETS_MAX / 1_000);
         assert!(admit(&mut ids, (0, offset, 0), 0, 7, 0, spread(event)));
-        ids.expire(PartitionId(0), DedupHorizon::of(Timestamp(0), offset + 1, LATENESS));
+        ids.expire(PartitionId(0), |_| DedupHorizon::of(Timestamp(0), offset + 1, LATENESS));
         most = most.max(ids.bytes());
     }
     assert!(most <= 120_000, "{most}");

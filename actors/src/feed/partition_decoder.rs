@@ -33,8 +33,9 @@ impl PartitionDecoder {
     pub fn new(history: Arc<ActivationHistory>, partition: PartitionId, start: PartitionPosition) -> Self {
         let plan = Arc::clone(history.plan_at(partition, start.next));
         let next_switch = history.next_switch(partition, start.next);
-        let mut interpreter = RecordDecoder::new(plan, partition, start).of_log();
+        let mut interpreter = RecordDecoder::new(Arc::clone(&plan), partition, start).of_log();
         interpreter.enable_triggers();
+        plan.backfill().inspect(|backfill| interpreter.enable_backfill(backfill));
         let next_end = next_switch.map_or(Offset::MAX, |(at, _)| at);
         Self {
             history,
@@ -181,8 +182,9 @@ impl PartitionDecoder {
     }
 
     fn switch(&mut self, plan: Arc<Plan>) {
-        self.ready.extend(self.interpreter.switch(plan));
+        self.ready.extend(self.interpreter.switch(Arc::clone(&plan)));
         self.interpreter.enable_triggers();
+        plan.backfill().inspect(|backfill| self.interpreter.enable_backfill(backfill));
     }
 
     fn nearest_end(&self) -> Offset {

@@ -125,7 +125,7 @@ impl Actor for ShardActor {
                 if let Some(range) = past.first() {
                     // Fail, so that the restarted shard replays the log and activates the plan at the right offsets.
                     return Err(format!(
-                        "range {range} was read past an activation of definitions that it did not know"
+                        "range {range} was read past an activation of definitions, or its backfill was not complete"
                     )
                     .into());
                 }
@@ -219,7 +219,7 @@ impl ShardState {
 
     fn apply(&mut self, batch: &FrameBatch) -> io::Result<()> {
         for (frame, ranges) in batch.frames() {
-            let shard = self.shard.with_entities(frame.chunk.rows.heads().iter().map(|head| head.hash))?;
+            let shard = self.shard.with_entities_of(frame)?;
             (self.apply_hook)(frame, &mut || {
                 shard.apply(frame, ranges);
             });

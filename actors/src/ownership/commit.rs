@@ -11,7 +11,7 @@ use featuregrid_protocol::codec::{self, CodecError};
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, Nonce, PartitionId};
 use featuregrid_protocol::manifest::{Manifest, SnapshotPart};
 use featuregrid_protocol::mutations::{Mutation, enabled};
-use featuregrid_protocol::position::{OffsetVector, PartitionPositions, offsets};
+use featuregrid_protocol::position::{OffsetVector, PartitionPositions, all_offsets};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::RangeHead;
 use thiserror::Error;
@@ -230,8 +230,8 @@ fn add_snapshot(next: &mut Manifest, snapshot: EncodedSnapshot, name: Nonce) -> 
     let range = next.range;
     let parts_v = next.parts_offsets();
     let want = next.index;
-    let v = offsets(&snapshot.positions);
-    if let Some((partition, want)) = offsets(&next.positions).0.into_iter().find(|(at, want)| v.get(*at) < *want)
+    let v = all_offsets(&snapshot.positions);
+    if let Some((partition, want)) = all_offsets(&next.positions).0.into_iter().find(|(at, want)| v.get(*at) < *want)
         && !enabled(Mutation::C7VRegresses)
     {
         return Err(CommitError::Behind { range, partition, have: v.get(partition), want });

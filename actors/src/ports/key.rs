@@ -17,13 +17,16 @@
 //! sink-dead/scores/NAME                   dead letters of a sink
 //! sinks/served/day=2026-12-18/NAME.parquet   records of a sink
 //! history/source=payments/day=2026-12-18/00003-00000000000000012345.parquet   accepted events of a partition
+//! import/source=payments/5f1c09a2d4e3b876/00000000000000012345   imported rows; `index` lists these files
 //! ```
 //! Numbers are zero-padded, so listings are in numeric order.
 
 use std::fmt;
 
 use featuregrid_protocol::history::HistoryFileName;
+use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce, PartitionId, SourceId};
+use featuregrid_protocol::import::ImportId;
 use featuregrid_protocol::limits::{PART_DEADLINE, STORE_DEADLINE};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::schema::SchemaId;
@@ -64,6 +67,8 @@ pub enum ObjectKey {
     SinkDeadLetters(String, String),
     /// The sink, and the path in its folder.
     SinkFile(String, String),
+    /// Of a source: the file that begins with this row, or the index.
+    Import(String, ImportId, Option<Offset>),
 }
 
 /// A set of names that can be listed.
@@ -88,6 +93,7 @@ pub enum ObjectPrefix {
     History,
     SinkPositions,
     SinkDeadLetters,
+    Imports,
 }
 
 impl ObjectKey {
@@ -106,7 +112,10 @@ impl ObjectKey {
     /// Whether this is a data object: immutable, possibly large, and not needed for any decision.
     #[must_use]
     pub fn is_data(&self) -> bool {
-        matches!(self, Self::Part(..) | Self::History(_) | Self::SinkDeadLetters(..) | Self::SinkFile(..))
+        matches!(
+            self,
+            Self::Part(..) | Self::History(_) | Self::SinkDeadLetters(..) | Self::SinkFile(..) | Self::Import(..)
+        )
     }
 
     /// The path relative to the cluster's root.
@@ -147,6 +156,11 @@ impl ObjectKey {
             }
             "bookmark" => Self::Bookmark(PartitionId(name.parse().ok()?)),
             "history" => Self::History(HistoryFileName::parse(name)?),
+            "import" => {
+                let (source, rest) = name.strip_prefix("source=")?.split_once('/')?;
+                let (id, file) = rest.split_once('/')?;
+                Self::Import(source.to_owned(), ImportId(u64::from_str_radix(id, 16).ok()?), file.parse().ok())
+            }
             "sink-position" => Self::SinkPositions(NodeId(name.parse().ok()?)),
             "sink-dead" => name.split_once('/').map(|(sink, name)| Self::SinkDeadLetters(sink.into(), name.into()))?,
             "sinks" => name.split_once('/').map(|(sink, path)| Self::SinkFile(sink.into(), path.into()))?,
@@ -182,6 +196,8 @@ impl fmt::Display for ObjectKey {
             Self::Part(range, name) => write!(f, "part/{range}/{name}"),
             Self::Bookmark(partition) => write!(f, "bookmark/{:010}", partition.0),
             Self::History(name) => write!(f, "history/{name}"),
+            Self::Import(source, id, Some(row)) => write!(f, "import/source={source}/{id}/{row:020}"),
+            Self::Import(source, id, None) => write!(f, "import/source={source}/{id}/index"),
             Self::SinkPositions(node) => write!(f, "sink-position/{:010}", node.0),
             Self::SinkDeadLetters(sink, name) => write!(f, "sink-dead/{sink}/{name}"),
             Self::SinkFile(sink, path) => write!(f, "sinks/{sink}/{path}"),
@@ -203,6 +219,7 @@ impl ObjectPrefix {
             Self::Manifests => "manifest/".to_owned(),
             Self::Parts => "part/".to_owned(),
             Self::History => "history/".to_owned(),
+            Self::Imports => "import/".to_owned(),
             Self::SinkPositions => "sink-position/".to_owned(),
             Self::SinkDeadLetters => "sink-dead/".to_owned(),
         }

@@ -3,10 +3,13 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::manifest::Manifest;
+use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::position::PartitionPositions;
+use featuregrid_protocol::position::all_offsets;
 use featuregrid_protocol::range::RangeId;
 
 use crate::ownership::control::ActivationHistory;
+use crate::shard::InstallError;
 use crate::shard::Shard;
 use crate::snapshot::{RebuildError, rebuild};
 
@@ -29,6 +32,12 @@ impl InstallRequest {
     pub fn install(&self, shard: &mut Shard) -> Result<(), RebuildError> {
         let Self { range, manifest, parts, history, starts } = self;
         history.iter().for_each(|activation| shard.register_plan(Arc::clone(&activation.plan)));
+        let reached = manifest.as_ref().map(|manifest| all_offsets(&manifest.positions)).unwrap_or_default();
+        let is_complete =
+            [&history.latest().plan, shard.plan()].iter().all(|it| reached.covers(&it.backfills.required));
+        if !is_complete && !enabled(Mutation::G2IncompleteReplica) {
+            return Err(InstallError::Outdated { range: *range }.into());
+        }
         let mut positions = starts.clone();
         match manifest {
             Some(manifest) => {

@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::frame::Frame;
+use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::PartitionPositions;
 use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::row::Row;
 
 use super::hot_keys::SAMPLE_INTERVAL;
 use super::lookahead::{PageAccess, PageLocation, PageLookahead};
-use super::range::{RangeState, horizon_of, ids_known_for};
+use super::range::{RangeState, id_rules};
 use super::router::RangeLookupTable;
 use super::slab::PageSlab;
 use super::translate::{TranslatedValues, translations};
@@ -27,6 +29,9 @@ impl Shard {
     /// `feed::FeedReceiver` must have admitted the frame for exactly these ranges. If the frame precedes a range's
     /// activation, its older plan must be registered.
     pub fn apply(&mut self, frame: &Frame, ranges: &RangeSet) -> AppliedFrame {
+        if frame.partition.is_backfill() {
+            return AppliedFrame { rows: self.apply_backfill(frame, ranges) };
+        }
         self.mark_moving(ranges);
         // Advancing T first is safe: any row that it tiles is also tiled in the canonical page at the new offsets.
         self.frontiers.advance(frame);
@@ -34,14 +39,14 @@ impl Shard {
         for (state, _) in self.ranges.iter_mut().zip(&self.scratch.moving).filter(|(_, moving)| **moving) {
             state.frontier = self.frontiers.moved(state.frontier);
             last = Some(state.frontier);
+            state.extend_tail(frame, self.frontiers.positions(state.frontier));
         }
         let rows = self.apply_rows(frame);
         for (state, _) in self.ranges.iter_mut().zip(&self.scratch.moving).filter(|(_, moving)| **moving) {
             if state.ids.is_empty() {
                 continue;
             }
-            let positions = self.frontiers.positions(state.frontier);
-            state.ids.expire(frame.partition, horizon_of(&state.layout.plan, frame.partition, positions));
+            state.expire_ids(frame.partition, self.frontiers.positions(state.frontier));
         }
         self.merge_frontiers(last);
         AppliedFrame { rows }
@@ -88,7 +93,10 @@ impl Shard {
                 bounds_of = Some(wanted);
             }
             if frame.chunk.index == state.layout.plan.index {
-                rows += usize::from(apply_row(state, &mut self.slab, &mut self.scratch, frame, &row, hint));
+                if !is_deferred(state, frame.partition, &row, self.frontiers.positions(state.frontier)) {
+                    rows +=
+                        usize::from(apply_row(state, &mut self.slab, &mut self.scratch, frame.partition, &row, hint));
+                }
             } else if let Some(plan) = self.plans.get(&frame.chunk.index) {
                 rows += usize::from(apply_older(plan, state, &mut self.slab, &mut self.scratch, frame, &row));
             } else {
@@ -109,28 +117,45 @@ impl Shard {
     }
 }
 
-fn apply_row(
+/// Whether the row is one of a prepared view that the range's backfill has yet to reach.
+fn is_deferred(state: &mut RangeState, partition: PartitionId, row: &Row<'_>, positions: &PartitionPositions) -> bool {
+    let Some(backfill) = state.layout.plan.backfill() else { return false };
+    let is_prepared = (backfill.first_view..state.layout.views.len()).contains(&usize::from(row.head.view));
+    let is_deferred = is_prepared && backfill.cursor(partition, positions).is_some();
+    if is_deferred && let Some(tail) = state.tails.get_mut(&partition) {
+        tail.rows.copy(row);
+    }
+    is_deferred
+}
+
+/// `scratch` must have the bounds of the range. Rows of prepared views are not counted.
+pub(super) fn apply_row(
     state: &mut RangeState,
     slab: &mut PageSlab,
     scratch: &mut ScratchBuffers,
-    frame: &Frame,
+    partition: PartitionId,
     row: &Row<'_>,
     mut hint: Option<usize>,
 ) -> bool {
     let view = usize::from(row.head.view);
-    let Some(layout) = state.layout.views.get(view) else { return false };
-    if row.id.is_some()
-        && !state.ids.admit(frame.partition, layout.id, row, ids_known_for(&state.layout.plan, frame.partition))
-    {
-        state.count_duplicate(view, frame.partition, row.head.place);
+    let plan = &state.layout.plan;
+    let (Some(layout), Some((_, source))) = (state.layout.views.get(view), plan.view_of_rows(view)) else {
+        return false;
+    };
+    let is_served = view < plan.views.len();
+    let is_first = row.id.is_none() || state.ids.admit(partition, layout.ids, row, id_rules(plan, partition));
+    if !is_first || source.is_replaced(partition, row.head.ts) {
+        if is_served {
+            state.count_duplicate(view, partition, row.head.place);
+        }
         return true;
     }
     for ladder in layout.ladders.clone() {
         let bounds = &scratch.bounds[ladder];
-        let arrival = IncomingRow { partition: frame.partition, row, columns: u64::MAX };
+        let arrival = IncomingRow { partition, row, columns: u64::MAX };
         state.apply_row(ladder, slab, (bounds, &mut scratch.leaving), arrival, hint.take());
     }
-    state.rows[view].applied += 1;
+    state.rows[view].applied += u64::from(is_served);
     true
 }
 
@@ -143,25 +168,34 @@ fn apply_older(
     frame: &Frame,
     row: &Row<'_>,
 ) -> bool {
-    let Some(old) = plan.views.get(usize::from(row.head.view)) else { return false };
+    let Some((old, source)) = plan.view_of_rows(usize::from(row.head.view)) else { return false };
+    let is_served = usize::from(row.head.view) < plan.views.len();
+    if !is_served && !state.layout.plan.backfills.switched.contains(&plan.index) {
+        return false;
+    }
     let key = (plan.index, state.layout.plan.index);
     if scratch.translated != Some(key) {
         scratch.translations = translations(plan, &state.layout.plan);
         scratch.translated = Some(key);
     }
-    let is_new = state.ids.admit(frame.partition, old.id, row, ids_known_for(plan, frame.partition));
+    let is_new = state.ids.admit(frame.partition, old.ids(), row, id_rules(plan, frame.partition))
+        && !source.is_replaced(frame.partition, row.head.ts);
     let Some((view, ladders)) = &scratch.translations[usize::from(row.head.view)] else {
-        let rows = state.retired.entry(old.id).or_default();
-        if is_new {
-            rows.applied += 1;
-        } else {
-            rows.duplicate += 1;
-            state.remember_duplicate(old.id, frame.partition, row.head.place);
+        if is_served {
+            let rows = state.retired.entry(old.id).or_default();
+            if is_new {
+                rows.applied += 1;
+            } else {
+                rows.duplicate += 1;
+                state.remember_duplicate(old.id, frame.partition, row.head.place);
+            }
         }
         return true;
     };
     if !is_new {
-        state.count_duplicate(*view, frame.partition, row.head.place);
+        if is_served {
+            state.count_duplicate(*view, frame.partition, row.head.place);
+        }
         return true;
     }
     for (ladder, translation) in state.layout.views[*view].ladders.clone().zip(ladders) {
@@ -173,6 +207,6 @@ fn apply_older(
         let arrival = IncomingRow { partition: frame.partition, row: &row, columns: translation.columns };
         state.apply_row(ladder, slab, (bounds, &mut scratch.leaving), arrival, None);
     }
-    state.rows[*view].applied += 1;
+    state.rows[*view].applied += u64::from(is_served);
     true
 }

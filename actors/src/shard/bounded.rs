@@ -6,6 +6,7 @@ use std::fmt::Debug;
 use std::io;
 use std::sync::Arc;
 
+use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::{EVICTED_BYTES_MIN, RELOAD_BATCH_MAX};
 use featuregrid_protocol::plan::Plan;
@@ -108,6 +109,15 @@ impl BoundedShard {
     /// A record is unreadable or damaged. The shard must be rebuilt.
     pub fn with_entities(&mut self, hashes: impl Iterator<Item = KeyHash>) -> io::Result<&mut Shard> {
         let numbers = self.shard.evicted_records(hashes);
+        self.reload(&numbers)
+    }
+
+    /// Reloads the entities that a frame changes and returns the shard.
+    ///
+    /// # Errors
+    /// As [`BoundedShard::with_entities`].
+    pub fn with_entities_of(&mut self, frame: &Frame) -> io::Result<&mut Shard> {
+        let numbers = self.shard.evicted_records(self.shard.entities_of(frame));
         self.reload(&numbers)
     }
 

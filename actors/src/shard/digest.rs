@@ -88,7 +88,7 @@ impl Shard {
     pub fn visit(&mut self, view: ViewId, range: RangeId, visitor: &mut dyn FnMut(&PageBytes<'_>)) {
         let Some(at) = self.find_range(range) else { return };
         let Some(index) = self.ranges[at].layout.view(view) else { return };
-        let mut ids = self.ids_by_key(at, view);
+        let mut ids = self.ids_by_key(at, self.ranges[at].layout.views[index].ids);
         let visit_ids = |hash: KeyHash, bytes: &[u8], visitor: &mut dyn FnMut(&PageBytes<'_>)| {
             visitor(&PageBytes { view, hash, key: &[], ladder: IDS, bytes });
         };

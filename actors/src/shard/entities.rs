@@ -10,7 +10,7 @@ use featuregrid_protocol::snapshot::KnownId;
 use featuregrid_protocol::time::Timestamp;
 
 use super::Shard;
-use super::range::{find, ids_known_for, spread};
+use super::range::{find, id_rules, spread};
 use crate::dedup::DedupHorizon;
 use crate::entity::{EntityPage, key_in};
 
@@ -58,10 +58,10 @@ impl Shard {
     /// while the id is retained (trace S12).
     pub(crate) fn was_duplicate(&self, partition: PartitionId, view: ViewId, head: &RowHead, id: EventId) -> bool {
         let Some(state) = self.find(head.hash).map(|at| &self.ranges[at]) else { return false };
-        let horizon =
-            DedupHorizon::of(id.max_before, head.place.offset(), ids_known_for(&state.layout.plan, partition));
+        let horizon = DedupHorizon::of(id.max_before, head.place.offset(), id_rules(&state.layout.plan, partition));
+        let ids = state.layout.view(view).map_or(view, |at| state.layout.views[at].ids);
         let known = KnownId { key: head.hash, ts: head.ts, place: head.place, hash: id.hash };
         state.duplicates.contains((partition, view, head.place))
-            || state.ids.has_earlier(partition, view, &known, horizon)
+            || state.ids.has_earlier(partition, ids, &known, horizon)
     }
 }

@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 type Clocks = SmallVec<[Timestamp; 2]>;
 
 fn clocks(positions: &PartitionPositions) -> Clocks {
-    let last = positions.keys().next_back().map(|partition| partition.source().0);
+    let last = positions.keys().rfind(|partition| !partition.is_backfill()).map(|partition| partition.source().0);
     (0..last.map_or(0, |last| last + 1)).map(|source| t_max(positions, SourceId(source))).collect()
 }
 
@@ -52,6 +52,12 @@ impl FrontierTable {
     /// Removes a range from frontier `at`.
     pub(crate) fn leave(&mut self, at: usize) {
         self.0[at].members -= 1;
+    }
+
+    /// Moves a range from frontier `at` to the existing frontier `to`.
+    pub(crate) fn follow(&mut self, at: usize, to: usize) {
+        self.0[to].members += 1;
+        self.leave(at);
     }
 
     pub(crate) fn positions(&self, at: usize) -> &PartitionPositions {

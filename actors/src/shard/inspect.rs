@@ -7,7 +7,6 @@ use featuregrid_protocol::range::RangeId;
 use serde::{Deserialize, Serialize};
 
 use super::Shard;
-use super::frontier::max_event_time;
 use crate::entity::{EntityPage, PageFacts};
 
 /// One view of one entity.
@@ -32,7 +31,7 @@ impl Shard {
         let at = self.find(hash)?;
         let layout = std::sync::Arc::clone(&self.ranges[at].layout);
         let plan = layout.views.get(view)?;
-        let t_max = max_event_time(self.frontiers.clocks(self.ranges[at].frontier), plan.source);
+        let t_max = plan.t_max(self.frontiers.clocks(self.ranges[at].frontier));
         self.fold_entity(at, &layout, plan, t_max, hash, key);
         let mut ladders = Vec::with_capacity(plan.ladders.len());
         for (ladder, bucket) in plan.ladders.clone().zip(&self.scratch.buckets) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use featuregrid_protocol::ids::{ControlIndex, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::position::{PartitionPositions, offsets};
+use featuregrid_protocol::position::{PartitionPositions, all_offsets};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::SnapshotPage;
 use featuregrid_protocol::varint::CorruptState;
@@ -13,6 +13,7 @@ use thiserror::Error;
 
 use super::layout::PlanLayout;
 use super::mark::PageMark;
+use super::range::first_id_after;
 use super::range::{PageEntry, RangeState, find, horizon_of, spread};
 use super::scan::{FIRST_GENERATION, GenerationStarts};
 use super::slab::PageSlab;
@@ -50,6 +51,9 @@ pub enum InstallError {
         /// Counted from the base, 0.
         number: usize,
     },
+    /// A backfill has ended since its manifest was read.
+    #[error("range {range}: the snapshot is from before the end of a backfill; read its manifest again")]
+    Outdated { range: RangeId },
     /// The part's bytes are invalid.
     #[error("range {range}: {damaged}")]
     Damaged { range: RangeId, damaged: CorruptState },
@@ -90,12 +94,12 @@ impl Shard {
     /// Advances a range to later positions. The skipped interval must contain no row of the range.
     pub fn advance_to(&mut self, range: RangeId, positions: &PartitionPositions) {
         let Some(at) = self.find_range(range) else { return };
-        let frontier = self.frontiers.join(positions.clone());
         let state = &mut self.ranges[at];
+        let mut positions = positions.clone();
+        state.layout.plan.backfills.pass_ended(&mut positions);
+        positions.keys().for_each(|partition| state.expire_ids(partition.live(), &positions));
+        let frontier = self.frontiers.join(positions);
         self.frontiers.leave(std::mem::replace(&mut state.frontier, frontier));
-        for partition in positions.keys() {
-            state.ids.expire(*partition, horizon_of(&state.layout.plan, *partition, positions));
-        }
     }
 
     /// Applies a part on top of the range's state, which is absent for a base.
@@ -108,7 +112,7 @@ impl Shard {
     ) -> Result<(), InstallError> {
         let head = &part.head;
         // The offsets before this part. Event ids below them are already installed.
-        let before = self.positions(range).map(offsets).unwrap_or_default();
+        let before = self.positions(range).map(all_offsets).unwrap_or_default();
         if head.range != range || !head.follows(self.index(range).map(|index| (&before, index))) {
             return Err(InstallError::Order { range, number });
         }
@@ -116,7 +120,7 @@ impl Shard {
         let layout = self.layout_of(Arc::clone(&plan));
         let pages = decode_pages(&layout, range, &part.pages)?;
         for list in &head.ids {
-            let horizon = horizon_of(&layout.plan, list.partition, &head.positions);
+            let horizon = horizon_of(&layout.plan, list.partition, list.view, &head.positions);
             if list.known.iter().any(|known| !range.contains(known.key)) {
                 return Err(InstallError::ForeignKey { range });
             }
@@ -138,7 +142,9 @@ impl Shard {
         let mark = PageMark::restored(FIRST_GENERATION);
         pages.into_iter().for_each(|decoded| insert_page(state, &mut self.slab, decoded, mark));
         for list in &head.ids {
-            let fresh = list.known.iter().filter(|known| known.place.offset() >= before.get(list.partition));
+            let first =
+                if number == 0 { 0 } else { first_id_after(&state.layout.plan, list.partition, list.view, &before) };
+            let fresh = list.known.iter().filter(|known| known.place.offset() >= first);
             fresh.for_each(|known| state.ids.insert(list.partition, list.view, *known));
         }
         state.set_rows(head.rows.clone());

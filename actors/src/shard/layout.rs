@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use featuregrid_protocol::ids::{ControlIndex, SourceId, ViewId};
+use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::plan::{FormulaInput, Plan, ResultType, ViewPlan, Window, WindowShift};
 use featuregrid_protocol::time::{Span, Timestamp};
 
@@ -15,7 +16,7 @@ use crate::window::{LadderBounds, LadderShape, WindowIndex};
 #[derive(Debug)]
 pub(crate) struct PlanLayout {
     pub(crate) plan: Arc<Plan>,
-    /// In plan order.
+    /// Parallel to [`Plan::all_views`].
     pub(crate) views: Vec<ViewLayout>,
     /// Ladders of all views, view by view.
     pub(crate) shapes: Vec<LadderShape>,
@@ -26,6 +27,10 @@ pub(crate) struct PlanLayout {
 #[derive(Debug)]
 pub(crate) struct ViewLayout {
     pub(crate) id: ViewId,
+    /// The id under which its event ids are listed.
+    pub(crate) ids: ViewId,
+    /// Its T is at least this (trace G14).
+    clock_floor: Timestamp,
     /// The source whose maximum event time is used to fold the view's pages.
     pub(crate) source: SourceId,
     /// Its ladders in [`PlanLayout::shapes`].
@@ -100,9 +105,9 @@ impl PlanLayout {
         let mut views = Vec::new();
         let mut shapes = Vec::<LadderShape>::new();
         let mut places = Vec::new();
-        for view in &plan.views {
+        for (view, source) in (0..).map_while(|index| plan.view_of_rows(index)) {
             let first = shapes.len();
-            let source = plan.source_of(view);
+            let clock_floor = source.past.clock_floor;
             shapes.extend((0..view.ladders.len()).map(|ladder| LadderShape::new(source, view, ladder)));
             places.extend((0..view.ladders.len()).map(|ladder| (view.id, ladder as u16)));
             let features = features(&plan, view, &shapes[first..]);
@@ -114,8 +119,11 @@ impl PlanLayout {
             let derivations = DerivedEvaluators::new(view);
             let ladders = first..shapes.len();
             let is_of_request_alone = (0..dependencies.len()).map(|result| view.is_request_only(result)).collect();
+            let ids = if enabled(Mutation::G1IdsNotHandedOver) { id } else { view.ids() };
             views.push(ViewLayout {
                 id,
+                ids,
+                clock_floor,
                 source,
                 ladders,
                 max_age,
@@ -133,7 +141,7 @@ impl PlanLayout {
     pub(crate) fn bounds(&self, clocks: &[Timestamp], out: &mut Vec<LadderBounds>) {
         out.clear();
         for view in &self.views {
-            self.extend_bounds(view, max_event_time(clocks, view.source), out);
+            self.extend_bounds(view, view.t_max(clocks), out);
         }
     }
 
@@ -144,6 +152,13 @@ impl PlanLayout {
     /// The index of a view.
     pub(crate) fn view(&self, id: ViewId) -> Option<usize> {
         self.views.iter().position(|view| view.id == id)
+    }
+}
+
+impl ViewLayout {
+    /// T(v), from the clocks of a frontier.
+    pub(crate) fn t_max(&self, clocks: &[Timestamp]) -> Timestamp {
+        max_event_time(clocks, self.source).max(self.clock_floor)
     }
 }
 

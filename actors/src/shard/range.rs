@@ -5,7 +5,10 @@ use std::sync::Arc;
 
 use featuregrid_protocol::ids::{PartitionId, ViewId};
 use featuregrid_protocol::key::KeyHash;
-use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::plan::IdRules;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::position::PartitionPositions;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::row::RowPlace;
@@ -14,6 +17,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry as TableEntry;
 
+use super::backfill::LiveTail;
 use super::eviction::EvictedIndex;
 use super::hot_keys::HotKeyTracker;
 use super::layout::PlanLayout;
@@ -61,6 +65,8 @@ pub(crate) struct RangeState {
     pub(crate) scan: Option<Box<SnapshotScan>>,
     /// Not part of the canonical state: replicas may sample different rows.
     pub(crate) hot_keys: HotKeyTracker,
+    /// Not part of the canonical state.
+    pub(crate) tails: BTreeMap<PartitionId, LiveTail>,
 }
 
 /// Mixes lower bits into the leading ones, which the table compares first but all keys of a range share.
@@ -89,6 +95,7 @@ impl RangeState {
             marks,
             scan: None,
             hot_keys: HotKeyTracker::default(),
+            tails: BTreeMap::new(),
         }
     }
 
@@ -127,7 +134,11 @@ impl RangeState {
         &self,
         positions: &PartitionPositions,
     ) -> impl Iterator<Item = (PartitionId, ViewId, KnownId)> {
-        self.ids.known(|partition| horizon_of(&self.layout.plan, partition, positions))
+        self.ids.known(|partition, view| horizon_of(&self.layout.plan, partition, view, positions))
+    }
+
+    pub(crate) fn expire_ids(&mut self, partition: PartitionId, positions: &PartitionPositions) {
+        self.ids.expire(partition, |view| horizon_of(&self.layout.plan, partition, view, positions));
     }
 
     pub(crate) fn free_pages(&mut self, slab: &mut PageSlab) {
@@ -197,16 +208,31 @@ impl RangeState {
     }
 }
 
-/// How far an event may lag behind its partition's maximum event time while its id is retained.
-pub(crate) fn ids_known_for(plan: &Plan, partition: PartitionId) -> Span {
+pub(crate) fn id_rules(plan: &Plan, partition: PartitionId) -> IdRules<'_> {
     // The source always exists, because later plans never remove one.
-    plan.source(partition.source()).map_or(Span(0), SourcePlan::id_retention)
+    plan.source(partition.source()).map_or(Span(0).into(), |source| source.id_rules(partition))
 }
 
-/// A partition's deduplication horizon at `positions`.
-pub(crate) fn horizon_of(plan: &Plan, partition: PartitionId, positions: &PartitionPositions) -> DedupHorizon {
-    let (max, next) = positions.get(&partition).map_or((Timestamp::MIN, 0), |position| (position.max, position.next));
-    DedupHorizon::of(max, next, ids_known_for(plan, partition))
+/// The deduplication horizon at `positions` for the ids of a partition that are listed under `view`.
+pub(crate) fn horizon_of(
+    plan: &Plan,
+    partition: PartitionId,
+    view: ViewId,
+    positions: &PartitionPositions,
+) -> DedupHorizon {
+    let backfill = plan.backfill().filter(|backfill| backfill.prepares(view));
+    let (max, next) = match backfill.and_then(|backfill| backfill.cursor(partition, positions)) {
+        Some(cursor) => (cursor.max, cursor.next),
+        None if partition.is_import() => (Timestamp::MAX, u64::MAX),
+        None => positions.get(&partition).map_or((Timestamp::MIN, 0), |position| (position.max, position.next)),
+    };
+    DedupHorizon::of(max, next, id_rules(plan, partition))
+}
+
+/// The first offset of the ids under `view` that a range gets after `all`, which has the offsets of backfills too.
+pub(crate) fn first_id_after(plan: &Plan, partition: PartitionId, view: ViewId, all: &OffsetVector) -> u64 {
+    let backfill = plan.backfill().filter(|it| it.prepares(view) && !enabled(Mutation::G6DeltaLacksIds));
+    backfill.and_then(|backfill| backfill.next_offset(partition, all)).unwrap_or(all.get(partition))
 }
 
 /// The bucket of a key's page.

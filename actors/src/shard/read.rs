@@ -14,7 +14,6 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 use serde::{Deserialize, Serialize};
 
-use super::frontier::max_event_time;
 use super::layout::{FeatureLayout, PlanLayout, ViewLayout, WindowAccess};
 use super::lookahead::{PageAccess, PageLookahead};
 use super::range::find;
@@ -156,7 +155,7 @@ impl Shard {
         let plan = layout.views.get(view)?;
         let t_max = match as_of {
             AsOf::Now { clock } if mutations::enabled(Mutation::TFromWallClock) => clock,
-            _ => max_event_time(self.frontiers.clocks(self.ranges[at].frontier), plan.source),
+            _ => plan.t_max(self.frontiers.clocks(self.ranges[at].frontier)),
         };
         let seen = self.fold_entity(at, &layout, plan, t_max, hash, key);
         let source = layout.plan.source_of(&layout.plan.views[view]);

@@ -9,12 +9,13 @@
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
-use featuregrid_protocol::position::{OffsetVector, PartitionPositions, offsets};
+use featuregrid_protocol::position::{OffsetVector, PartitionPositions, all_offsets};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::{IdList, RangeHead, SnapshotPage};
 
 use super::Shard;
 use super::layout::PlanLayout;
+use super::range::first_id_after;
 use super::range::{PageEntry, PageTable, RangeState};
 use super::slab::PageSlab;
 use super::snapshot::{RangeSnapshot, canonical};
@@ -31,7 +32,7 @@ pub(crate) struct GenerationStarts(Vec<(u32, OffsetVector)>);
 impl GenerationStarts {
     /// For a range that is restored, or empty, at `positions`.
     pub(crate) fn at(positions: &PartitionPositions) -> Self {
-        Self(vec![(FIRST_GENERATION, offsets(positions))])
+        Self(vec![(FIRST_GENERATION, all_offsets(positions))])
     }
 
     /// Returns the newest generation that started at or before `v`. Drops older ones, because committed offsets never
@@ -192,7 +193,7 @@ impl SnapshotScan {
     ) -> Self {
         let settled = since.and_then(|since| state.marks.trim_to(since));
         state.generation += 1;
-        state.marks.begin(state.generation, offsets(&positions));
+        state.marks.begin(state.generation, all_offsets(&positions));
         let (from, since) = settled.map_or((0, None), |(from, since)| (from, Some(since)));
         let is_first_delta = state.generation == FIRST_GENERATION + 1 && since.is_some();
         let from =
@@ -308,7 +309,8 @@ impl SnapshotScan {
 fn ids(state: &RangeState, positions: &PartitionPositions, since: Option<&OffsetVector>) -> Vec<IdList> {
     let mut ids: Vec<IdList> = Vec::new();
     for (partition, view, known) in state.known_ids(positions) {
-        if since.is_some_and(|since| known.place.offset() < since.get(partition)) {
+        if since.is_some_and(|since| known.place.offset() < first_id_after(&state.layout.plan, partition, view, since))
+        {
             continue;
         }
         match ids.last_mut().filter(|last| (last.partition, last.view) == (partition, view)) {

@@ -3,15 +3,15 @@
 //! A ladder is retained if its levels, lifetime flag, exactness and row column are unchanged. A column is retained if
 //! its measure and `since` are. All others start empty, which replies report as partial coverage. Event ids are always
 //! retained, because they apply to all ladders. A plan never raises the slack of a retained ladder, since folding is
-//! irreversible.
+//! irreversible. At the end of a backfill, the ladders of a prepared view move to the view that answers.
 
 use std::sync::Arc;
 
-use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::plan::{LadderPlan, Plan, ViewPlan};
-use featuregrid_protocol::position::{OffsetVector, PartitionPositions};
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::position::{all_offsets, offsets};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::RowCounts;
 
@@ -26,7 +26,8 @@ impl Shard {
     /// Activates `plan` at `at` for all ranges with an older index, and for ranges added later.
     ///
     /// A range that is already past `at` advanced without a lease, and its columns lack rows that the plan counts. It
-    /// is removed and returned, and must be restored from its snapshot (protocol B, rule 6).
+    /// is removed and returned, and must be restored from its snapshot (protocol B, rule 6). So is one whose backfill
+    /// is not complete at the switch (trace G2).
     #[must_use = "a removed range must no longer be fed"]
     pub fn switch(&mut self, plan: Arc<Plan>, at: &OffsetVector) -> Vec<RangeId> {
         let past = self.begin_switch(plan, at);
@@ -40,7 +41,7 @@ impl Shard {
     /// Like [`Shard::switch`], but leaves converting the remaining ranges to [`Shard::switch_range`].
     pub(super) fn begin_switch(&mut self, plan: Arc<Plan>, at: &OffsetVector) -> Vec<RangeId> {
         self.register_plan(Arc::clone(&plan));
-        let past: Vec<RangeId> = self.ranges().filter(|range| self.is_past(*range, plan.index, at)).collect();
+        let past: Vec<RangeId> = self.ranges().filter(|range| self.is_unfit(*range, &plan, at)).collect();
         // Every feeder of the shard sends the activation, so it may be repeated or late.
         if plan.index > self.layout.plan.index {
             self.layout = Arc::new(PlanLayout::new(plan));
@@ -56,9 +57,9 @@ impl Shard {
         let Some(at) = self.find_range(range) else { return true };
         let old = &self.ranges[at].layout;
         let new = self.layout_of(Arc::clone(plan));
-        old.plan.views.iter().zip(&old.views).all(|(before, places)| {
+        old.plan.all_views().zip(&old.views).all(|(before, places)| {
             let Some(at) = new.view(places.id) else { return false };
-            let after = &new.plan.views[at];
+            let Some((after, _)) = new.plan.view_of_rows(at) else { return false };
             let first = new.views[at].ladders.start;
             places.ladders.clone().enumerate().all(|(ladder, from)| {
                 let retained = after.ladders.get(ladder).and_then(|_| ancestor(before, after, ladder));
@@ -69,13 +70,14 @@ impl Shard {
         })
     }
 
-    /// Whether a range of an older index has applied rows that belong to `newer`, which holds from `at` on.
-    fn is_past(&self, range: RangeId, newer: ControlIndex, at: &OffsetVector) -> bool {
-        let is_older = self.index(range).is_some_and(|index| index < newer);
-        let ahead = |positions: &PartitionPositions| {
-            positions.iter().any(|(partition, position)| position.next > at.get(*partition))
-        };
-        is_older && !mutations::enabled(Mutation::B7NoRestore) && self.positions(range).is_some_and(ahead)
+    /// Whether a range of an older index has applied rows that belong to `newer`, which holds from `at` on, or lacks
+    /// rows of a backfill.
+    fn is_unfit(&self, range: RangeId, newer: &Plan, at: &OffsetVector) -> bool {
+        let is_older = self.index(range).is_some_and(|index| index < newer.index);
+        let Some(positions) = self.positions(range).filter(|_| is_older) else { return false };
+        let is_past = !at.covers(&offsets(positions)) && !mutations::enabled(Mutation::B7NoRestore);
+        let is_incomplete = !all_offsets(positions).covers(&newer.backfills.required);
+        is_past || (is_incomplete && !mutations::enabled(Mutation::G2IncompleteReplica))
     }
 
     /// Activates `plan` for one range with an older index that was replayed up to the activation.
@@ -96,7 +98,12 @@ impl Shard {
         self.complete_scan(at);
         let state = &mut self.ranges[at];
         if state.layout.plan.index < layout.plan.index {
+            let has_backfills = !layout.plan.backfills.ended.0.is_empty();
             switch_state(state, &mut self.slab, layout);
+            if has_backfills {
+                let positions = self.frontiers.positions(state.frontier).clone();
+                self.advance_to(range, &positions);
+            }
         }
     }
 }
@@ -109,13 +116,21 @@ fn switch_state(state: &mut RangeState, slab: &mut PageSlab, new: Arc<PlanLayout
     state.set_rows(rows);
     // They may be keys of a removed view.
     state.hot_keys = HotKeyTracker::default();
+    state.tails.clear();
+    let backfill = old.plan.backfill();
+    if let Some(backfill) = backfill.filter(|it| !new.plan.backfills.switched.contains(&it.index)) {
+        backfill.views.iter().for_each(|view| state.ids.remove_view(view.id));
+    }
     // If pages change, the caller has reloaded all evicted entities.
     let mut tables: Vec<_> = new.shapes.iter().map(|_| PageTable::new()).collect();
-    for (view, layout) in new.plan.views.iter().zip(&new.views) {
-        let Some(before) = old.view(layout.id) else { continue };
+    for (at, (before, places)) in old.plan.all_views().zip(&old.views).enumerate() {
+        let id = backfill.filter(|it| at >= it.first_view).map_or(before.id, |it| it.served_id(before));
+        let Some((view, layout)) = new.plan.views.iter().zip(&new.views).find(|(view, _)| view.id == id) else {
+            continue;
+        };
         for (index, ladder) in layout.ladders.clone().enumerate() {
-            let Some((from, map)) = ancestor(&old.plan.views[before], view, index) else { continue };
-            let from = old.views[before].ladders.start + from;
+            let Some((from, map)) = ancestor(before, view, index) else { continue };
+            let from = places.ladders.start + from;
             let pages = std::mem::take(&mut state.tables[from]);
             tables[ladder] = move_pages(pages, slab, (&old, from), (&new, ladder), &map);
         }

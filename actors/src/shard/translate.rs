@@ -66,15 +66,23 @@ impl RowTranslation {
     }
 }
 
-/// For each view of `old`: its index in `new` and a translation per ladder, or `None` if it was removed.
+/// For each of all views of `old`: its index in `new` and a translation per ladder, or `None` if it was removed.
 pub(crate) fn translations(old: &Plan, new: &Plan) -> Vec<Option<(usize, Vec<Option<RowTranslation>>)>> {
-    let of_view = |view: &ViewPlan| {
-        let at = new.views.iter().position(|other| other.id == view.id)?;
+    let of_view = |(index, view): (usize, &ViewPlan)| {
+        let prepared_by = old.backfill().filter(|backfill| index >= backfill.first_view);
+        let id = prepared_by.map_or(view.id, |backfill| backfill.served_id(view));
+        let at = new.views.iter().position(|other| other.id == id)?;
         let target = &new.views[at];
-        let ladders = target.ladders.iter().map(|ladder| RowTranslation::new(view, old.index, target, ladder));
-        Some((at, ladders.collect()))
+        // The ladders that began with a backfill have their rows from its prepared views, and those feed no others.
+        let is_fed = |ladder: &LadderPlan| {
+            let is_backfilled =
+                old.backfill().is_some() && ladder.columns.first().is_some_and(|it| it.since == old.index);
+            is_backfilled == prepared_by.is_some()
+        };
+        let translation = |ladder| RowTranslation::new(view, old.index, target, ladder).filter(|_| is_fed(ladder));
+        Some((at, target.ladders.iter().map(translation).collect()))
     };
-    old.views.iter().map(of_view).collect()
+    old.all_views().enumerate().map(of_view).collect()
 }
 
 #[cfg(test)]
@@ -115,6 +123,7 @@ mod tests {
             request: Vec::new(),
             ladders: vec![LadderPlan { levels: Vec::new(), lifetime: true, exact: false, quarters: None, columns }],
             features: Vec::new(),
+            backfilled: None,
         }
     }
 

@@ -53,7 +53,7 @@ impl TriggerChunk {
     ) -> Self {
         let plan = history.plan_at(partition, chunk.from);
         let rows = chunk.rows.iter().filter_map(|row| {
-            let sink = plan.sinks.get(usize::from(row.head.view).checked_sub(plan.views.len())?)?;
+            let sink = plan.sinks.get(usize::from(row.head.view).checked_sub(plan.first_trigger())?)?;
             Some(Arc::new(TriggerRow {
                 sink: Arc::clone(sink),
                 partition,

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_protocol::ids::{Offset, PartitionId};
-use featuregrid_protocol::plan::SourcePlan;
+
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition};
-use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::time::Timestamp;
 use thiserror::Error;
 
 pub use self::batch::AcceptedDrafts;
@@ -86,7 +86,7 @@ impl EventOrder {
 struct HistoryPartition {
     interpreter: RecordDecoder,
     checkpoints: VisibilityCheckpoints,
-    known_for: Span,
+
     first_offset: Option<Offset>,
     /// The offsets in the current chunk, ascending, of replayed records whose original was read too.
     repeated: Vec<Offset>,
@@ -244,9 +244,8 @@ impl TrainingHistory {
 
     fn open(&mut self, id: PartitionId) -> Result<(), TrainingHistoryError> {
         let plan = &self.queries.plan;
-        let source = plan.source(id.source()).ok_or(TrainingHistoryError::UnknownSource(id))?;
+        plan.source(id.source()).ok_or(TrainingHistoryError::UnknownSource(id))?;
         let partition = HistoryPartition {
-            known_for: SourcePlan::id_retention(source),
             first_offset: None,
             repeated: Vec::new(),
             interpreter: RecordDecoder::new(Arc::clone(plan), id, PartitionPosition::start(0)),
@@ -264,12 +263,13 @@ impl TrainingHistory {
         let Some(partition) = self.partitions.get_mut(&id) else { return };
         let Some(chunk) = partition.interpreter.cut() else { return };
         let repeated = std::mem::take(&mut partition.repeated);
+        let source = partition.interpreter.source_plan();
         self.queries.find_all(&chunk.rows, &mut self.found);
         for (row, found) in chunk.rows.iter().zip(&self.found) {
             let is_repeated = repeated.binary_search(&row.head.place.offset()).is_ok();
-            self.retention.add((id, partition.known_for), &row, *found, is_repeated);
+            self.retention.add((id, source), &row, *found, is_repeated);
         }
-        self.retention.known.expire(id, DedupHorizon::of(chunk.max_after, chunk.to, partition.known_for));
+        self.retention.known.expire(id, |_| DedupHorizon::of(chunk.max_after, chunk.to, source.id_rules(id)));
     }
 
     fn flush_all(&mut self) -> Result<(), TrainingHistoryError> {

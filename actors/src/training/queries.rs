@@ -259,8 +259,11 @@ impl TrainingQueries {
     }
 
     pub(super) fn visibility_times(&self) -> VisibilityTimes {
+        let has_import = self.plan.sources.iter().any(|source| source.past.import.is_some());
         let at = |(query, number): (&TrainingQuery, u32)| match query.cutoff {
             InternedCutoff::At(time) => Some((time, number)),
+            // No token has the offsets of an import, whose events are visible from their own time on.
+            InternedCutoff::Token(_) if has_import => Some((query.as_of, number)),
             InternedCutoff::Nothing | InternedCutoff::Token(_) => None,
         };
         let mut sorted: Vec<(Timestamp, u32)> = self.list.iter().zip(0..).filter_map(at).collect();

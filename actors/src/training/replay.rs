@@ -143,8 +143,12 @@ impl TrainingHistory {
         let position = |(partition, marks): (PartitionId, &super::visibility::VisibilityCheckpoints)| {
             let position = match self.query(query).cutoff {
                 InternedCutoff::Nothing => VisiblePosition { next: 0, max: Timestamp::MIN },
-                InternedCutoff::At(_) => marks.at_time(self.visibility_times.index_by_query[query as usize] as usize),
-                InternedCutoff::Token(token) => marks.at_offset(self.queries.tokens[token as usize].get(partition)),
+                InternedCutoff::Token(token) if !partition.is_import() => {
+                    marks.at_offset(self.queries.tokens[token as usize].get(partition))
+                }
+                InternedCutoff::At(_) | InternedCutoff::Token(_) => {
+                    marks.at_time(self.visibility_times.index_by_query[query as usize] as usize)
+                }
             };
             (partition, position)
         };

@@ -1,8 +1,8 @@
 //! Decides which decoded rows are retained: those that can affect a query, without duplicates.
 
 use featuregrid_protocol::ids::{PartitionId, ViewId};
+use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::row::{Row, RowHead};
-use featuregrid_protocol::time::Span;
 
 use super::history::EventOrder;
 use super::queries::{QueryMatch, TrainingQueries};
@@ -48,12 +48,11 @@ impl RowRetention {
         }
     }
 
-    /// Adds the next row of a partition whose ids are retained for `known_for`. `is_repeated` marks a replayed record
-    /// whose original was read too.
+    /// Adds the next row of a partition. `is_repeated` marks a replayed record whose original was read too.
     #[inline]
     pub(super) fn add(
         &mut self,
-        (partition, known_for): (PartitionId, Span),
+        (partition, source): (PartitionId, &SourcePlan),
         row: &Row<'_>,
         found: Option<QueryMatch>,
         is_repeated: bool,
@@ -66,13 +65,17 @@ impl RowRetention {
         let occurrence = match self.order {
             _ if is_repeated => IdOccurrence::Duplicate,
             _ if row.id.is_none() => IdOccurrence::First,
-            EventOrder::Arrival if self.known.admit(partition, view.id, row, known_for) => IdOccurrence::First,
+            EventOrder::Arrival if self.known.admit(partition, view.id, row, source.id_rules(partition)) => {
+                IdOccurrence::First
+            }
             EventOrder::Arrival => IdOccurrence::Duplicate,
+            EventOrder::Time if source.is_replaced(partition, row.head.ts) => IdOccurrence::Duplicate,
             EventOrder::Time => {
                 let retained = found.filter(|found| found.is_needed);
                 self.earliest.insert(partition, row, retained.map(|found| self.rows.next_index(found.entity)))
             }
         };
+        let occurrence = if source.is_replaced(partition, row.head.ts) { IdOccurrence::Duplicate } else { occurrence };
         self.duplicates += u64::from(occurrence != IdOccurrence::First);
         let Some(QueryMatch { entity, is_needed }) = found else { return };
         match occurrence {

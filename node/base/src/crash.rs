@@ -26,11 +26,26 @@ pub enum CrashPoint {
     InMove,
     /// The release of a range is decided, but the rights to write it are not checked yet.
     BeforeRelease,
+    /// A backfill has sent a frame to the shards.
+    InBackfill,
+    /// A backfill is complete on all nodes, but its switch is not proposed.
+    BeforeSwitch,
+    /// The switch of a backfill is decided, but no snapshot has it.
+    AfterSwitch,
 }
 
 impl CrashPoint {
-    pub const ALL: [Self; 6] =
-        [Self::InUpload, Self::UploadToCas, Self::CasToCommit, Self::InRecovery, Self::InMove, Self::BeforeRelease];
+    pub const ALL: [Self; 9] = [
+        Self::InUpload,
+        Self::UploadToCas,
+        Self::CasToCommit,
+        Self::InRecovery,
+        Self::InMove,
+        Self::BeforeRelease,
+        Self::InBackfill,
+        Self::BeforeSwitch,
+        Self::AfterSwitch,
+    ];
 
     /// The name used in the environment variables.
     #[must_use]
@@ -42,6 +57,9 @@ impl CrashPoint {
             Self::InRecovery => "in_recovery",
             Self::InMove => "in_move",
             Self::BeforeRelease => "before_release",
+            Self::InBackfill => "in_backfill",
+            Self::BeforeSwitch => "before_switch",
+            Self::AfterSwitch => "after_switch",
         }
     }
 

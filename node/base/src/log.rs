@@ -86,6 +86,14 @@ pub trait EventLog: Send + Sync {
         false
     }
 
+    /// Adds the sources of `plan` that it lacks.
+    ///
+    /// # Errors
+    /// [`LogError::Unavailable`].
+    fn follow(&self, _plan: &Plan) -> Result<(), LogError> {
+        Ok(())
+    }
+
     /// The name of a partition's topic or log file.
     fn name(&self, partition: PartitionId) -> &str;
     /// The id of a partition's topic; the default id if it is unknown.

@@ -21,13 +21,13 @@ impl KafkaLog {
     pub(super) fn append_records(&self, records: &[NewRecord]) -> Result<Vec<Position>, LogError> {
         let mut positions = vec![Position::default(); records.len()];
         let mut may_be_written = false;
-        for (source, name) in self.topics.0.iter() {
+        for (source, name) in self.topics.iter() {
             let (own, slots): (Vec<_>, Vec<_>) =
-                records.iter().zip(&mut positions).filter(|(record, _)| record.source == *source).unzip();
+                records.iter().zip(&mut positions).filter(|(record, _)| record.source == source).unzip();
             if own.is_empty() {
                 continue;
             }
-            let appended = self.append_to(*source, name, &own);
+            let appended = self.append_to(source, name, &own);
             let appended = appended.map_err(|error| if may_be_written { error.unconfirmed() } else { error })?;
             slots.into_iter().zip(appended).for_each(|(slot, position)| *slot = position);
             may_be_written = true;

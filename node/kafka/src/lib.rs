@@ -34,7 +34,8 @@ use std::time::{Duration, Instant};
 
 use featuregrid_base::log::{EventLog, LogConsumer, LogError, NewRecord, OpenLog, PartitionBounds, TopicIdentity};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
-use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::limits::SOURCES_MAX;
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::row::Position;
 use parking_lot::Mutex;
@@ -83,39 +84,47 @@ pub struct KafkaLog {
     group: Option<ConsumerGroup>,
 }
 
-/// The topic of each source. No two sources share a topic.
+/// The topic of each source. No two sources share a topic. Clones see the sources that are added later.
 #[derive(Clone, Debug)]
-pub struct SourceTopics(Arc<[(SourceId, String)]>);
+pub struct SourceTopics(Arc<[OnceLock<String>; SOURCES_MAX]>);
 
 impl SourceTopics {
     #[must_use]
     pub fn of(plan: &Plan) -> Self {
-        let source = |(at, source): (usize, &SourcePlan)| (SourceId(at as u16), source.topic.clone());
-        Self(plan.sources.iter().enumerate().map(source).collect())
+        let topics = Self(Arc::new([const { OnceLock::new() }; _]));
+        topics.follow(plan);
+        topics
     }
 
     /// The one topic of the first source.
     #[must_use]
     pub fn one(topic: &str) -> Self {
-        Self(Arc::new([(SourceId(0), topic.to_owned())]))
+        Self(Arc::new(std::array::from_fn(|at| if at == 0 { topic.to_owned().into() } else { OnceLock::new() })))
+    }
+
+    fn follow(&self, plan: &Plan) {
+        self.0.iter().zip(&plan.sources).for_each(|(topic, source)| _ = topic.get_or_init(|| source.topic.clone()));
+    }
+
+    fn iter(&self) -> impl Iterator<Item = (SourceId, &str)> {
+        (0..).map(SourceId).zip(self.0.iter().map_while(|topic| topic.get().map(String::as_str)))
     }
 
     fn name(&self, partition: PartitionId) -> &str {
-        let found = self.0.iter().find(|(source, _)| *source == partition.source());
-        found.map_or("(no topic)", |(_, name)| name)
+        self.iter().find(|(source, _)| *source == partition.source()).map_or("(no topic)", |(_, name)| name)
     }
 
     fn partition(&self, topic: &[u8], number: i32) -> Option<PartitionId> {
-        let (source, _) = self.0.iter().find(|(_, name)| name.as_bytes() == topic)?;
-        PartitionId::of(*source, u32::try_from(number).ok()?)
+        let (source, _) = self.iter().find(|(_, name)| name.as_bytes() == topic)?;
+        PartitionId::of(source, u32::try_from(number).ok()?)
     }
 
     fn source(&self, topic: &str) -> Option<SourceId> {
-        self.0.iter().find(|(_, name)| name == topic).map(|(source, _)| *source)
+        self.iter().find(|(_, name)| *name == topic).map(|(source, _)| source)
     }
 
     fn names(&self) -> String {
-        self.0.iter().map(|(_, name)| name.as_str()).collect::<Vec<_>>().join(", ")
+        self.iter().map(|(_, name)| name).collect::<Vec<_>>().join(", ")
     }
 }
 
@@ -186,6 +195,11 @@ impl KafkaLog {
 }
 
 impl EventLog for KafkaLog {
+    fn follow(&self, plan: &Plan) -> Result<(), LogError> {
+        self.topics.follow(plan);
+        Ok(())
+    }
+
     fn name(&self, partition: PartitionId) -> &str {
         self.topics.name(partition)
     }
@@ -196,19 +210,19 @@ impl EventLog for KafkaLog {
     }
 
     fn identities(&self) -> Result<Vec<TopicIdentity>, LogError> {
-        let names: Vec<&str> = self.topics.0.iter().map(|(_, name)| name.as_str()).collect();
+        let names: Vec<&str> = self.topics.iter().map(|(_, name)| name).collect();
         let what = || format!("the topic ids of {} at {}", self.topics.names(), self.cluster.brokers());
         let found = native::describe_topics(self.client.client(), &names, REQUEST_TIMEOUT)
             .map_err(|error| self.client.unavailable(what(), &error))?;
         let mut known = self.identities.lock();
         let mut identities = Vec::new();
-        for (source, name) in self.topics.0.iter() {
+        for (source, name) in self.topics.iter() {
             // Consumers detect a deleted topic. Brokers before 2.8 have no topic ids.
             let reported = found.get(name).copied().flatten().filter(|topic| topic.id != TopicId::default());
             if let Some(DescribedTopic { id, partitions }) = reported {
-                known.entry(*source).or_insert(id);
-                self.cache_partitions(*source, partitions as u32);
-                identities.push(TopicIdentity { source: *source, name: name.clone(), id, partitions });
+                known.entry(source).or_insert(id);
+                self.cache_partitions(source, partitions as u32);
+                identities.push(TopicIdentity { source, name: name.to_owned(), id, partitions });
             }
         }
         Ok(identities)
@@ -216,8 +230,8 @@ impl EventLog for KafkaLog {
 
     fn partitions(&self) -> Result<Vec<PartitionId>, LogError> {
         let mut partitions = Vec::new();
-        for (source, name) in self.topics.0.iter() {
-            partitions.extend(self.partitions_of(*source, name)?);
+        for (source, name) in self.topics.iter() {
+            partitions.extend(self.partitions_of(source, name)?);
         }
         partitions.sort_unstable();
         Ok(partitions)

@@ -20,3 +20,5 @@ pub mod selftest;
 pub mod settings;
 #[cfg(test)]
 mod suite;
+
+pub use self::s3::{DownloadError, download};

@@ -5,10 +5,11 @@
 //! with jitter, until the request's deadline ([`retry`]).
 //!
 //! `connect` builds the client; `read`, `write` and `multipart` make the calls; `failure` classifies errors and
-//! `failure_log` logs them; `interceptors` has the SDK interceptors.
+//! `failure_log` logs them; `interceptors` has the SDK interceptors. `download` copies files of users.
 
 mod failure_log;
 mod connect;
+mod download;
 mod failure;
 mod multipart;
 mod read;
@@ -25,6 +26,7 @@ use featuregrid_actors::ports::{ObjectKey, StoreReply, StoreRequest};
 use tokio::time::Instant;
 
 pub(super) use self::connect::connect;
+pub use self::download::{DownloadError, download};
 pub(super) use self::failure::S3Failure;
 use self::failure_log::FailureLog;
 use super::meter::StoreMeter;

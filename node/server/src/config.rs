@@ -90,6 +90,8 @@ pub struct NodeConfig {
     pub prices: Option<PriceList>,
     /// `None` if the history is off or there is no `store.url`.
     pub history: Option<HistorySettings>,
+    /// `backfill.rate`
+    pub backfill_rate: Option<u32>,
     /// `serve.listen`
     pub listen: String,
     /// `serve.feast`; `None` is off.
@@ -147,6 +149,7 @@ impl NodeConfig {
             snapshot_interval: Span::parse(interval).map_err(|_| missing("store.snapshot_interval"))?,
             prices: (effective.get("store.prices") != Some("off")).then_some(PriceList::UsEast1),
             history: text("store.url").and_then(|_| history(effective)),
+            backfill_rate: effective.get("backfill.rate").and_then(|text| text.parse().ok()),
             listen: text("serve.listen").ok_or_else(|| missing("serve.listen"))?,
             feast: listen("serve.feast"),
             metrics: listen("serve.metrics"),

@@ -5,12 +5,13 @@
 //! tool reads them. Files are written atomically, and each event is in exactly one.
 //!
 //! Parts: [`HistoryFileBuilder`] builds one file, `EventEncoder` encodes its columns, [`HistoryChain`] keeps the files
-//! of a partition contiguous, `coverage` records how far they are complete.
+//! of a partition contiguous, `coverage` records how far they are complete. `stored` reads files for backfills.
 
 mod chain;
 mod coverage;
 mod file_builder;
 mod writer;
+pub(crate) mod stored;
 mod reader;
 mod encoder;
 mod raw_columns;

@@ -9,7 +9,10 @@
 //! | [`config`] | settings from flags, environment and file |
 //! | [`serve`] | gRPC, Feast's HTTP API, metrics and probes |
 //! | [`node`] | starts and stops the parts of a node; its status |
-//! | [`training`], [`history`] | training sets; the event history that they read |
+//! | [`backfill`] | plans changes of definitions, and reads past events for them |
+//! | [`training`] | training sets |
+//! | [`import`], [`history`] | imported events; the event history |
+//! | `event_files` | the records in files of events |
 //! | [`sinks`] | sends records to Kafka, HTTP, Redis and Parquet, and asks models |
 //! | [`cluster`] | gossip, peers, ownership, replicas, snapshots |
 //! | [`ingest`] | the embedded log, partition readers, dead letters, start offsets |
@@ -20,13 +23,16 @@
 //! | [`disk`] | the data folder |
 //! | [`telemetry`], [`tls`], [`convert`] | metrics, logs and traces; certificates; values as JSON and protobuf |
 
+pub mod backfill;
 pub mod client;
 pub mod cluster;
 pub mod config;
 pub mod convert;
 pub mod disk;
+mod event_files;
 pub mod files;
 pub mod history;
+pub mod import;
 pub mod ingest;
 mod input;
 pub mod listening;

@@ -1,7 +1,7 @@
 //! Builds, starts and stops a [`Node`]: log, log readers, shards and read router.
 //!
 //! `start` has the steps of a start, `actors` starts the supervised shards and readers, `observer` instruments the
-//! shards, `mutation` injects a stall. `status` and `digest` describe a running node; `offset_commit` publishes its
+//! shards, `mutation` injects a stall, `edited_file` backfills a changed definitions file. `status` and `digest` describe a running node; `offset_commit` publishes its
 //! offsets.
 
 use std::sync::Arc;
@@ -24,6 +24,8 @@ use ractor::ActorRef;
 use thiserror::Error;
 use tokio::sync::oneshot;
 
+use self::edited_file::EditedFileTask;
+use crate::backfill::BackfillTask;
 use crate::cluster::ownership::{OwnershipHandle, OwnershipTask, OwnershipTaskError};
 use crate::cluster::peers::ClusterMembers;
 use crate::cluster::replicas::ReplicaTask;
@@ -89,6 +91,8 @@ pub struct NodeSettings {
     /// The cluster of the sources, which is the default of sinks.
     pub kafka: Option<KafkaCluster>,
     pub sinks: SinkSettings,
+    /// Records per second that a backfill may read; `None` is unlimited.
+    pub backfill_rate: Option<u32>,
 }
 
 impl NodeSettings {
@@ -115,6 +119,7 @@ impl NodeSettings {
             schema_registry: None,
             kafka: None,
             sinks: SinkSettings::default(),
+            backfill_rate: None,
         }
     }
 }
@@ -190,6 +195,9 @@ pub struct Node {
     pub snapshots: SnapshotTasks,
     pub sinks: Arc<NodeSinks>,
     sink_task: SinkTask,
+    pub backfills: BackfillTask,
+    /// Applies a definitions file that was edited.
+    edited_file: Option<EditedFileTask>,
     pub ownership: OwnershipHandle,
     /// `None` if the event history is disabled.
     pub history_writer: Option<HistoryWriter>,
@@ -355,6 +363,7 @@ impl Node {
 
     /// Announces departure, stops the readers, then the shards, then releases the lease.
     pub async fn stop(mut self) {
+        drop(self.edited_file.take());
         // Announce first, while still serving, so that peers stop routing reads here.
         if let Some(heartbeat_task) = self.heartbeat_task.take() {
             heartbeat_task.abort();
@@ -411,6 +420,7 @@ fn bounds(log: &dyn EventLog, partitions: &[PartitionId]) -> Result<(OffsetVecto
 
 mod actors;
 pub mod digest;
+mod edited_file;
 pub mod offset_commit;
 mod observer;
 mod mutation;

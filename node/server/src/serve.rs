@@ -1,14 +1,16 @@
 //! The client APIs of a node: gRPC (`featuregrid.v1`, health and reflection) and Feast's HTTP API.
 //!
 //! Parts: the feature service (name resolution, reads, pushes, response encoding), the admin service (entity
-//! inspection, definitions changes, members and ranges), the Feast server, and `monitoring` with metrics and probes.
+//! inspection, definitions changes, backfills, imports, members and ranges), the Feast server, and `monitoring` with metrics and probes.
 
 mod actor;
 mod admin;
 mod append;
 mod apply;
+mod backfill;
 mod feast;
 mod groups;
+mod import;
 mod members;
 mod named_keys;
 pub mod monitoring;
@@ -57,7 +59,7 @@ pub enum ServeError {
 /// How long calls in flight may take to finish when a server stops.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Room for a push of the largest record, with its key and headers.
+/// Room for a push of the largest record, with its key and headers, and for a file of an import.
 const REQUEST_BYTES_MAX: usize = 16 << 20;
 
 pub struct GrpcServer {
@@ -91,7 +93,9 @@ impl GrpcServer {
             .add_service(health_service)
             .add_service(reflection)
             .add_service(SinksServer::new(sinks::SinkService(Arc::clone(&node))))
-            .add_service(AdminServer::new(AdminService::new(Arc::clone(&node))))
+            .add_service(
+                AdminServer::new(AdminService::new(Arc::clone(&node))).max_decoding_message_size(REQUEST_BYTES_MAX),
+            )
             .add_service(
                 FeatureGridServer::new(FeatureGridService::new(node)).max_decoding_message_size(REQUEST_BYTES_MAX),
             );

@@ -6,24 +6,31 @@ use std::time::Duration;
 
 use anyhow::bail;
 use featuregrid_base::say;
-use featuregrid_protocol::wire::v1::{ActivationOffset, ApplyRequest, ApplyResponse, GetDefinitionsRequest};
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::wire::v1::{ApplyRequest, GetDefinitionsRequest};
+use featuregrid_server::backfill::ACTIVATION_TIMEOUT;
 use featuregrid_server::{client, files};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::duration;
-use super::output::{OutputFormat, table};
+use super::backfill::{ChangeArguments, WaitArguments, message, offsets_json, show_changes};
+use super::output::OutputFormat;
 
 /// `featuregrid apply`
 #[derive(Debug, clap::Args)]
 pub(super) struct ApplyArguments {
     /// Definitions file (YAML); `featuregrid plan` shows beforehand what it changes.
-    definitions: PathBuf,
+    #[arg(required_unless_present = "cancel")]
+    definitions: Option<PathBuf>,
     /// Address of any node of the cluster.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
-    /// How long to wait until the definitions are active.
-    #[arg(long, value_parser = duration, default_value = "30s")]
-    wait: Duration,
+    #[command(flatten)]
+    change: ChangeArguments,
+    #[command(flatten)]
+    waiting: WaitArguments,
+    /// End the running backfill or import; the definitions stay as they are.
+    #[arg(long, conflicts_with_all = ["definitions", "from_now", "rebuild", "allow_gap", "detach"])]
+    cancel: bool,
     /// Output format.
     #[arg(short, long, value_enum, default_value = "table")]
     output: OutputFormat,
@@ -43,31 +50,39 @@ pub(super) struct DefinitionsArguments {
     output: OutputFormat,
 }
 
-/// The exit code is 0 only if the definitions became active.
+/// The exit code is 0 only if the definitions became active, or if the command was to detach.
 pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
-    let ApplyArguments { definitions, address, wait, output } = arguments;
-    let file = definitions.display().to_string();
-    let definitions = files::definitions(&definitions)?;
+    let ApplyArguments { definitions, address, change, waiting, cancel, output } = arguments;
+    let file =
+        definitions.map(|path| anyhow::Ok((files::definitions(&path)?, path.display().to_string()))).transpose()?;
     let mut client = client::admin(&address, Duration::ZERO).await?;
-    let mut request = tonic::Request::new(ApplyRequest { definitions, file });
-    request.set_timeout(wait);
-    let ApplyResponse { control_index, at, paused_micros } = match client.apply(request).await {
-        Ok(reply) => reply.into_inner(),
-        Err(status) => bail!("{}", status.message()),
+    let level = client.get_definitions(GetDefinitionsRequest {}).await.map_err(message)?.into_inner().format_level;
+    let level = FormatLevel(level).max(FormatLevel::ONE);
+    let request = match file {
+        Some((text, file)) => change.request(text, file, level)?,
+        None => level
+            .require(FormatLevel::THREE, "a backfill")
+            .map(|()| ApplyRequest { cancel, ..ApplyRequest::default() })?,
     };
-    let paused_ms = paused_micros as f64 / 1000.0;
-    if output == OutputFormat::Json {
-        say!("{}", json!({ "control_index": control_index, "paused_ms": paused_ms, "at": offsets_json(&at) }));
-        return Ok(ExitCode::SUCCESS);
+    let mut backfills = false;
+    if request.backfill {
+        let planned =
+            client.apply(ApplyRequest { dry_run: true, ..request.clone() }).await.map_err(message)?.into_inner();
+        if output == OutputFormat::Table && (planned.backfills || !planned.changes.is_empty()) {
+            show_changes(&planned);
+        }
+        backfills = planned.backfills;
     }
-    say!("definitions {control_index} are active; ingest was paused for {paused_ms} ms");
-    let row = |at: &ActivationOffset| vec![at.source.clone(), at.partition.to_string(), at.offset.to_string()];
-    table(&["source", "partition", "from offset"], &at.iter().map(row).collect::<Vec<_>>());
-    Ok(ExitCode::SUCCESS)
-}
-
-fn offsets_json(at: &[ActivationOffset]) -> Vec<Value> {
-    at.iter().map(|at| json!({ "source": at.source, "partition": at.partition, "offset": at.offset })).collect()
+    let mut request = tonic::Request::new(request);
+    // With a backfill, --wait counts from its beginning.
+    if !backfills {
+        request.set_timeout(waiting.wait.unwrap_or(ACTIVATION_TIMEOUT));
+    }
+    let begun = client.apply(request).await.map_err(message)?.into_inner();
+    if cancel && output == OutputFormat::Table {
+        say!("the backfill is cancelled");
+    }
+    waiting.finish(&mut client, begun, output, json!({})).await
 }
 
 pub(super) async fn definitions(arguments: DefinitionsArguments) -> anyhow::Result<ExitCode> {

@@ -20,6 +20,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
             "move",
             "drain",
             "apply",
+            "import",
             "definitions",
             "upgrade",
             "sinks",

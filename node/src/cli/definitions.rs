@@ -8,16 +8,19 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use featuregrid_base::say;
+use featuregrid_protocol::backfill::BackfillRequest;
 use featuregrid_protocol::definition::{self, ChangeRefusal};
 use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::{Plan, ViewPlan};
+use featuregrid_protocol::wire::v1::{ApplyRequest, ApplyResponse};
 use featuregrid_protocol::wire::v1::{Description, GetDefinitionsRequest};
 use featuregrid_server::{client, files};
 use serde_json::json;
 
+use super::backfill::{ChangeArguments, changes_json, message, partial_as_json, show_changes};
 use super::output::{OutputFormat, table};
 
 /// `featuregrid validate`
@@ -41,6 +44,8 @@ pub(super) struct PlanArguments {
     /// Address of any node of the cluster.
     #[arg(long, default_value = super::ADDRESS, conflicts_with = "new")]
     address: String,
+    #[command(flatten)]
+    change: ChangeArguments,
     /// Output format.
     #[arg(short, long, visible_alias = "report", value_enum, default_value = "table")]
     output: OutputFormat,
@@ -74,43 +79,70 @@ pub(super) async fn plan(arguments: PlanArguments) -> anyhow::Result<ExitCode> {
             Err(mistakes) => return Ok(print_errors(&mistakes, "possible", arguments.output)),
         },
     };
-    let new = match definition::compile_change(&text, &path.display().to_string(), &old, level) {
+    let file = path.display().to_string();
+    let request = arguments.change.request(text, file, level)?;
+    let asks_cluster = request.backfill && arguments.new.is_none();
+    let next = ControlIndex(old.index.0 + 1);
+    let compiled = if asks_cluster {
+        let definitions = request.definitions.clone();
+        let rebuild = request.rebuild.iter().cloned().collect();
+        definition::compile_backfill(
+            &BackfillRequest { definitions, rebuild, ..BackfillRequest::default() },
+            &request.file,
+            &old,
+            next,
+        )
+    } else if request.backfill {
+        definition::compile(&request.definitions, &request.file, Some(&old), next)
+    } else {
+        let compiled = definition::compile_change(&request.definitions, &request.file, &old, level);
+        compiled.map_err(|(ChangeRefusal::Invalid(mistakes) | ChangeRefusal::NewSource(mistakes))| mistakes)
+    };
+    let new = match compiled {
         Ok(plan) => plan,
-        Err(ChangeRefusal::Invalid(mistakes) | ChangeRefusal::NewSource(mistakes)) => {
-            return Ok(print_errors(&mistakes, "possible", arguments.output));
+        Err(mistakes) => return Ok(print_errors(&mistakes, "possible", arguments.output)),
+    };
+    let planned = if asks_cluster {
+        let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
+        match client.apply(ApplyRequest { dry_run: true, ..request }).await {
+            Ok(reply) => reply.into_inner(),
+            Err(status) if arguments.output == OutputFormat::Json => {
+                say!("{}", json!({"possible": false, "mistakes": [], "refusal": status.message()}));
+                return Ok(ExitCode::FAILURE);
+            }
+            Err(status) => return Err(message(status)),
+        }
+    } else {
+        ApplyResponse {
+            changes: definition::changes(&old, &new).iter().map(Into::into).collect(),
+            ..ApplyResponse::default()
         }
     };
-    let changes = definition::changes(&old, &new);
     let memory = memory(&old, &new);
     match arguments.output {
         OutputFormat::Json => {
-            let changes = changes.iter().map(|change| {
-                json!({"change": change.kind.name(), "subject": change.subject, "effect": change.effect.name()})
-            });
             let memory = memory.iter().map(|(view, before, after)| {
                 json!({
                     "view": view, "largest_entity_bytes_before": before, "largest_entity_bytes_after": after,
                     "largest_entity": new.view(view).map(|view| largest_entity::as_json(&new, view)),
                 })
             });
-            let changes: Vec<_> = changes.collect();
+
             let memory: Vec<_> = memory.collect();
-            say!("{}", json!({"possible": true, "changes": changes, "memory": memory}));
+            say!(
+                "{}",
+                json!({
+                    "possible": true, "changes": changes_json(&planned.changes), "memory": memory,
+                    "partial_features": partial_as_json(&planned.partial_features), "warnings": planned.warnings,
+                })
+            );
         }
         OutputFormat::Table => {
-            let rows = changes
-                .iter()
-                .map(|change| vec![change.kind.name().to_owned(), change.subject.clone(), change.effect.to_string()]);
-            let rows: Vec<Vec<String>> = rows.collect();
-            match rows.is_empty() {
-                true => say!("no changes"),
-                false => table(&["change", "what", "effect"], &rows),
-            }
+            show_changes(&planned);
             let rows = memory.iter().map(|(view, before, after)| {
                 let bytes = |bytes: &Option<u64>| bytes.map_or_else(|| "-".to_owned(), |bytes| bytes.to_string());
                 vec![(*view).to_owned(), bytes(before), bytes(after)]
             });
-            say!("");
             table(&["view", "largest entity before (bytes)", "after"], &rows.collect::<Vec<_>>());
             say!("");
             largest_entity::show(&new);
@@ -131,7 +163,7 @@ fn compile(path: &Path) -> anyhow::Result<Result<Plan, DefinitionErrors>> {
 }
 
 /// The plan and format level of a cluster. The plan depends on all earlier versions, not only on the last text.
-async fn running(address: &str) -> anyhow::Result<(Plan, FormatLevel)> {
+pub(super) async fn running(address: &str) -> anyhow::Result<(Plan, FormatLevel)> {
     let mut client = client::admin(address, Duration::ZERO).await?;
     let reply = match client.get_definitions(GetDefinitionsRequest {}).await {
         Ok(reply) => reply.into_inner(),

@@ -1,4 +1,4 @@
-//! The flags and warnings that `eval` and `training-set` share.
+//! The flags and warnings that `eval`, `training-set` and `import` share.
 
 use clap::ValueEnum;
 use featuregrid_actors::training::{EventOrder, TrainingMode};
@@ -15,7 +15,18 @@ pub(super) struct EventFileArguments {
     /// Order in which events count [default: time for CSV, Parquet and JSON arrays without `offset`, else arrival].
     #[arg(long, value_enum)]
     order: Option<OrderArgument>,
-    /// Zone of times without an offset in the spine and in CSV files of events, for example UTC or Europe/Berlin.
+    #[command(flatten)]
+    format: FileFormatArguments,
+    /// Memory to use, for example 8GiB [default: half of the memory].
+    ///
+    /// If the events of all keys do not fit, the files are read several times, each time for another part of the keys.
+    #[arg(long, value_parser = featuregrid_server::config::size)]
+    memory: Option<usize>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct FileFormatArguments {
+    /// Zone of times without an offset in CSV files and in a spine, for example UTC or Europe/Berlin.
     ///
     /// The `zone` of a field in the definitions takes precedence.
     #[arg(long, value_parser = known_zone)]
@@ -26,11 +37,6 @@ pub(super) struct EventFileArguments {
     /// Order of dates such as 3/5/2026 in CSV files [default: what each column shows].
     #[arg(long, value_enum)]
     date_order: Option<DateOrder>,
-    /// Memory to use, for example 8GiB [default: half of the memory].
-    ///
-    /// If the events of all keys do not fit, the files are read several times, each time for another part of the keys.
-    #[arg(long, value_parser = featuregrid_server::config::size)]
-    memory: Option<usize>,
     /// Schema registry, for files of Avro or Protobuf records with schema ids.
     ///
     /// The settings `schema_registry.*` are also read from FEATUREGRID_CONFIG and the environment.
@@ -52,14 +58,26 @@ impl EventFileArguments {
             OrderArgument::Time => EventOrder::Time,
             OrderArgument::Arrival => EventOrder::Arrival,
         });
-        let is_binary = plan.sources.iter().any(|source| source.format.is_binary());
-        let registry = if is_binary { self.registry()? } else { None };
-        let notation =
-            TableNotation { decimal_mark: self.decimal_mark, date_order: self.date_order, zone: self.zone.clone() };
-        Ok(TrainingOptions { known, order, memory: memory_budget(self.memory), registry, notation })
+        let registry = self.format.registry(plan)?;
+        Ok(TrainingOptions {
+            known,
+            order,
+            memory: memory_budget(self.memory),
+            registry,
+            notation: self.format.notation(),
+        })
+    }
+}
+
+impl FileFormatArguments {
+    pub(super) fn notation(&self) -> TableNotation {
+        TableNotation { decimal_mark: self.decimal_mark, date_order: self.date_order, zone: self.zone.clone() }
     }
 
-    fn registry(&self) -> anyhow::Result<Option<RegistryClient>> {
+    pub(super) fn registry(&self, plan: &Plan) -> anyhow::Result<Option<RegistryClient>> {
+        if !plan.sources.iter().any(|source| source.format.is_binary()) {
+            return Ok(None);
+        }
         let flag = |value| FlagValue { name: "schema_registry.url", flag: "--schema-registry", value };
         let settings = effective(None, self.schema_registry.clone().map(flag).as_slice())?;
         registry_settings(&settings)?.map(RegistryClient::new).transpose()

@@ -143,6 +143,7 @@ impl<'c> PreparedNode<'c> {
             schema_registry,
             kafka: cluster,
             sinks: config.sinks.clone(),
+            backfill_rate: config.backfill_rate,
         };
         Ok(Node::start(settings).await?)
     }

@@ -11,9 +11,11 @@ use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{
     DurabilityStatus, GetStatusRequest, GetStatusResponse, HistoryStatus, Obstacle, RecoveryStatus, StoreStatus,
 };
+use featuregrid_server::backfill::truncation_warning;
 use featuregrid_server::client;
 use serde_json::json;
 
+use super::backfill;
 use super::output::{OutputFormat, table};
 
 /// `featuregrid status`
@@ -67,7 +69,9 @@ fn as_json(state: &GetStatusResponse) -> serde_json::Value {
         "project": state.project, "control_index": state.control_index, "accounting": accounting(state),
         "partitions": partitions.collect::<Vec<_>>(), "views": views.collect::<Vec<_>>(), "ranges": state.ranges,
         "held_ranges": state.held_ranges, "input_problems": state.input_problems, "format_level": definitions::format_level(state),
-        "partial_features": definitions::partial_as_json(&state.partial_features),
+        "partial_features": backfill::partial_as_json(&state.partial_features),
+        "backfill": state.backfill.as_ref().map(backfill::status_json),
+        "truncated_sources": state.truncated_sources,
         "schema_conflicts": state.schema_conflicts,
         "obstacles": state.obstacles.iter().map(obstacle_as_json).collect::<Vec<_>>(),
         "keys": state.keys, "state_bytes": state.state_bytes, "memory_budget_bytes": state.memory_budget_bytes,
@@ -269,7 +273,9 @@ fn show(state: &GetStatusResponse) {
         &["view", "rows", "applied", "duplicate", "rejected"],
         &state.views.iter().map(row).collect::<Vec<Vec<String>>>(),
     );
-    definitions::show_partial(&state.partial_features);
+    backfill::show_partial(&state.partial_features);
+    state.truncated_sources.iter().for_each(|source| say!("{}", truncation_warning(source)));
+    state.backfill.iter().for_each(backfill::show_status);
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ use featuregrid_server::history::HistoryReader;
 use featuregrid_server::training::compare::{TrainingComparison, compare};
 use featuregrid_server::training::events::EventInput;
 use featuregrid_server::training::spine::Spine;
+use featuregrid_server::training::versions::with_stored_past;
 use featuregrid_server::training::{TrainingSet, build_with_progress, table};
 use serde_json::json;
 
@@ -98,6 +99,12 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
     let inputs = [&arguments.definitions, &arguments.spine].into_iter().chain(&arguments.compare).map(PathBuf::as_path);
     table::check_is_no_input(&arguments.output, inputs.chain(events.iter().filter_map(|events| events.path(&plan))))?;
     let findings = arguments.history.check(&plan, &spine, &events, known)?;
+    let mut plan = plan;
+    for input in &events {
+        if let EventInput::History(reader) = input {
+            plan = Arc::new(with_stored_past(&plan, reader)?);
+        }
+    }
     let set = build_with_progress(&plan, spine, &events, options, &progress)?;
     print_warnings(&set);
     table::write(&set, &arguments.output)?;

@@ -27,7 +27,7 @@ impl ActivationPoint {
     #[must_use]
     pub fn furthest<'p>(positions: impl IntoIterator<Item = (&'p PartitionId, &'p PartitionPosition)>) -> Self {
         let mut point = Self::default();
-        for (partition, position) in positions {
+        for (partition, position) in positions.into_iter().filter(|(partition, _)| !partition.is_backfill()) {
             point.raise_partition(*partition, position.next, Some(position.max));
         }
         point

@@ -4,8 +4,11 @@ use std::fmt;
 
 use crate::expression::canonical;
 use crate::ids::{ColumnId, ControlIndex};
+use crate::plan::FeaturePlan;
 use crate::plan::sink::SinkPlan;
 use crate::plan::{ExponentialDecay, FormulaInput, Plan, ServiceResult, SourcePlan, ViewPlan, Window};
+use crate::time::Timestamp;
+use crate::wire::v1;
 
 /// One difference between two plans.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +47,8 @@ pub enum ChangeEffect {
     FromActivation,
     /// Starts at the earliest records of the topic.
     FromEarliest,
+    /// Is computed from the past events after this time before it answers; [`Timestamp::MIN`] is all of them.
+    Backfill(Timestamp),
     /// The state is deleted. If the subject is added again, it starts empty.
     StateDeleted,
 }
@@ -56,6 +61,7 @@ impl ChangeEffect {
             Self::Immediate => "at_once",
             Self::FromActivation => "from_activation",
             Self::FromEarliest => "from_earliest",
+            Self::Backfill(_) => "backfill",
             Self::StateDeleted => "forgotten",
         }
     }
@@ -67,6 +73,8 @@ impl fmt::Display for ChangeEffect {
             Self::Immediate => "immediately, with full history",
             Self::FromActivation => "starts empty when the change is applied",
             Self::FromEarliest => "starts at the earliest records of its topic",
+            Self::Backfill(Timestamp::MIN) => "backfill from the first event",
+            Self::Backfill(after) => return write!(f, "backfill from {after}"),
             Self::StateDeleted => "its state is deleted",
         })
     }
@@ -76,20 +84,21 @@ impl fmt::Display for ChangeEffect {
 #[must_use]
 pub fn changes(old: &Plan, new: &Plan) -> Vec<PlanChange> {
     let mut found = ChangeCollector::default();
-    for source in &new.sources {
-        match old.sources.iter().find(|before| before.name == source.name) {
+    for source in new.sources.iter().filter(|source| !source.past.is_pending) {
+        match old.sources.iter().find(|before| before.name == source.name && !before.past.is_pending) {
             None => found.add(ChangeKind::Added, format!("source {}", source.name), ChangeEffect::FromEarliest),
             Some(before) => found.source(before, source),
         }
     }
     for view in &new.views {
+        let effect = match old.source(view.source) {
+            _ if view.is_backfilled_at(new.index) => ChangeEffect::Backfill(new.newest_missing(view.source, new.index)),
+            Some(_) => ChangeEffect::FromActivation,
+            None => ChangeEffect::FromEarliest,
+        };
         match old.view(&view.name) {
-            None => {
-                let is_known = old.sources.iter().any(|source| source.name == new.source_of(view).name);
-                let effect = if is_known { ChangeEffect::FromActivation } else { ChangeEffect::FromEarliest };
-                found.add(ChangeKind::Added, format!("view {}", view.name), effect);
-            }
-            Some(before) => found.view(before, view, new.index),
+            None => found.add(ChangeKind::Added, format!("view {}", view.name), effect),
+            Some(before) => found.view(before, view, new.index, effect),
         }
     }
     for view in old.views.iter().filter(|view| new.view(&view.name).is_none()) {
@@ -98,6 +107,43 @@ pub fn changes(old: &Plan, new: &Plan) -> Vec<PlanChange> {
     found.services(old, new);
     found.sinks(old, new);
     found.0
+}
+
+/// The features that do not change, are whole at the time that `clock` has for their view, and would not be under `new`.
+#[must_use]
+pub fn lost_coverage<'p>(
+    old: &Plan,
+    new: &'p Plan,
+    clock: impl Fn(&ViewPlan) -> Timestamp,
+) -> Vec<(&'p ViewPlan, &'p FeaturePlan)> {
+    let mut lost = Vec::new();
+    for (before, now) in new.views.iter().filter_map(|view| Some((old.view(&view.name)?, view))) {
+        let known = signatures(before);
+        for (feature, signature) in now.features.iter().zip(signatures(now)) {
+            let same = known.iter().position(|it| *it == signature).and_then(|at| before.features.get(at));
+            let was_whole = same.is_some_and(|same| old.whole_from(before, same) <= clock(now));
+            if was_whole && new.whole_from(now, feature) > clock(now) {
+                lost.push((now, feature));
+            }
+        }
+    }
+    lost
+}
+
+impl From<&PlanChange> for v1::DefinitionsChange {
+    fn from(PlanChange { kind, subject, effect }: &PlanChange) -> Self {
+        Self {
+            change: kind.name().to_owned(),
+            subject: subject.clone(),
+            effect: effect.name().to_owned(),
+            description: effect.to_string(),
+            from_micros: if let ChangeEffect::Backfill(after) = *effect {
+                (after > Timestamp::MIN).then_some(after.0)
+            } else {
+                None
+            },
+        }
+    }
 }
 
 #[derive(Default)]
@@ -115,18 +161,24 @@ impl ChangeCollector {
             ("undated", before.undated != now.undated),
             ("event_id", before.event_id != now.event_id),
             ("format", before.format != now.format),
+            ("allowed_lateness", before.allowed_lateness != now.allowed_lateness),
+            ("dedup_window", before.dedup_window != now.dedup_window),
         ];
         for (key, _) in keys.into_iter().filter(|(_, differs)| *differs) {
             self.add(ChangeKind::Changed, format!("{key} of source {}", now.name), ChangeEffect::FromActivation);
         }
     }
 
-    fn view(&mut self, before: &ViewPlan, now: &ViewPlan, index: ControlIndex) {
+    /// `begins` is the effect on the results that get new columns.
+    fn view(&mut self, before: &ViewPlan, now: &ViewPlan, index: ControlIndex, begins: ChangeEffect) {
         let rows = |view: &ViewPlan| view.measures.first().map(|measure| measure.id);
         if before.id != now.id || rows(before) != rows(now) {
             // Different keys or a different filter change the meaning of all results.
-            self.add(ChangeKind::Changed, format!("view {}", now.name), ChangeEffect::FromActivation);
+            self.add(ChangeKind::Changed, format!("view {}", now.name), begins);
             return;
+        }
+        if now.is_backfilled_at(index) && now.ids() != before.ids() {
+            self.add(ChangeKind::Changed, format!("view {}", now.name), begins);
         }
         if before.max_age != now.max_age {
             self.add(ChangeKind::Changed, format!("max_age of view {}", now.name), ChangeEffect::Immediate);
@@ -136,8 +188,7 @@ impl ChangeCollector {
         let new = signatures(now);
         for (place, (name, signature)) in new.iter().enumerate() {
             let subject = format!("feature {}:{name}", now.name);
-            let effect =
-                if start_index(now, place) == index { ChangeEffect::FromActivation } else { ChangeEffect::Immediate };
+            let effect = if start_index(now, place) == index { begins } else { ChangeEffect::Immediate };
             match old.iter().find(|(other, _)| other == name) {
                 None => self.add(ChangeKind::Added, subject, effect),
                 Some((_, other)) if other != signature => self.add(ChangeKind::Changed, subject, effect),

@@ -16,15 +16,19 @@ mod unchanged;
 mod view;
 mod wide;
 
+pub(super) use self::canonical::prepared_id;
+
 use std::collections::BTreeMap;
 
 use self::fields::FieldResolver;
 use super::draft::{DefinitionsDraft, SourceDraft, ViewDraft};
+use crate::backfill::BackfillRequest;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, SourceId};
 use crate::limits;
+use crate::plan::SourcePast;
 use crate::plan::{Plan, SourcePlan};
 
 /// Returns `None` if a required part is missing. Errors are added to `errors`.
@@ -32,6 +36,7 @@ pub(super) fn plan(
     draft: &DefinitionsDraft,
     previous: Option<&Plan>,
     index: ControlIndex,
+    backfill: Option<&BackfillRequest>,
     errors: &mut ErrorCollector,
 ) -> Option<Plan> {
     let sources = sources_by_id(draft, previous, errors);
@@ -48,19 +53,24 @@ pub(super) fn plan(
         unchanged::check(project, &sources, previous, errors);
     }
     service::check_views(draft, errors);
-    let sources: Vec<SourcePlan> =
-        sources.into_iter().map(|source| source.and_then(source_plan)).collect::<Option<_>>()?;
+    let sources = (0..).map(SourceId).zip(sources).map(|(id, draft)| {
+        let before = previous.and_then(|plan| plan.source(id));
+        let Some(draft) = draft else { return before.filter(|it| it.past.is_pending).cloned() };
+        let past = before.map(|it| it.past.clone()).unwrap_or_default();
+        source_plan(draft, SourcePast { is_pending: false, ..past })
+    });
+    let sources: Vec<SourcePlan> = sources.collect::<Option<_>>()?;
     resolved.sort_by(|left, right| left.name.value.cmp(&right.name.value));
     let views = resolved.into_iter().map(|view| {
-        let before = previous.and_then(|plan| plan.views.iter().find(|before| before.id == view.id));
         let slack = sources[usize::from(view.source.0)].slack;
-        planning::plan(view, before, slack, index, errors)
+        planning::plan(view, previous, slack, index, backfill, errors)
     });
     let views: Vec<_> = views.collect();
     let services = draft.services.iter().map(|service| service::resolve(service, &views, errors)).collect();
     let coverage = previous.map(|previous| previous.coverage.clone()).unwrap_or_default();
     let project = draft.project.as_ref()?.value.clone();
-    let mut plan = Plan { index, project, sources, views, services, coverage, sinks: Vec::new() };
+    let backfills = previous.map(|previous| previous.backfills.after_end(false)).unwrap_or_default();
+    let mut plan = Plan { index, project, sources, views, services, coverage, sinks: Vec::new(), backfills };
     // A view or sink with an error is missing, and each use of it would be another error.
     if errors.is_empty() {
         plan.sinks = sink::resolve_all(&draft.sinks, &plan, previous, &fields, errors);
@@ -69,7 +79,7 @@ pub(super) fn plan(
 }
 
 /// Orders sources by id: existing sources keep their index, new ones follow by name. An invalid or removed source is
-/// `None` and has been reported.
+/// `None` and has been reported. So is a pending one that the file lacks, which is no mistake.
 fn sources_by_id<'d>(
     draft: &'d DefinitionsDraft,
     previous: Option<&Plan>,
@@ -79,7 +89,7 @@ fn sources_by_id<'d>(
     let find = |name: &str| drafts.iter().find(|source| source.name.value == name);
     let known = previous.map_or(&[][..], |plan| &plan.sources);
     let mut sources: Vec<Option<&SourceDraft>> = known.iter().map(|source| find(&source.name)).collect();
-    for (source, _) in known.iter().zip(&sources).filter(|(_, found)| found.is_none()) {
+    for (source, _) in known.iter().zip(&sources).filter(|(source, found)| found.is_none() && !source.past.is_pending) {
         // Its offsets are part of every token and page, and an unused source costs almost nothing.
         let message = format!(
             "source {} is missing; a running cluster cannot remove a source, so keep it, without views if it is not needed",
@@ -95,13 +105,14 @@ fn sources_by_id<'d>(
         errors.add(extra.name.at, format!("a project can have at most {} sources", limits::SOURCES_MAX));
         sources.truncate(limits::SOURCES_MAX);
     }
-    check_topics(&sources, errors);
+    check_topics(known, &sources, errors);
     sources
 }
 
 /// A topic belongs to one source, so that its records are decoded once and have one lateness rule.
-fn check_topics(sources: &[Option<&SourceDraft>], errors: &mut ErrorCollector) {
-    let mut seen: BTreeMap<&str, &str> = BTreeMap::new();
+fn check_topics(known: &[SourcePlan], sources: &[Option<&SourceDraft>], errors: &mut ErrorCollector) {
+    let pending = known.iter().zip(sources).filter(|(source, draft)| source.past.is_pending && draft.is_none());
+    let mut seen: BTreeMap<&str, &str> = pending.map(|(source, _)| (&*source.topic, &*source.name)).collect();
     for source in sources.iter().flatten() {
         let Some(topic) = &source.topic else { continue };
         if let Some(other) = seen.insert(&topic.value, &source.name.value) {
@@ -128,7 +139,7 @@ fn find_source(view: &ViewDraft, sources: &[Option<&SourceDraft>], errors: &mut 
     found
 }
 
-fn source_plan(draft: &SourceDraft) -> Option<SourcePlan> {
+fn source_plan(draft: &SourceDraft, past: SourcePast) -> Option<SourcePlan> {
     let declared = |field: &super::draft::FieldDraft| match &field.origin {
         super::draft::FieldOrigin::Path(field) => Some(field.clone()),
         super::draft::FieldOrigin::Computed(_) => None,
@@ -149,5 +160,7 @@ fn source_plan(draft: &SourceDraft) -> Option<SourcePlan> {
         late_policy: draft.late_policy,
         undated: draft.undated,
         level: FormatLevel::NEWEST,
+        dedup_window: draft.dedup_window.map(|window| window.value),
+        past,
     })
 }

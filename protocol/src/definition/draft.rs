@@ -54,6 +54,7 @@ pub(super) struct SourceDraft {
     pub(super) allowed_lateness: LocatedValue<Span>,
     pub(super) max_skew: LocatedValue<Span>,
     pub(super) slack: LocatedValue<Span>,
+    pub(super) dedup_window: Option<LocatedValue<Span>>,
     pub(super) lateness_clock: LocatedValue<LatenessClock>,
     pub(super) late_policy: LatePolicy,
     pub(super) undated: UndatedPolicy,

@@ -13,12 +13,12 @@ use crate::plan::Plan;
 pub enum ChangeRefusal {
     #[error(transparent)]
     Invalid(#[from] DefinitionErrors),
-    /// The file is valid, but needs a restart of all nodes.
+    /// The file is valid, but needs a backfill, or a restart of all nodes.
     #[error(transparent)]
     NewSource(DefinitionErrors),
 }
 
-/// Compiles `text` as the next definitions of a cluster that runs `active` at `level`.
+/// Compiles `text` as the next definitions of a cluster that runs `active` at `level`, without a backfill.
 pub fn compile_change(text: &str, file: &str, active: &Plan, level: FormatLevel) -> Result<Plan, ChangeRefusal> {
     let plan = super::compile_at_level(text, file, Some(active), ControlIndex(active.index.0 + 1), level)?;
     if plan.sources.len() == active.sources.len() {
@@ -30,10 +30,16 @@ pub fn compile_change(text: &str, file: &str, active: &Plan, level: FormatLevel)
     let draft = document::parse(text, &mut errors).map(|root| draft::read(&root, &source_text, &mut errors));
     let names = draft.and_then(|draft| draft.sources).into_iter().flatten().map(|source| source.name);
     for name in names.filter(|name| active.source_id(&name.value).is_none()) {
-        let advice = "stop all nodes, then start them with this file";
+        let advice = match level < FormatLevel::THREE {
+            true => "stop all nodes, then start them with this file; or run `featuregrid upgrade` first",
+            false => "use `featuregrid apply` of this release, without --from-now",
+        };
         errors.add(
             name.at,
-            format!("source `{}` is new, and a running cluster cannot add a source; {advice}", name.value),
+            format!(
+                "source `{}` is new, and a running cluster cannot add a source without a backfill; {advice}",
+                name.value
+            ),
         );
     }
     Err(ChangeRefusal::NewSource(errors.finish(file, &source_text)))

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use crate::expression::{CompareOp, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral};
+use crate::plan::sink::SinkDestination;
 use crate::plan::{FieldPlan, FieldSlot, JoinKey, PathStep, Plan, SourcePlan, ViewPlan};
 
-/// One sentence for each doubtful field.
+/// One sentence for each doubtful field or sink.
 #[must_use]
 pub fn warnings(plan: &Plan) -> Vec<String> {
     let mut found = BTreeSet::new();
@@ -37,6 +38,15 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
                     PathStep::join(rest)
                 ));
             }
+        }
+    }
+    for sink in plan.sinks.iter().filter(|sink| sink.follows_log()) {
+        let source = &plan.sources[usize::from(sink.source.0)];
+        if source.slack < source.allowed_lateness && !matches!(sink.destination, SinkDestination::Redis(_)) {
+            found.insert(format!(
+                "sink `{}`: an event that is more than `slack` ({}) late counts in the features, but the sink skips it, because there are no values at its time",
+                sink.name, source.slack
+            ));
         }
     }
     found.into_iter().collect()

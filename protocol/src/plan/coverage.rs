@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{FeaturePlan, LadderLevel, Plan, ViewPlan, Window, WindowShift};
+use super::{Operator, SourcePlan};
 use crate::control::ActivationPoint;
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, SourceId};
@@ -29,8 +30,12 @@ impl Plan {
         self.sources.iter_mut().for_each(|source| source.level = level);
         if level >= FormatLevel::TWO && self.index > ControlIndex(0) {
             let since = self.index;
-            let start = |source| Some(CoverageStart { since, source, newest_missing: at.max_event_time(source)? });
-            self.coverage.extend((0..self.sources.len() as u16).map(SourceId).filter_map(start));
+            let start = |(source, plan): (SourceId, &SourcePlan)| {
+                let newest_missing =
+                    at.max_event_time(source)?.max(plan.past.newest_deleted).max(plan.past.clock_floor);
+                Some(CoverageStart { since, source, newest_missing })
+            };
+            self.coverage.extend((0..).map(SourceId).zip(&self.sources).filter_map(start));
         }
         for sink in self.sinks.iter_mut().filter(|sink| sink.since == self.index) {
             std::sync::Arc::make_mut(sink).start.clone_from(at);
@@ -47,20 +52,54 @@ impl Plan {
     #[must_use]
     pub fn whole_from(&self, view: &ViewPlan, feature: &FeaturePlan) -> Timestamp {
         let since = view.ladders[feature.ladder].columns[feature.column].since;
-        if since == ControlIndex(0) {
-            return Timestamp::MIN;
-        }
-        let start = self.coverage.iter().find(|start| start.since == since && start.source == view.source);
-        match start.map(|start| start.newest_missing) {
+        first_whole_time(self.newest_missing(view.source, since), feature.operator, feature.window, feature.shift)
+    }
+
+    /// The time of the newest event that the columns of a source lack that began at `since`: [`Timestamp::MIN`] if they
+    /// lack none, [`Timestamp::MAX`] if it is unknown.
+    #[must_use]
+    pub fn newest_missing(&self, source: SourceId, since: ControlIndex) -> Timestamp {
+        match self.coverage.iter().find(|start| start.since == since && start.source == source) {
+            Some(start) => start.newest_missing,
+            None if since == ControlIndex(0) => Timestamp::MIN,
             None => Timestamp::MAX,
-            Some(Timestamp::MIN) => Timestamp::MIN,
-            Some(missing) => {
-                let passed = |window| first_time_after(missing, window, feature.shift);
-                let baseline = feature.operator.baseline().map_or(Timestamp::MIN, |baseline| passed(baseline.window));
-                passed(feature.window).max(baseline)
-            }
         }
     }
+
+    /// The sources that have partial coverage at `now` because their topic had deleted records before they began.
+    pub fn truncated_sources(&self, now: Timestamp) -> impl Iterator<Item = &SourcePlan> {
+        let is_truncated = move |(id, source): &(SourceId, &SourcePlan)| {
+            let missing = source.newest_missing(Timestamp::MIN);
+            let mut features = self.views.iter().filter(|view| view.source == *id).flat_map(|view| &view.features);
+            features.any(|it| first_whole_time(missing, it.operator, it.window, it.shift) > now)
+        };
+        (0..).map(SourceId).zip(&self.sources).filter(is_truncated).map(|(_, source)| source)
+    }
+
+    /// Records what the columns of the first entry lack, by the past of their sources.
+    pub fn cover_from_start(&mut self) {
+        let start = |(source, plan): (SourceId, &SourcePlan)| CoverageStart {
+            since: ControlIndex(0),
+            source,
+            newest_missing: plan.newest_missing(Timestamp::MIN),
+        };
+        let starts = (0..).map(SourceId).zip(&self.sources).map(start);
+        self.coverage = starts.filter(|start| start.newest_missing > Timestamp::MIN).collect();
+    }
+}
+
+/// The first evaluation time at which a feature is whole whose column lacks the event at `missing`.
+pub(crate) fn first_whole_time(
+    missing: Timestamp,
+    operator: Operator,
+    window: Window,
+    shift: WindowShift,
+) -> Timestamp {
+    if missing == Timestamp::MIN || missing == Timestamp::MAX {
+        return missing;
+    }
+    let passed = |window| first_time_after(missing, window, shift);
+    passed(window).max(operator.baseline().map_or(Timestamp::MIN, |baseline| passed(baseline.window)))
 }
 
 /// The first evaluation time from which the window cannot reach back to `event`.

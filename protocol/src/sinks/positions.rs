@@ -8,18 +8,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::ids::{ControlIndex, Epoch, NodeId, Offset, PartitionId};
+use crate::ids::{ControlIndex, Epoch, NodeId, PartitionId};
 use crate::key::KeyHash;
+use crate::position::LogCursor;
 use crate::range::RangeId;
 use crate::time::Timestamp;
-
-/// All that a decoder needs to continue in a partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct LogCursor {
-    pub next: Offset,
-    /// The maximum event time before `next`.
-    pub max: Timestamp,
-}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SinkPosition {

@@ -14,7 +14,9 @@ use std::collections::BTreeMap;
 use super::ids::{IdList, put_lists, take_lists};
 use crate::ids::{ControlIndex, PartitionId, ViewId};
 use crate::key::KeyHash;
-use crate::position::{OffsetVector, PartitionCounters, PartitionPosition, PartitionPositions, ViewCounters, offsets};
+use crate::position::{
+    OffsetVector, PartitionCounters, PartitionPosition, PartitionPositions, ViewCounters, all_offsets,
+};
 use crate::range::RangeId;
 use crate::time::Timestamp;
 use crate::varint::{ByteReader, CorruptState, put, put_signed};
@@ -49,7 +51,7 @@ impl RangeHead {
         match (&self.since, before) {
             (None, None) => true,
             (Some(since), Some((v, index))) => {
-                v.covers(since) && offsets(&self.positions).covers(v) && index <= self.index
+                v.covers(since) && all_offsets(&self.positions).covers(v) && index <= self.index
             }
             _ => false,
         }

@@ -11,7 +11,7 @@ use crate::varint::{ByteReader, CorruptState, put, put_signed};
 #[repr(C, packed(8))]
 pub struct KnownId {
     pub key: KeyHash,
-    /// Event time.
+    /// The time from which its retention counts.
     pub ts: Timestamp,
     pub place: RowPlace,
     /// Hash of the event id.

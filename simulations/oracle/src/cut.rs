@@ -143,8 +143,9 @@ impl<'a> ReferenceState<'a> {
     /// [`ReferenceError::UnknownView`] when the plan has no such view.
     pub fn rows(&self, view: &str, holds: impl Fn(&[u8]) -> bool) -> Result<u64, ReferenceError> {
         let keys = self.fold.keys(self.view(view)?.id);
-        let visible =
-            |rows: &[ReferenceRow]| rows.iter().filter(|row| row.at.offset < self.v.get(row.at.partition)).count();
+        let visible = |rows: &[ReferenceRow]| {
+            rows.iter().filter(|row| row.backfill.is_none() && row.at.offset < self.v.get(row.at.partition)).count()
+        };
         Ok(keys.into_iter().flatten().filter(|(key, _)| holds(key)).map(|(_, rows)| visible(rows) as u64).sum())
     }
 
@@ -164,7 +165,9 @@ impl<'a> ReferenceState<'a> {
     /// [`ReferenceError::UnknownView`] when the plan has no such view.
     pub fn events(&self, view: &str) -> Result<Vec<ReferenceEvent>, ReferenceError> {
         let keys = self.fold.keys(self.view(view)?.id).into_iter().flatten();
-        let rows = keys.flat_map(|(key, rows)| rows.iter().map(move |row| (key, row.ts, row.at)));
+        let rows = keys.flat_map(|(key, rows)| {
+            rows.iter().filter(|row| row.backfill.is_none()).map(move |row| (key, row.ts, row.at))
+        });
         let visible = rows.filter(|(_, _, at)| at.offset < self.v.get(at.partition));
         Ok(visible
             .map(|(key, ts, at)| ReferenceEvent {
@@ -321,16 +324,10 @@ impl<'a> ReferenceState<'a> {
             .ok_or_else(|| ReferenceError::UnknownView { index: self.plan.index, view: name.to_owned() })
     }
 
-    /// Whether a row lies at or after the activation of an entry.
-    fn follows(&self, row: &ReferenceRow, index: ControlIndex) -> bool {
-        // Records before genesis have no rows.
-        index == ControlIndex(0) || row.at.offset >= self.fold.activation_offset(index, row.at.partition)
-    }
-
     /// The rows of a ladder: those since the activation of its first column, the row count.
     fn rows_of<'r>(&self, ladder: &LadderPlan, visible: &[&'r ReferenceRow]) -> Vec<&'r ReferenceRow> {
         let since = ladder.columns.first().map_or(self.plan.index, |column| column.since);
-        visible.iter().filter(|row| self.follows(row, since)).copied().collect()
+        visible.iter().filter(|row| self.fold.follows(row, since)).copied().collect()
     }
 
     fn feature(
@@ -346,7 +343,7 @@ impl<'a> ReferenceState<'a> {
         let measure = &view.measures[column.measure];
         let inputs = |WindowBounds { start, end, .. }: WindowBounds| -> Vec<crate::list::OrderedInput> {
             rows.iter()
-                .filter(|row| start <= row.ts && row.ts < end && self.follows(row, column.since))
+                .filter(|row| start <= row.ts && row.ts < end && self.fold.follows(row, column.since))
                 .filter_map(|row| Some((row.ts, row.at, row.input(measure.id)?.clone())))
                 .collect()
         };
@@ -354,7 +351,7 @@ impl<'a> ReferenceState<'a> {
         // Implied by `partial` if the rule for coverage is sound. If it is not, the product's flag differs.
         let lacks_row = |WindowBounds { start, end, .. }: WindowBounds| {
             column.since > ControlIndex(0)
-                && rows.iter().any(|row| start <= row.ts && row.ts < end && !self.follows(row, column.since))
+                && rows.iter().any(|row| start <= row.ts && row.ts < end && !self.fold.follows(row, column.since))
         };
         let query = feature::FeatureQuery {
             operator: feature.operator,

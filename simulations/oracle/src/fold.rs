@@ -5,8 +5,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId, SourceId, ViewId};
 use featuregrid_protocol::limits;
+use featuregrid_protocol::plan::{BackfillPlan, SourcePlan};
 use featuregrid_protocol::plan::{LatenessClock, Plan};
 use featuregrid_protocol::position::{OffsetVector, PartitionCounters};
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -24,6 +26,8 @@ pub(crate) struct ReferenceFold {
     control: BTreeMap<ControlIndex, Activation>,
     prefixes: BTreeMap<PartitionId, Prefix>,
     views: BTreeMap<ViewId, RowsByKey>,
+    /// For a backfill and an entry, the plan that yields the rows of the backfill for records under that entry.
+    decoding_plans: BTreeMap<(ControlIndex, ControlIndex), Plan>,
 }
 
 /// The classified prefix of a partition.
@@ -53,7 +57,7 @@ struct Step {
 
 impl ReferenceFold {
     pub(crate) fn new(control: BTreeMap<ControlIndex, Activation>) -> Self {
-        Self { control, prefixes: BTreeMap::new(), views: BTreeMap::new() }
+        Self { control, prefixes: BTreeMap::new(), views: BTreeMap::new(), decoding_plans: BTreeMap::new() }
     }
 
     /// Classifies the unprocessed records below `until`.
@@ -68,28 +72,48 @@ impl ReferenceFold {
             let max = classified.accepted_time.map_or(max_before, |ts| ts.max(max_before));
             prefix.steps.push(Step { offset: record.offset, verdict: classified.verdict, max });
             let source = &plan.sources[usize::from(partition.source().0)];
-            // After this span every duplicate is late: the maximum event time is at most the skew ahead of the append
-            // time.
-            let id_retention = match source.lateness_clock {
-                LatenessClock::EventTime => source.allowed_lateness,
-                LatenessClock::AppendTime => source.allowed_lateness + source.max_skew,
-            };
             for (view, keyed) in classified.views {
                 let outcome = keyed.map_or(RowOutcome::Rejected, |ReferenceKeyedRow { key, row }| {
-                    let rows = self.views.entry(view).or_default().entry(key).or_default();
-                    if is_duplicate(&row, rows, max_before, id_retention) {
-                        return RowOutcome::Duplicate;
-                    }
-                    rows.push(row);
-                    RowOutcome::Applied
+                    add_row(self.views.entry(view).or_default().entry(key).or_default(), row, source, max_before)
                 });
                 prefix.outcomes.push((record.offset, view, outcome));
+            }
+            if classified.accepted_time.is_none() {
+                continue;
+            }
+            for (began, backfill, end) in switched_backfills(&self.control) {
+                let start = backfill.request.partitions.get(&partition).map_or(0, |read| read.start.next);
+                if !backfill.reads(partition.source()) || !(start..end.get(partition)).contains(&record.offset) {
+                    continue;
+                }
+                let decoding = self.decoding_plans.entry((began.index, plan.index));
+                let decoding = decoding.or_insert_with(|| backfill.decoding_plan(plan));
+                let admitted = ReferenceRecord { admit: true, ..record.clone() };
+                for (prepared, keyed) in classify(decoding, partition, &admitted, max_before).views {
+                    let view = backfill.views.iter().find(|view| view.id == prepared).map(|it| backfill.served_id(it));
+                    let (Some(view), Some(ReferenceKeyedRow { key, row })) = (view, keyed) else { continue };
+                    let rows = self.views.entry(view).or_default().entry(key).or_default();
+                    let source = &began.sources[usize::from(partition.source().0)];
+                    add_row(rows, ReferenceRow { backfill: Some(began.index), ..row }, source, max_before);
+                }
             }
         }
     }
 
+    /// Whether a row belongs to the columns that began at entry `since`.
+    pub(crate) fn follows(&self, row: &ReferenceRow, since: ControlIndex) -> bool {
+        let backfill = switched_backfills(&self.control).find(|(began, ..)| began.index == since);
+        let live_from = match backfill {
+            Some((.., end)) => end.get(row.at.partition),
+            // Records before genesis have no rows.
+            None if since == ControlIndex(0) => 0,
+            None => self.activation_offset(since, row.at.partition),
+        };
+        row.backfill.map_or(row.at.offset >= live_from, |backfill| backfill == since)
+    }
+
     /// Where entry `index` begins in a partition.
-    pub(crate) fn activation_offset(&self, index: ControlIndex, partition: PartitionId) -> Offset {
+    fn activation_offset(&self, index: ControlIndex, partition: PartitionId) -> Offset {
         self.control.get(&index).map_or(0, |activation| activation.at.get(partition))
     }
 
@@ -144,15 +168,51 @@ impl ReferenceFold {
     }
 }
 
-/// Whether an earlier row of the key has the same id and partition, is at most `id_retention` behind the partition's
-/// maximum event time before `row`, and is at most [`limits::ID_OFFSETS_MAX`] offsets before it.
-fn is_duplicate(row: &ReferenceRow, rows: &[ReferenceRow], max_before: Timestamp, id_retention: Span) -> bool {
-    let Some(id) = &row.id else { return false };
-    rows.iter().any(|first| {
-        let behind = i128::from(max_before.0) - i128::from(first.ts.0);
-        let is_copy = first.id.as_ref() == Some(id) && first.at.partition == row.at.partition;
-        is_copy && behind <= i128::from(id_retention.0) && row.at.offset - first.at.offset <= limits::ID_OFFSETS_MAX
+/// Each backfill that was switched to, with the plan that began it and the offsets of its switch.
+fn switched_backfills(
+    control: &BTreeMap<ControlIndex, Activation>,
+) -> impl Iterator<Item = (&Plan, &BackfillPlan, &OffsetVector)> {
+    control.values().zip(control.values().skip(1)).filter_map(|(began, next)| {
+        let backfill = began.plan.backfill().filter(|it| next.plan.backfills.switched.contains(&it.index))?;
+        Some((&*began.plan, backfill, &next.at))
     })
+}
+
+/// Adds a row to those of its key, unless an earlier one has the same id and partition, that id is still known, and it
+/// is at most [`limits::ID_OFFSETS_MAX`] offsets before it.
+fn add_row(
+    rows: &mut Vec<ReferenceRow>,
+    mut row: ReferenceRow,
+    source: &SourcePlan,
+    max_before: Timestamp,
+) -> RowOutcome {
+    // Without a window, every duplicate is late by then: the maximum is at most the skew ahead of the append time.
+    let retention = source.dedup_window.unwrap_or(match source.lateness_clock {
+        LatenessClock::EventTime => source.allowed_lateness,
+        LatenessClock::AppendTime => source.allowed_lateness + source.max_skew,
+    });
+    let is_within =
+        |max: Timestamp, from: Timestamp, span: Span| i128::from(max.0) - i128::from(from.0) <= span.0.into();
+    let is_known = |from: Timestamp| {
+        let had_expired = source.past.earlier_rules.iter().any(|rules| {
+            let max = rules.maxima.get(&row.at.partition);
+            max.is_some_and(|max| !is_within(max_before.min(*max), from, rules.id_retention))
+        });
+        is_within(max_before, from, retention) && !had_expired
+    };
+    let is_original = |first: &ReferenceRow| {
+        let is_copy =
+            first.id == row.id && first.at.partition == row.at.partition && first.known_as.0 == row.known_as.0;
+        is_copy && is_known(first.known_as.1) && row.at.offset - first.at.offset <= limits::ID_OFFSETS_MAX
+    };
+    if row.id.is_some() && rows.iter().any(is_original) {
+        return RowOutcome::Duplicate;
+    }
+    if source.dedup_window.is_some() || (source.level >= FormatLevel::THREE && !is_known(row.ts)) {
+        row.known_as.1 = row.ts.max(max_before);
+    }
+    rows.push(row);
+    RowOutcome::Applied
 }
 
 /// The plan that applies to a record: that of the newest entry that begins at or before it.

@@ -2,6 +2,7 @@
 //! maximum event time.
 
 use featuregrid_protocol::expression::Expression;
+use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::ids::{ColumnId, Offset, PartitionId, ViewId};
 use featuregrid_protocol::plan::{JoinKey, LatenessClock, MeasureType, Plan, ReadingVersion, UndatedPolicy, ViewPlan};
 use featuregrid_protocol::time::Timestamp;
@@ -61,6 +62,10 @@ pub(crate) struct ReferenceRow {
     pub(crate) id: Option<ReferenceId>,
     /// Inputs of the measures that match the row.
     pub(crate) measures: Vec<(ColumnId, ReferenceInput)>,
+    /// The backfill for whose ladders it was computed; `None` for the row of the definitions in force.
+    pub(crate) backfill: Option<ControlIndex>,
+    /// The list in which its id is known, and the time from which the retention counts.
+    pub(crate) known_as: (ViewId, Timestamp),
 }
 
 impl ReferenceRow {
@@ -163,7 +168,11 @@ pub(crate) fn classify(
         LatenessClock::AppendTime => record.log_timestamp,
     };
     let is_behind = |ts: &Timestamp| i128::from(clock.0) - i128::from(ts.0) > i128::from(source.allowed_lateness.0);
-    if times.iter().any(is_behind) && !record.admit {
+    let was_late = |ts: &Timestamp| {
+        let mut earlier = source.past.earlier_rules.iter();
+        earlier.any(|rules| rules.maxima.get(&partition).is_some_and(|max| *max - *ts > rules.lateness_horizon))
+    };
+    if times.iter().any(|ts| is_behind(ts) || was_late(ts)) && !record.admit {
         return refused(ReferenceVerdict::Late);
     }
     let is_id_shared =
@@ -252,5 +261,8 @@ fn row(
             input.or_else(|| expressions.any(|it| fields.evaluate(it, ts).is_err()).then_some(ReferenceInput::Bad));
         measures.extend(input.map(|input| (measure.id, input)));
     }
-    Ok(Some(ReferenceKeyedRow { key, row: ReferenceRow { ts, at, id, measures } }))
+    Ok(Some(ReferenceKeyedRow {
+        key,
+        row: ReferenceRow { ts, at, id, measures, backfill: None, known_as: (view.ids(), ts) },
+    }))
 }

@@ -77,6 +77,9 @@ pub enum ReferenceError {
         "the reference implementation does not cover `from`, `zone`, `pattern` and `encoding`; field `{0}` has one of them"
     )]
     UnsupportedField(String),
+    /// The values would lack the imported events.
+    #[error("the reference implementation does not cover imports; source `{0}` has one")]
+    UnsupportedImport(String),
     /// The plan has no such view.
     #[error("control index {index} has no feature view `{view}`")]
     UnknownView { index: ControlIndex, view: String },
@@ -137,6 +140,9 @@ impl ReferenceModel {
         let plan = &self.control.get(&index).ok_or(ReferenceError::UnknownIndex(index))?.plan;
         let control = &self.control;
         if !self.folds.contains_key(&index) {
+            if let Some(source) = plan.sources.iter().find(|source| source.past.import.is_some()) {
+                return Err(ReferenceError::UnsupportedImport(source.name.clone()));
+            }
             let sources = control.range(..=index).flat_map(|(_, activation)| &activation.plan.sources);
             if let Some(field) = sources.flat_map(|source| source.slots()).find(|it| !field::is_supported(it)) {
                 return Err(ReferenceError::UnsupportedField(field.name.clone()));

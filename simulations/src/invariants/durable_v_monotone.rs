@@ -17,8 +17,8 @@ impl SimInvariant for DurableVMonotone {
     fn observe(&mut self, _: SimMicros, fact: &ObservedFact<'_>) -> Result<(), String> {
         match fact {
             ObservedFact::Manifest { before: Some(before), after } => {
-                let was = position::offsets(&before.positions);
-                let is = position::offsets(&after.positions);
+                let was = position::all_offsets(&before.positions);
+                let is = position::all_offsets(&after.positions);
                 if !is.covers(&was) {
                     return Err(format!("{} {}: {was:?} -> {is:?}", after.range, after.epoch));
                 }

@@ -1,5 +1,8 @@
 //! Every stored manifest can be restored on its own: its parts exist, decode, and match its positions and index.
 
+use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::position::{PartitionPosition, PartitionPositions, all_offsets};
+
 use super::{ObservedFact, SimInvariant};
 use crate::environment::event_queue::SimMicros;
 
@@ -19,10 +22,18 @@ impl SimInvariant for SnapshotRestorable {
             Ok((index, _)) if *index > manifest.index => {
                 Err(format!("{place}: the parts are of {index}, the manifest of {}", manifest.index))
             }
-            Ok((_, positions)) if **positions != manifest.positions => {
+            // An activation also moves a range past the backfills that have ended.
+            Ok((_, positions))
+                if live(positions).ne(live(&manifest.positions))
+                    || !all_offsets(positions).covers(&all_offsets(&manifest.positions)) =>
+            {
                 Err(format!("{place}: the parts stand at {positions:?}, the manifest at {:?}", manifest.positions))
             }
             Ok(_) => Ok(()),
         }
     }
+}
+
+fn live(positions: &PartitionPositions) -> impl Iterator<Item = (&PartitionId, &PartitionPosition)> {
+    positions.iter().filter(|(partition, _)| !partition.is_backfill())
 }

@@ -29,7 +29,7 @@ impl SimInvariant for StateIsFunctionOfLogs {
                 return Err(format!("{node} {range} {partition} at {}: want {want:?} got {found:?}", position.next));
             }
         }
-        let v = position::offsets(positions);
+        let v = position::all_offsets(positions);
         let here = format!("{node} at {} ms", at / 1_000);
         let (known, there) = self.seen.entry((*range, *index, v.clone())).or_insert((*hash, here.clone()));
         if known == hash {

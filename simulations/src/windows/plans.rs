@@ -91,6 +91,7 @@ pub fn draw(random: &mut RandomStream, extent: &CaseParameters) -> Vec<Arc<Plan>
             request: Vec::new(),
             ladders: Vec::new(),
             features: Vec::new(),
+            backfilled: None,
         });
     }
     let mut plan = Plan {
@@ -101,6 +102,7 @@ pub fn draw(random: &mut RandomStream, extent: &CaseParameters) -> Vec<Arc<Plan>
         services: Vec::new(),
         coverage: Vec::new(),
         sinks: Vec::new(),
+        backfills: Default::default(),
     };
     let mut plans = Vec::new();
     for index in 0..3 {
@@ -156,6 +158,8 @@ fn source(at: u64, extent: &CaseParameters, random: &mut RandomStream) -> Source
         late_policy: LatePolicy::default(),
         undated: UndatedPolicy::default(),
         level: Default::default(),
+        dedup_window: None,
+        past: Default::default(),
     }
 }
 

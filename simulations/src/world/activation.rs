@@ -1,13 +1,13 @@
 //! Starts upgrades of the format level, checks stored activations, and passes them to the reference implementation.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use featuregrid_actors::ownership::control::LevelUpgrade;
+use featuregrid_protocol::backfill::BackfillEnd;
+use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::control::{ActivationPoint, ControlEntry};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Incarnation, NodeId, SourceId};
-use featuregrid_protocol::plan::Plan;
 
 use super::SimWorld;
 use crate::invariants::ObservedFact;
@@ -31,9 +31,18 @@ impl SimWorld<'_, '_> {
             self.observer.observe(self.heap.now(), &ObservedFact::Halted { node: entry.coordinator, reason: &reason });
         }
         let previous = self.reference.latest().cloned();
+        match &entry.change {
+            ControlChange::EndBackfill { end: BackfillEnd::Switched, .. } => self.observer.mark("backfills_switched"),
+            ControlChange::EndBackfill { end: BackfillEnd::Cancelled, .. } => self.observer.mark("backfills_cancelled"),
+            ControlChange::EndBackfill { end: BackfillEnd::Failed(_), .. } => self.observer.mark("backfills_failed"),
+            _ if previous.as_ref().is_some_and(|it| it.backfill().is_some()) => {
+                self.observer.mark("backfills_replaced")
+            }
+            _ => {}
+        }
         // A unit test checks that each text compiles after every other.
-        if let Ok(plan) = self.plan_cache.plan(entry.change.definitions(), previous.as_deref(), entry.index) {
-            self.reference.activate(at.offsets.clone(), Arc::new(Plan::clone(&plan).activated_at(level, at)));
+        if let Ok(plan) = self.plan_cache.plan(previous.as_deref(), entry, level, at) {
+            self.reference.activate(at.offsets.clone(), plan);
         }
     }
 

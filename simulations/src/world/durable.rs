@@ -8,7 +8,7 @@ use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::Incarnation;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::node_record::NodeRecord;
-use featuregrid_protocol::position::{OffsetVector, offsets};
+use featuregrid_protocol::position::{OffsetVector, all_offsets};
 use featuregrid_protocol::range::RangeId;
 
 use super::SimWorld;
@@ -88,7 +88,7 @@ impl SimWorld<'_, '_> {
     /// Reports the durable offsets of a range to the invariants.
     pub(super) fn report_durable(&mut self, range: RangeId) {
         let Some(effective_manifest) = self.durable.effective_manifest(range) else { return };
-        let after = offsets(&effective_manifest.positions);
+        let after = all_offsets(&effective_manifest.positions);
         let before = self.durable.reported.insert(range, after.clone()).unwrap_or_default();
         self.observer.observe(self.heap.now(), &ObservedFact::Durable { range, before: &before, after: &after });
     }

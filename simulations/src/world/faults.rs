@@ -4,7 +4,8 @@ use featuregrid_protocol::ids::{Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
 
-use super::{MachineState, SimEvent, SimWorld, plan_cache};
+use super::changes::SimChange;
+use super::{MachineState, SimEvent, SimWorld};
 use crate::environment::event_queue::SimMicros;
 use crate::environment::net::{LinkCut, NetFaultRates};
 use crate::environment::store::StoreFaultRates;
@@ -65,7 +66,11 @@ impl SimWorld<'_, '_> {
                 self.store.add_rule(at, rule.clone());
                 ends = Some(for_ms);
             }
-            SimFaultKind::Apply { node } => self.apply_next(NodeId(*node)),
+            SimFaultKind::Apply { node } => self.request_change(NodeId(*node), SimChange::Definitions),
+            SimFaultKind::Backfill { node, rebuilds } => {
+                self.request_change(NodeId(*node), |text| SimChange::Backfill { text, rebuilds: *rebuilds });
+            }
+            SimFaultKind::Cancel { node } => self.request_change(NodeId(*node), |_| SimChange::Cancel),
             SimFaultKind::Upgrade { node } => self.upgrade(NodeId(*node)),
             SimFaultKind::Move { range, to } => {
                 let ranges = RangeId::split_evenly(self.plan.cluster.ranges);
@@ -152,7 +157,7 @@ impl SimWorld<'_, '_> {
         machine.state = MachineState::Off;
         machine.node = None;
         machine.deferred.clear();
-        machine.definitions.clear();
+        machine.changes.clear();
         if let Some(since) = machine.paused_since.take() {
             machine.paused += now - since;
         }
@@ -196,21 +201,6 @@ impl SimWorld<'_, '_> {
             _ => {}
         }
         self.store.set_fault_rates(weather);
-    }
-
-    /// The next definitions are applied at a node, or at the next one that runs.
-    fn apply_next(&mut self, node: NodeId) {
-        let count = self.machines.len();
-        let text = plan_cache::definitions(&self.plan.workload, self.text);
-        let order = (0..count).map(|step| (node.0 as usize + step) % count);
-        for at in order {
-            let machine = &mut self.machines[at];
-            if machine.state == MachineState::On {
-                machine.definitions.push_back(text);
-                self.text += 1;
-                return;
-            }
-        }
     }
 
     /// The minimum durable offsets over all ranges.
@@ -280,6 +270,12 @@ impl SimWorld<'_, '_> {
     fn missing(&self) -> Vec<String> {
         let mut missing = Vec::new();
         let newest = self.reference.latest().map(|plan| plan.index);
+        missing.extend(
+            self.reference
+                .latest()
+                .and_then(|plan| plan.backfill())
+                .map(|it| format!("backfill {} has not ended", it.index)),
+        );
         let now = self.heap.now();
         for range in RangeId::split_evenly(self.plan.cluster.ranges) {
             let owner: Option<Incarnation> = self.durable.manifest(range).and_then(|manifest| manifest.owner);

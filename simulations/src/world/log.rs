@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use featuregrid_actors::decode::RawRecord;
 use featuregrid_protocol::ids::{Offset, PartitionId, TopicId};
 use featuregrid_protocol::time::Timestamp;
 
@@ -16,6 +17,13 @@ pub struct SimLogRecord {
     pub admit: bool,
     /// `None` is a tombstone.
     pub payload: Option<Arc<[u8]>>,
+}
+
+impl SimLogRecord {
+    pub(super) fn as_raw(&self) -> RawRecord<'_> {
+        let Self { offset, timestamp: log_timestamp, admit, .. } = *self;
+        RawRecord { offset, log_timestamp, admit, payload: self.payload.as_deref(), ..RawRecord::default() }
+    }
 }
 
 #[derive(Clone, Debug)]

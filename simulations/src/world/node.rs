@@ -1,8 +1,9 @@
 //! A simulated node: connects the server's state machines to the simulated network, log, store and clock.
 //!
 //! `effects` performs for the [`RangeController`], `replicas` for its table, `feed` for the feeds and their barrier,
-//! and `snapshots` for the scheduler.
+//! `backfill` for its reader, and `snapshots` for the scheduler.
 
+mod backfill;
 mod effects;
 mod feed;
 mod reads;
@@ -45,6 +46,7 @@ pub(super) struct SimNode {
     pub(super) readers: BTreeMap<PartitionId, feed::SimReader>,
     pub(super) gossip: SimGossip,
     pub(super) sinks: Option<sinks::SimSinks>,
+    pub(super) backfill: backfill::SimBackfill,
     barrier: ActivationBarrier,
     held: Option<(ControlIndex, SimMicros)>,
     tasks: replicas::ReplicaTasks,
@@ -74,6 +76,7 @@ impl SimNode {
             gossip: SimGossip::default(),
             barrier: ActivationBarrier::default(),
             sinks: None,
+            backfill: backfill::SimBackfill::default(),
             held: None,
             tasks: replicas::ReplicaTasks::default(),
             visible: log_ends,
@@ -107,6 +110,7 @@ impl SimNode {
         self.schemas.on_tick(context);
         self.continue_replica_tasks(context);
         self.read_log(context);
+        self.read_past(context);
         self.retry_reads(context);
         self.take_snapshots(context);
         self.tick_sinks(context);

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use featuregrid_protocol::control::{ActivationPoint, ControlEntry};
 use featuregrid_protocol::definition;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
 use xxhash_rust::xxh3::xxh3_64;
@@ -44,24 +46,41 @@ pub fn definitions(workload: &WorkloadPlan, number: usize) -> String {
         };
     }
     let texts = if workload.rows == 0 { TEXTS } else { EXPLODED_TEXTS };
-    let text = texts[number % texts.len()];
-    if workload.schema_ms == 0 { text.to_owned() } else { text.replace("format: json", "format: avro") }
+    let mut text = texts[number % texts.len()].to_owned();
+    if workload.lateness_step_s > 0 || workload.has_dedup_window {
+        let lateness = 1 + number * workload.lateness_step_s as usize;
+        let window = if workload.has_dedup_window {
+            format!("\n    dedup_window: {}s", 1 + lateness / 2)
+        } else {
+            String::new()
+        };
+        let lines = format!("allowed_lateness: {lateness}s\n    slack: 2s{window}");
+        text = text.replace("allowed_lateness: 1s", &lines);
+    }
+    if workload.schema_ms == 0 { text } else { text.replace("format: json", "format: avro") }
 }
 
-/// Plans by text, index and the plan before.
+/// Plans by entry, index and the plan before.
 #[derive(Debug, Default)]
 pub struct SimPlanCache {
     plans: BTreeMap<(u64, ControlIndex, Option<ControlIndex>), Arc<Plan>>,
 }
 
 impl SimPlanCache {
-    /// Compiles a text as entry `index` after `previous`.
-    pub fn plan(&mut self, text: &str, previous: Option<&Plan>, index: ControlIndex) -> Result<Arc<Plan>, String> {
-        let key = (xxh3_64(text.as_bytes()), index, previous.map(|plan| plan.index));
+    /// The plan from `entry` on.
+    pub fn plan(
+        &mut self,
+        previous: Option<&Plan>,
+        entry: &ControlEntry,
+        level: FormatLevel,
+        at: &ActivationPoint,
+    ) -> Result<Arc<Plan>, String> {
+        let activation = format!("{} {level} {at:?}", entry.nonce);
+        let key = (xxh3_64(activation.as_bytes()), entry.index, previous.map(|plan| plan.index));
         if let Some(plan) = self.plans.get(&key) {
             return Ok(Arc::clone(plan));
         }
-        let plan = definition::compile(text, "definitions.yaml", previous, index).map_err(|error| error.to_string())?;
+        let plan = definition::next_plan(previous, entry, level, at).map_err(|error| error.to_string())?;
         Ok(Arc::clone(self.plans.entry(key).or_insert(Arc::new(plan))))
     }
 }
@@ -72,12 +91,11 @@ mod tests {
 
     #[test]
     fn every_text_compiles_after_every_other() {
-        let mut library = SimPlanCache::default();
         for texts in [TEXTS, EXPLODED_TEXTS] {
             for before in texts {
-                let first = library.plan(before, None, ControlIndex(0)).unwrap();
+                let first = definition::compile(before, "", None, ControlIndex(0)).unwrap();
                 for after in texts {
-                    library.plan(after, Some(&first), ControlIndex(1)).unwrap();
+                    definition::compile(after, "", Some(&first), ControlIndex(1)).unwrap();
                 }
             }
         }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use featuregrid_actors::decode::{DecodedChunk, RawRecord};
+use featuregrid_actors::decode::DecodedChunk;
 use featuregrid_actors::feed::PartitionDecoder;
 use featuregrid_actors::ownership::OwnershipEffect;
 use featuregrid_actors::ports::{MonotonicTime, StoreRequest};
@@ -89,14 +89,7 @@ impl SimNodeContext<'_> {
             SimFetchResult::Records { records, next } => {
                 decoder.resume();
                 for record in records.iter().take_while(|record| record.offset < until) {
-                    let record = RawRecord {
-                        offset: record.offset,
-                        log_timestamp: record.timestamp,
-                        admit: record.admit,
-                        payload: record.payload.as_deref(),
-                        ..RawRecord::default()
-                    };
-                    decoder.record_with_schemas(&record, |needed| schemas.get(needed));
+                    decoder.record_with_schemas(&record.as_raw(), |needed| schemas.get(needed));
                 }
                 decoder.advance_to(next.min(until));
                 decoder.cut();

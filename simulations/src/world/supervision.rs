@@ -2,40 +2,31 @@
 
 use featuregrid_actors::ownership::{OwnershipEffect, ProposalOutcome};
 use featuregrid_actors::shard::Shard;
-use featuregrid_protocol::control::{ControlChange, ControlDecision};
+use featuregrid_protocol::control::ControlDecision;
 use featuregrid_protocol::ids::{Incarnation, NodeId};
 use featuregrid_protocol::limits::{RING_CHUNKS_MAX, SUBSCRIPTIONS_MAX};
 use featuregrid_protocol::mutations::{self, Mutation};
-use featuregrid_protocol::position::OffsetVector;
 
 use super::SimWorld;
 use crate::invariants::{ObservedFact, ReplicaFacts};
 
 impl SimWorld<'_, '_> {
     pub(super) fn tick_node(&mut self, id: NodeId) {
-        self.repeat_requests(id);
+        let has_requests = !self.machines[id.0 as usize].changes.is_empty();
+        self.propose_change(id);
+        self.repeat_moves(id, has_requests);
         self.with_node(id, |node, context| node.on_tick(context));
         self.emit_outputs(id);
     }
 
-    /// An operator repeats `apply` and `move` until the node accepts them.
-    fn repeat_requests(&mut self, id: NodeId) {
+    /// An operator repeats `move` until the node accepts it.
+    fn repeat_moves(&mut self, id: NodeId, is_present: bool) {
         let machine = &mut self.machines[id.0 as usize];
         let now = machine.clock.monotonic(self.heap.now());
-        let Some(node) = machine
-            .node
-            .as_mut()
-            .filter(|node| node.controller.rebalancer().is_due(now) || !machine.definitions.is_empty())
+        let Some(node) = machine.node.as_mut().filter(|node| node.controller.rebalancer().is_due(now) || is_present)
         else {
             return;
         };
-        if let Some(definitions) = machine.definitions.front().cloned() {
-            let change = ControlChange::Definitions { definitions, start_offsets: OffsetVector::default() };
-            if node.controller.try_drive(now, |engine, now| engine.propose(now, change, false)).is_ok() {
-                machine.definitions.pop_front();
-                self.observer.mark("proposals");
-            }
-        }
         for (range, to) in self.overrides.ranges.iter().filter(|(_, to)| **to != id) {
             if let Some(to) = node.gossip.living().find(|member| member.node() == *to) {
                 let _ = node.controller.try_drive(now, |engine, now| engine.transfer(now, *range, to.incarnation));

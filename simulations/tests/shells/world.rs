@@ -25,7 +25,7 @@ use featuregrid_simulations::plan::WorkloadPlan;
 use featuregrid_simulations::random::RandomStream;
 use featuregrid_simulations::world::EPOCH;
 use featuregrid_simulations::world::log::{SimFetchResult, SimLog};
-use featuregrid_simulations::world::plan_cache::{SimPlanCache, TEXTS};
+use featuregrid_simulations::world::plan_cache::TEXTS;
 use featuregrid_simulations::world::producer::SimProducer;
 use featuregrid_simulations::world::reference::ReferenceAdapter;
 use parking_lot::Mutex;
@@ -49,6 +49,8 @@ const WORKLOAD: WorkloadPlan = WorkloadPlan {
     rows: 0,
     spell_ms: 0,
     schema_ms: 0,
+    lateness_step_s: 0,
+    has_dedup_window: false,
     sinks: None,
 };
 
@@ -114,7 +116,9 @@ fn child(number: usize, shard_handle: &ShardSlot, plan: &Arc<Plan>) -> Supervise
 impl ActorWorld {
     pub(crate) async fn begin(seed: u64) -> Self {
         let random = RandomStream::new(seed).fork("shells");
-        let plan = SimPlanCache::default().plan(TEXTS[0], None, ControlIndex(0)).expect("genesis compiles");
+        let plan = Arc::new(
+            featuregrid_protocol::definition::compile(TEXTS[0], "", None, ControlIndex(0)).expect("genesis compiles"),
+        );
         let mut reference = ReferenceAdapter::default();
         reference.activate(OffsetVector::default(), Arc::clone(&plan));
         let shards: Vec<ShardSlot> = (0..SHARDS).map(|_| ShardSlot::default()).collect();

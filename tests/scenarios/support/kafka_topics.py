@@ -88,6 +88,19 @@ class Topic:
         consumer.close()
         return records
 
+    def ends(self):
+        consumer = Consumer(self.client | {"group.id": "scenario"})
+        ends = [consumer.get_watermark_offsets(TopicPartition(self.name, it), 60)[1] for it in range(self.partitions)]
+        consumer.close()
+        return ends
+
+    def delete_records(self, share):
+        """Deletes the oldest records of each partition, as retention does."""
+        admin = self.admin()
+        firsts = [TopicPartition(self.name, number, int(end * share)) for number, end in enumerate(self.ends())]
+        for deleted in admin.delete_records(firsts).values():
+            deleted.result()
+
     def segment(self):
         """The first file of partition 0."""
         return self.kafka.folder / f"data/{self.name}-0/{0:020}.log"

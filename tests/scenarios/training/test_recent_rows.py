@@ -1,22 +1,13 @@
 """A training set of rows that were just served."""
 
-import shutil
 import subprocess
-import sys
 import time
 
+from python_package import import_package
 from served_payments import SERVICE, ServedPayments, differing, entity
-from servers import PROGRAM, ROOT, WAIT, featuregrid, json_lines, run
+from servers import PROGRAM, WAIT, featuregrid, json_lines
 
 ROWS = 240
-
-
-def import_package(folder):
-    package = shutil.copytree(ROOT / "protocol/python/src/featuregrid", folder / "featuregrid")
-    protoc = [sys.executable, "-m", "grpc_tools.protoc", f"-I{ROOT}/protocol/proto", "--include_imports"]
-    run(*protoc, f"--descriptor_set_out={package}/descriptors.binpb", "featuregrid/v1/admin.proto")
-    sys.path.insert(0, str(folder))
-    return __import__("featuregrid")
 
 
 def test_rows_newer_than_the_history_are_refused_and_exact_after_waiting(servers):

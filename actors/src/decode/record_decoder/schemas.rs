@@ -29,7 +29,10 @@ impl RecordDecoder {
     #[must_use]
     pub fn missing_schema(&self, record: &RawRecord<'_>) -> Option<NeededSchema> {
         let Some(FormatDecoder::Binary(decoder)) = &self.extractor.format else { return None };
-        let (id, is_key) = decoder.missing(record).filter(|_| record.offset >= self.position.next)?;
+        if record.offset < self.position.next {
+            return None;
+        }
+        let Some((id, is_key)) = decoder.missing(record) else { return self.prepared.as_ref()?.missing_schema(record) };
         let source = self.source_plan();
         Some(NeededSchema {
             source: self.partition.source(),
@@ -49,6 +52,9 @@ impl RecordDecoder {
     }
 
     pub fn add_schema(&mut self, id: SchemaId, schema: Arc<ParsedSchema>) {
+        if let Some(prepared) = &mut self.prepared {
+            prepared.add_schema(id, Arc::clone(&schema));
+        }
         if let Some(FormatDecoder::Binary(decoder)) = &mut self.extractor.format {
             decoder.load(id, schema);
         }

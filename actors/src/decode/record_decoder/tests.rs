@@ -44,6 +44,7 @@ fn view(name: &str, id: u64, filter: Option<Expression>, key: usize) -> ViewPlan
             columns: vec![ColumnPlan { measure: 0, accumulators: AccumulatorSet::ALL, since: ControlIndex(0) }],
         }],
         features: vec![],
+        backfilled: None,
     }
 }
 
@@ -72,11 +73,14 @@ fn plan() -> Arc<Plan> {
             late_policy: LatePolicy::default(),
             undated: UndatedPolicy::default(),
             level: Default::default(),
+            dedup_window: None,
+            past: Default::default(),
         }],
         views: vec![view("user", 1, None, 0), view("shop", 2, Some(buys), 1)],
         services: vec![],
         coverage: Vec::new(),
         sinks: Vec::new(),
+        backfills: Default::default(),
     })
 }
 

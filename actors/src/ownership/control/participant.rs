@@ -280,7 +280,9 @@ impl ControlParticipant {
     fn on_entry(&mut self, now: MonotonicTime, entry: ControlEntry, out: &mut Vec<OwnershipEffect>) {
         match &entry.change {
             // Genesis needs no decision, because nothing ran before it.
-            ControlChange::Genesis { ranges, v0, .. } | ControlChange::GenesisAt { ranges, v0, .. }
+            ControlChange::Genesis { ranges, v0, .. }
+            | ControlChange::GenesisAt { ranges, v0, .. }
+            | ControlChange::TruncatedGenesis { ranges, v0, .. }
                 if entry.index == ControlIndex(0) =>
             {
                 let decision = ControlDecision::active(entry.change.level(), ActivationPoint::start(v0.clone()));

@@ -2,7 +2,7 @@
 //! caller determines which ranges are idle.
 
 use featuregrid_protocol::node_record::NodeRecord;
-use featuregrid_protocol::position::{OffsetVector, PartitionPositions, common, offsets};
+use featuregrid_protocol::position::{OffsetVector, PartitionPositions, all_offsets, common};
 use featuregrid_protocol::range::RangeId;
 use thiserror::Error;
 
@@ -47,8 +47,8 @@ impl OwnershipEngine {
         let mut eligible: Vec<&(RangeId, PartitionPositions)> = current.iter().filter(may_advance).collect();
         let mut durable = OffsetVector::default();
         let manifests = eligible.iter().filter_map(|(range, _)| self.manifest(*range));
-        manifests.for_each(|manifest| durable.raise(&offsets(&manifest.positions)));
-        eligible.retain(|(_, current)| offsets(current).covers(&durable));
+        manifests.for_each(|manifest| durable.raise(&all_offsets(&manifest.positions)));
+        eligible.retain(|(_, current)| all_offsets(current).covers(&durable));
         let positions = common(eligible.iter().map(|(_, current)| current));
         let ranges: Vec<RangeId> = eligible.into_iter().map(|(range, _)| *range).collect();
 

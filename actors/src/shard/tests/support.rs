@@ -74,6 +74,8 @@ pub(super) fn source(slack: Span, max_skew: Span) -> SourcePlan {
         late_policy: LatePolicy::default(),
         undated: UndatedPolicy::default(),
         level: Default::default(),
+        dedup_window: None,
+        past: Default::default(),
     }
 }
 
@@ -156,6 +158,7 @@ pub(super) fn view(ladders: Vec<LadderPlan>, windows: &[Vec<(Span, Span)>], meas
         request: Vec::new(),
         ladders,
         features,
+        backfilled: None,
     }
 }
 
@@ -301,6 +304,7 @@ pub(super) fn plan(index: u64, source: SourcePlan, views: Vec<ViewPlan>) -> Arc<
         services: Vec::new(),
         coverage: Vec::new(),
         sinks: Vec::new(),
+        backfills: Default::default(),
     })
 }
 

@@ -78,7 +78,7 @@ impl TrainingHistory {
             let head = RowHead { place: moved(row.head.place, offset), ..*row.head };
             let event_id = row.id.map(|event_id| EventId { max_before, ..*event_id });
             let row = Row { head: &head, id: event_id.as_ref(), ..row };
-            self.retention.add((id, partition.known_for), &row, *entity, false);
+            self.retention.add((id, partition.interpreter.source_plan()), &row, *entity, false);
         }
         true
     }

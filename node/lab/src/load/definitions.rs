@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use featuregrid_actors::ownership::control::ActivationHistory;
+use featuregrid_protocol::codec;
+use featuregrid_protocol::control::ControlDecision;
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
 use featuregrid_protocol::plan::{CoverageStart, Plan};
@@ -39,15 +41,26 @@ pub fn history(versions: &[Definitions]) -> anyhow::Result<ActivationHistory> {
     for version in versions {
         let index = ControlIndex(version.control_index);
         let previous = history.as_ref().map(|it| &*it.latest().plan);
-        let plan = definition::compile(&version.text, "definitions of the cluster", previous, index)?;
-        let coverage = version.coverage.iter().filter_map(|start| coverage(&plan, start)).collect();
-        let plan = Arc::new(Plan { coverage, ..plan });
+        let plan = Arc::new(plan_of(version, previous)?);
         match &mut history {
             Some(history) => history.activate(index, offsets(&plan, &version.at), plan),
             None => history = Some(ActivationHistory::new(plan)),
         }
     }
     history.context("the cluster has no definitions")
+}
+
+fn plan_of(version: &Definitions, previous: Option<&Plan>) -> anyhow::Result<Plan> {
+    // Earlier releases send only the text and the coverage.
+    if version.entry.is_empty() {
+        let index = ControlIndex(version.control_index);
+        let plan = definition::compile(&version.text, "definitions of the cluster", previous, index)?;
+        let coverage = version.coverage.iter().filter_map(|start| coverage(&plan, start)).collect();
+        return Ok(Plan { coverage, ..plan });
+    }
+    let (level, at) =
+        codec::decode::<ControlDecision>(&version.decision)?.activation().context("a version is not active")?;
+    Ok(definition::next_plan(previous, &codec::decode(&version.entry)?, level, &at)?)
 }
 
 fn coverage(plan: &Plan, start: &v1::CoverageStart) -> Option<CoverageStart> {

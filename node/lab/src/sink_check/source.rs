@@ -62,7 +62,8 @@ impl SourceEvents {
                 decoder.record(record);
                 decoder.cut();
                 let plan = history.plan_at(partition, offset);
-                let row_view = plan.sinks.iter().position(|it| it.name == sink.name).map(|at| plan.views.len() + at);
+                let row_view =
+                    plan.sinks.iter().position(|it| it.name == sink.name).map(|at| plan.first_trigger() + at);
                 for row in decoder
                     .take()
                     .iter()

@@ -7,6 +7,7 @@ use featuregrid_actors::host::ShardHandle;
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
 use featuregrid_base::log::{EventLog, LogError, NewRecord, OpenLog};
+use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
 use featuregrid_protocol::key;
 use featuregrid_protocol::position::OffsetVector;
@@ -187,7 +188,10 @@ async fn definitions_change_during_ingest() {
     let node = fixture.start(DEFINITIONS).await;
     let more = format!("{DEFINITIONS}      views: {{ count: true, where: type == \"view\", windows: [1h, 7d] }}\n");
     let mut before = OffsetVector::default();
-    let change = |text: &str, after| RequestedChange::Definitions { text: text.to_owned(), after: ControlIndex(after) };
+    let change = |text: &str, after| RequestedChange::Entry {
+        change: ControlChange::Definitions { definitions: text.to_owned(), start_offsets: OffsetVector::default() },
+        after: ControlIndex(after),
+    };
     for index in 1..6 {
         let definitions = if index % 2 == 1 { more.as_str() } else { DEFINITIONS };
         let applying = node.ownership.apply(change(definitions, index - 1), TIMEOUT);

@@ -18,6 +18,7 @@ use super::failure::causes;
 use super::interceptors::RequestCounter;
 use super::{S3Failure, S3Store, retry};
 use crate::meter::StoreMeter;
+use crate::object::ObjectStore;
 use crate::open::OpenStoreError;
 use crate::selftest::trial;
 use crate::settings::{S3Options, StoreLocation};
@@ -50,6 +51,19 @@ pub(super) async fn connect_with(
     meter: Arc<StoreMeter>,
     timeout: Duration,
 ) -> Result<S3Store, OpenStoreError> {
+    let (store, server) = unprobed(sdk, bucket, prefix, options, meter).await?;
+    store.probe(timeout).await.map_err(|failure| to_open_error(store.location(), server, failure))?;
+    Ok(store)
+}
+
+/// The store and the name of its server, without any request to it.
+pub(super) async fn unprobed(
+    sdk: &SdkConfig,
+    bucket: &str,
+    prefix: &str,
+    options: &S3Options,
+    meter: Arc<StoreMeter>,
+) -> Result<(S3Store, String), OpenStoreError> {
     let place = StoreLocation::Bucket { bucket: bucket.to_owned(), prefix: prefix.to_owned() }.to_string();
     let own = std::env::var("AWS_ENDPOINT_URL_S3").ok().filter(|endpoint| !endpoint.is_empty());
     let endpoint = options.endpoint.clone().or(own).or_else(|| sdk.endpoint_url().map(str::to_owned));
@@ -82,9 +96,7 @@ pub(super) async fn connect_with(
         failure_log: Arc::default(),
         meter,
     };
-    let server = endpoint.unwrap_or_else(|| "AWS".to_owned());
-    store.probe(timeout).await.map_err(|failure| to_open_error(place, server, failure))?;
-    Ok(store)
+    Ok((store, endpoint.unwrap_or_else(|| "AWS".to_owned())))
 }
 
 pub(super) async fn load(options: &S3Options) -> SdkConfig {

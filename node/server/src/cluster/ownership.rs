@@ -31,11 +31,13 @@ use featuregrid_base::log::LogError;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
 use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::ids::{Incarnation, NodeId};
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
+use featuregrid_protocol::time::Timestamp;
 use parking_lot::RwLock;
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -91,6 +93,10 @@ pub enum OwnershipTaskError {
 /// Returns the earliest offsets of the partitions of a plan's sources.
 pub type EarliestOffsetsFn = dyn Fn(&Plan) -> Result<OffsetVector, LogError> + Send + Sync;
 
+/// Returns how new the events before these offsets can be, for each source that has some. Empty unless the cluster is new.
+pub type NewestDeletedFn =
+    dyn Fn(&Plan, &OffsetVector) -> Result<BTreeMap<SourceId, Timestamp>, LogError> + Send + Sync;
+
 #[derive(Clone)]
 pub struct OwnershipSettings {
     pub node: NodeId,
@@ -98,6 +104,7 @@ pub struct OwnershipSettings {
     /// Number of replicas per range.
     pub replicas: usize,
     pub earliest: Arc<EarliestOffsetsFn>,
+    pub newest_deleted: Arc<NewestDeletedFn>,
     /// Stops the log readers during a definitions change.
     pub barrier: Arc<ReaderBarrier>,
     /// Number of ranges if the cluster is new.
@@ -123,6 +130,8 @@ pub struct StartedIncarnation {
     pub v0: OffsetVector,
     /// Number of ranges in the cluster.
     pub ranges: u32,
+    /// The definitions file was edited, and can be applied only by a running node.
+    pub must_backfill_file: bool,
 }
 
 /// Reports whether readers and shards make progress. Checked before the lease is renewed.

@@ -17,6 +17,7 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
+use featuregrid_actors::backfill::BackfillProgress;
 use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::ownership::OwnershipMessage;
 use featuregrid_actors::ownership::placement::{AnnouncedClaims, MemberIntent, PlacementCandidate, PlacementMember};
@@ -108,6 +109,7 @@ pub struct ClusterMembers {
     feeds: PeerLinks,
     feed_handler: Arc<OnceLock<FeedHandler>>,
     sink_handler: Arc<OnceLock<SinkHandler>>,
+    backfill: Arc<Mutex<BackfillProgress>>,
     read_client: Arc<PeerReadClient>,
     /// Set once the node has shards.
     router: Arc<OnceLock<Weak<ReadRouter>>>,
@@ -140,7 +142,9 @@ impl ClusterMembers {
         let router = Arc::new(OnceLock::new());
         let feed_handler = Arc::new(OnceLock::new());
         let sink_handler = Arc::new(OnceLock::new());
+        let backfill = Arc::default();
         let service = PeerService {
+            backfill: Arc::clone(&backfill),
             sink_handler: Arc::clone(&sink_handler),
             keyring: Arc::clone(&keyring),
             membership: Arc::clone(&membership),
@@ -158,6 +162,7 @@ impl ClusterMembers {
             feeds: PeerLinks::new(runtime.clone(), Arc::clone(&membership), Arc::clone(&keyring), dialer.clone()),
             feed_handler,
             sink_handler,
+            backfill,
             read_client: Arc::new(PeerReadClient::new(Arc::clone(&membership), Arc::clone(&keyring), dialer)),
             router,
             settings,
@@ -208,6 +213,16 @@ impl ClusterMembers {
 
     pub async fn query_sinks(&self, node: NodeId, query: &SinkQuery) -> anyhow::Result<Vec<SinkStatus>> {
         Ok(self.read_client.sinks(node, query).await?.0)
+    }
+
+    /// What this node tells others about the running backfill.
+    #[must_use]
+    pub fn own_backfill(&self) -> Arc<Mutex<BackfillProgress>> {
+        Arc::clone(&self.backfill)
+    }
+
+    pub async fn query_backfill(&self, node: NodeId) -> anyhow::Result<BackfillProgress> {
+        self.read_client.backfill(node).await
     }
 
     /// How many nodes are to hold each range.

@@ -5,6 +5,7 @@ mod node;
 mod gossip;
 mod store;
 mod history;
+mod backfill;
 mod serve;
 mod tls;
 mod schema_registry;
@@ -58,6 +59,7 @@ pub fn settings() -> impl Iterator<Item = &'static SettingSpec> {
         gossip::SETTINGS,
         store::SETTINGS,
         history::SETTINGS,
+        backfill::SETTINGS,
         serve::SETTINGS,
         tls::SETTINGS,
         schema_registry::SETTINGS,

@@ -11,8 +11,11 @@ use featuregrid_object_store::read::{try_get, try_list};
 use featuregrid_object_store::settings::StoreSettings;
 use featuregrid_protocol::codec::{self, StoredRecord};
 use featuregrid_protocol::control::ControlEntry;
+use featuregrid_protocol::control::{ActivationPoint, ControlDecision};
+use featuregrid_protocol::definition;
 use featuregrid_protocol::history::{HistoryCoverage, HistoryFileMetadata, HistoryFileName};
 use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::plan::Plan;
 use tokio::runtime::{Builder, Runtime};
 
 use super::chain::contents;
@@ -83,6 +86,22 @@ impl HistoryReader {
     /// An entry of the control log of the cluster that wrote the history.
     pub fn control_entry(&self, index: ControlIndex) -> anyhow::Result<Option<ControlEntry>> {
         self.record(&ObjectKey::Control(index))
+    }
+
+    /// The plan in force in that cluster; `None` if the store has no control log.
+    pub fn served_plan(&self) -> anyhow::Result<Option<Plan>> {
+        let mut plan = None;
+        for index in (0..).map(ControlIndex) {
+            let Some(entry) = self.control_entry(index)? else { break };
+            let activation = match plan {
+                None => Some((entry.change.level(), ActivationPoint::start(entry.change.start_offsets().clone()))),
+                Some(_) => self.record(&ObjectKey::Decision(index))?.and_then(|it: ControlDecision| it.activation()),
+            };
+            if let Some((level, at)) = activation {
+                plan = Some(definition::next_plan(plan.as_ref(), &entry, level, &at)?);
+            }
+        }
+        Ok(plan)
     }
 
     fn record<T: StoredRecord>(&self, key: &ObjectKey) -> anyhow::Result<Option<T>> {

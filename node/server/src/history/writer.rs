@@ -479,11 +479,12 @@ impl WriterThread {
         }
     }
 
-    /// Deletes files that are older than the retention.
+    /// Deletes files that are older than the retention, unless a backfill may need them.
     fn delete_expired(&mut self) {
         let Some(keep) = self.settings.retention else { return };
         let is_due = self.last_cleanup.is_none_or(|since| since.elapsed() >= CLEANUP_INTERVAL);
-        if !is_due || self.is_stopped() || !self.context.ownership.is_leased() {
+        let is_needed = self.context.plans.latest().backfill().is_some();
+        if !is_due || is_needed || self.is_stopped() || !self.context.ownership.is_leased() {
             return;
         }
         self.last_cleanup = Some(Instant::now());

@@ -16,6 +16,7 @@ use featuregrid_base::log::{
     EventLog, LogConsumer, LogError, LogEvent, NewRecord, OpenLog, POLL_RECORDS_MAX, PartitionBounds,
 };
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::row::Position;
 use parking_lot::{Condvar, Mutex};
@@ -207,6 +208,10 @@ fn ends(database: &Database, sources: usize, partitions: u32) -> Result<BTreeMap
 impl EventLog for EmbeddedLog {
     fn is_embedded(&self) -> bool {
         true
+    }
+
+    fn follow(&self, plan: &Plan) -> Result<(), LogError> {
+        self.with_sources(plan.sources.len()).map(drop)
     }
 
     fn name(&self, _: PartitionId) -> &str {

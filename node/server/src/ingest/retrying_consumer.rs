@@ -9,7 +9,7 @@ use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 
 /// No call waits longer than a poll: a reader that blocks costs the node its lease.
-pub(super) struct RetryingConsumer {
+pub(crate) struct RetryingConsumer {
     log: Arc<dyn EventLog>,
     /// Opened by the first poll.
     consumer: Option<Box<dyn LogConsumer>>,
@@ -22,7 +22,7 @@ pub(super) struct RetryingConsumer {
 }
 
 impl RetryingConsumer {
-    pub(super) fn new(log: Arc<dyn EventLog>) -> Self {
+    pub(crate) fn new(log: Arc<dyn EventLog>) -> Self {
         Self {
             log,
             consumer: None,
@@ -35,18 +35,18 @@ impl RetryingConsumer {
     }
 
     /// Takes effect before the next record is delivered.
-    pub(super) fn assign(&mut self, from: Vec<(PartitionId, Offset)>) {
+    pub(crate) fn assign(&mut self, from: Vec<(PartitionId, Offset)>) {
         self.pending_assignment = Some(from);
     }
 
-    pub(super) fn pause(&mut self, paused: bool) {
+    pub(crate) fn pause(&mut self, paused: bool) {
         let is_applied = self.consumer.as_mut().is_some_and(|consumer| consumer.pause(paused).is_ok());
         self.pending_pause = (!is_applied).then_some(paused);
     }
 
     /// # Errors
     /// Only those that [halt](LogError::halted) a partition.
-    pub(super) fn poll(&mut self, wait: Duration, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<(), LogError> {
+    pub(crate) fn poll(&mut self, wait: Duration, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<(), LogError> {
         if self.retry_at.is_some_and(|at| Instant::now() < at) {
             std::thread::park_timeout(wait);
             return Ok(());

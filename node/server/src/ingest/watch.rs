@@ -17,12 +17,15 @@ use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_object_store::write_once::WriteOnceError;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::limits::{LOG_POLL_INTERVAL_MAX, LOG_POLL_INTERVAL_MIN, LOG_POLL_INTERVAL_PER_PARTITION};
+use featuregrid_protocol::plan::Plan;
 
 use super::context::ReaderCommand;
+use super::log_start::partitions_of;
 use super::reader::ReaderChannels;
 use super::start_offsets::StartOffsets;
 use super::topics::KnownTopics;
 use super::transactions;
+use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
 
 #[derive(Debug, thiserror::Error)]
@@ -82,6 +85,9 @@ pub struct HaltedPartition(PartitionId);
 
 pub struct TopicWatcher {
     pub log: Arc<dyn EventLog>,
+    pub plans: Arc<PlanRegistry>,
+    /// How many sources the log has.
+    pub sources: usize,
     pub known: KnownTopics,
     pub start_offsets: StartOffsets,
     pub progress: Arc<IngestProgress>,
@@ -98,18 +104,23 @@ pub struct TopicWatcherHandle {
 
 impl TopicWatcher {
     async fn poll(&mut self, obstacle: &ObstacleReporter) -> Result<(), WatchError> {
+        let plan = self.plans.latest();
+        if plan.sources.len() > self.sources {
+            self.log.follow(&plan)?;
+            self.sources = plan.sources.len();
+        }
         let at = clock::monotonic();
         let known = self.progress.partitions();
         // The topic ids may explain a failure, so the poll continues; without brokers that takes another timeout.
         let ends = self.log.ends(&self.progress.running_partitions()).inspect_err(|error| error.report(obstacle));
         let found = self.log.identities()?;
-        let is_complete = has_all_partitions(&known, &found);
+        let is_complete = has_all_partitions(&known, &found) && found.len() == self.sources;
         for HaltedPartition(partition) in check_topic_ids(&mut self.known, found, &self.progress).await? {
             self.reader_channels.broadcast(|| ReaderCommand::Halted(partition));
         }
         // Listing the partitions also tells the client their leaders, which may be why it got no ends.
         if !is_complete || ends.is_err() {
-            self.discover_partitions().await?;
+            self.discover_partitions(&plan).await?;
         }
         let ends = ends?;
         // The sample is complete only if no partition was added meanwhile.
@@ -120,13 +131,15 @@ impl TopicWatcher {
         Ok(())
     }
 
-    async fn discover_partitions(&mut self) -> Result<(), WatchError> {
-        for partition in self.log.partitions()? {
+    async fn discover_partitions(&mut self, plan: &Plan) -> Result<(), WatchError> {
+        for partition in partitions_of(&*self.log, plan)? {
             if self.progress.contains(partition) {
                 continue;
             }
-            let earliest = self.log.bounds(partition)?.earliest;
-            let begin = self.start_offsets.get_or_record(partition, earliest).await?;
+            let begin = match self.plans.start_offset(partition) {
+                Some(begin) => begin,
+                None => self.start_offsets.get_or_record(partition, self.log.bounds(partition)?.earliest).await?,
+            };
             let Some(place) = self.progress.add(partition, begin) else { continue };
             let topic = self.log.name(partition);
             tracing::info!(%partition, topic, begin, "found a new partition; reading it from its beginning");

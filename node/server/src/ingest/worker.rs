@@ -482,6 +482,8 @@ impl IngestWorker {
         if self.feeds.contains_key(&partition) {
             return;
         }
+        // Its source may be new.
+        self.follow_plans();
         let mut actions = Vec::new();
         let mut state = PartitionState::new(&self.context, &self.plans, partition);
         state.feed.attach(now(), &self.attached, self.context.progress.start_offset(partition), &mut actions);
@@ -566,6 +568,7 @@ impl IngestWorker {
 
 impl PartitionState {
     fn new(context: &IngestContext, plans: &Arc<ActivationHistory>, partition: PartitionId) -> Self {
+        context.metrics.follow(&plans.latest().plan);
         let history = Arc::clone(plans);
         let topic = context.log.topic(partition);
         Self {

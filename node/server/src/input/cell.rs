@@ -8,28 +8,30 @@ use arrow_array::{Array, downcast_dictionary_array};
 use arrow_schema::{DataType, TimeUnit};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use featuregrid_protocol::time::Timestamp;
+use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 const DAY_MICROS: i64 = 86_400_000_000;
 /// From here on, a double no longer tells neighbouring whole numbers apart.
 pub(crate) const EXACT_FLOAT_LIMIT: f64 = (1u64 << f64::MANTISSA_DIGITS) as f64;
 
-#[derive(Clone, Debug, PartialEq)]
+/// Imports store these, so variants may only be appended.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum TableCell<'a> {
     Null,
     Bool(bool),
     Int(i64),
     Float(f64),
     /// Any other number, in JSON notation.
-    Number(Cow<'a, str>),
-    Text(Cow<'a, str>),
+    Number(#[serde(borrow)] Cow<'a, str>),
+    Text(#[serde(borrow)] Cow<'a, str>),
     Bytes(&'a [u8]),
     /// A time without a zone is UTC.
     Time(Timestamp),
     /// Midnight in UTC.
     Date(Timestamp),
     /// A list, struct or map as JSON.
-    Nested(Cow<'a, str>),
+    Nested(#[serde(borrow)] Cow<'a, str>),
 }
 
 impl<'a> TableCell<'a> {

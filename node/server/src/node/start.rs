@@ -1,9 +1,11 @@
 //! The steps of a node's start: acquire a lease, open the log, start the actors, start the background tasks.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::decode::LogEndSample;
 use featuregrid_actors::ports::MonotonicTime;
+use featuregrid_actors::ports::ObjectKey;
 use featuregrid_actors::replicas::ReplicaCommand;
 use featuregrid_actors::shard::ShardAssignment;
 use featuregrid_base::clock;
@@ -12,7 +14,9 @@ use featuregrid_base::log::backoff::OutagePolicy;
 use featuregrid_object_store::local::LocalStore;
 use featuregrid_object_store::meter::MeteredStore;
 use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::read::try_get;
 use featuregrid_object_store::write_once::WriteOnceError;
+use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
@@ -21,8 +25,10 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::actors::{ActorDependencies, RunningActors};
+use super::edited_file::EditedFileTask;
 use super::observer::{ShardObserver, liveness_check};
 use super::{DeadLetterTopicName, Node, NodeSettings, NodeStartError, bounds};
+use crate::backfill::{BackfillContext, BackfillTask, ChangeRequest, truncation_warning};
 use crate::cluster::ownership::{
     ClusterView, LastStart, OwnershipHandle, OwnershipSettings, OwnershipTask, OwnershipTaskError, SingleNode,
     StartedIncarnation,
@@ -42,6 +48,7 @@ use crate::ingest::dead_letters::file::DeadLetterFile;
 use crate::ingest::dead_letters::topic::DeadLetterTopic;
 use crate::ingest::dead_letters::writer::DeadLetterWriter;
 use crate::ingest::log_ends;
+use crate::ingest::log_start::{newest_deleted, partitions_of};
 use crate::ingest::reader::ReaderChannels;
 use crate::ingest::sink_gate::SinkGate;
 use crate::ingest::start_offsets::StartOffsets;
@@ -50,6 +57,7 @@ use crate::ingest::watch::{self, TopicWatcher, TopicWatcherHandle};
 use crate::routing::{ReadRouter, RemoteReads};
 use crate::schemas::{SchemaAudit, SchemaCatalog};
 use crate::sinks::{NodeSinks, SinkContext, SinkTask};
+use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
 use crate::telemetry::NodeMetrics;
 use crate::telemetry::freshness::FreshnessTracker;
@@ -72,10 +80,9 @@ impl Node {
 
         let plan = started.plans.latest();
         let opened =
-            OpenedLog::inspect((settings.log)(&plan)?, settings.outage_policy, &objects, &started.v0, started_at)
-                .await?;
+            OpenedLog::inspect((settings.log)(&plan)?, settings.outage_policy, &objects, &started, started_at).await?;
         let dead_letter_file = Arc::new(DeadLetterFile::open(&settings.data.dead_letters())?);
-        let dead_letters = dead_letter_store(settings.dead_letters.as_ref(), &dead_letter_file, &plan)?;
+        let dead_letters = dead_letter_store(settings.dead_letters.as_ref(), &dead_letter_file, &started.plans)?;
         let context = ingest_context(&settings, &started, &plan, &opened, &dead_letters, barrier, &objects)?;
 
         let parts = actor_parts(&settings, &context, ownership_task.ownership());
@@ -94,10 +101,25 @@ impl Node {
             router: Arc::clone(&router),
             members: settings.cluster_members.clone(),
             objects: Arc::clone(&objects),
-            kafka: settings.kafka,
+            kafka: settings.kafka.clone(),
             registry: settings.schema_registry,
         });
-        Ok(Self {
+        let backfills = BackfillTask::start(BackfillContext {
+            ingest: IngestContext { dead_letters: None, ..context.clone() },
+            router: Arc::clone(&router),
+            ownership: parts.ownership.clone(),
+            members: settings.cluster_members.clone(),
+            objects: Arc::clone(&objects),
+            open_log: settings.log,
+            kafka: settings.kafka,
+            rate: settings.backfill_rate,
+            progress: settings.cluster_members.as_ref().map(|members| members.own_backfill()).unwrap_or_default(),
+        });
+        plan.truncated_sources(clock::wall()).for_each(|source| tracing::warn!("{}", truncation_warning(&source.name)));
+        let record = settings.data.definitions_hash();
+        let mut node = Self {
+            backfills,
+            edited_file: None,
             sink_task: SinkTask::start(Arc::clone(&sinks)),
             sinks,
             _replica_task: start_replicas(&router, &parts, replica_commands),
@@ -128,7 +150,12 @@ impl Node {
             heartbeat_task,
             ownership_task: Some(ownership_task),
             _data: settings.data,
-        })
+        };
+        if started.must_backfill_file {
+            let request = ChangeRequest { text: settings.definitions, file: settings.file, ..ChangeRequest::default() };
+            node.edited_file = Some(EditedFileTask::start(Arc::clone(&node.backfills.context), request, record).await);
+        }
+        Ok(node)
     }
 }
 
@@ -150,7 +177,8 @@ async fn acquire_lease(
     replica_commands: mpsc::Sender<ReplicaCommand>,
 ) -> Result<(StartedIncarnation, OwnershipTask), OwnershipTaskError> {
     let cluster_members = settings.cluster_members.as_ref();
-    let open_log = Arc::clone(&settings.log);
+    let [open_log, open_new_log] = [&settings.log; 2].map(Arc::clone);
+    let is_known = matches!(try_get(&**objects, &ObjectKey::Control(ControlIndex(0)), None).await, Some(Some(_)));
     let outage_policy = settings.outage_policy;
     let arguments = OwnershipSettings {
         node: cluster_members.map_or(NodeId(0), |cluster_members| cluster_members.node()),
@@ -161,7 +189,14 @@ async fn acquire_lease(
         replicas: cluster_members.map_or(1, |cluster_members| cluster_members.replicas()),
         earliest: Arc::new(move |plan: &Plan| {
             let log = open_log(plan)?;
-            outage_policy.request(|| bounds(&*log, &log.partitions()?)).map(|(earliest, _)| earliest)
+            outage_policy.request(|| bounds(&*log, &partitions_of(&*log, plan)?)).map(|(earliest, _)| earliest)
+        }),
+        newest_deleted: Arc::new(move |plan, earliest| {
+            if is_known || earliest.0.values().all(|first| *first == 0) {
+                return Ok(BTreeMap::new());
+            }
+            let log = open_new_log(plan)?;
+            outage_policy.request(|| newest_deleted(&*log, plan, earliest))
         }),
         barrier: Arc::clone(barrier),
         ranges: settings.ranges,
@@ -172,12 +207,9 @@ async fn acquire_lease(
     };
     let (started, ownership_task) = ownership::start(Arc::clone(objects), arguments).await?;
     // Only now, so that a start that crashes before it has applied an edited file is repeated.
-    let path = settings.data.definitions_hash();
-    if let Err(error) =
-        LastStart::record(&path, &settings.definitions, &started.plans.text(started.plans.latest().index))
-    {
-        let path = path.display();
-        tracing::warn!(%path, %error, "cannot record the definitions file; the next start may take it as edited");
+    if !started.must_backfill_file {
+        let active = started.plans.text(started.plans.latest().index);
+        LastStart::record_or_warn(&settings.data.definitions_hash(), &settings.definitions, &active);
     }
     Ok((started, ownership_task))
 }
@@ -195,13 +227,21 @@ impl OpenedLog {
         log: Arc<dyn EventLog>,
         outage_policy: OutagePolicy,
         objects: &Arc<dyn ObjectStore>,
-        v0: &OffsetVector,
+        StartedIncarnation { v0, plans, .. }: &StartedIncarnation,
         started_at: MonotonicTime,
     ) -> Result<Self, NodeStartError> {
         let inspected = Arc::clone(&log);
-        let request =
-            move || Ok((clock::monotonic(), bounds(&*inspected, &inspected.partitions()?)?, inspected.identities()?));
-        let (inspected_at, (earliest, ends), identities) = outage_policy.spawn_request(request).await?;
+        let plan = plans.latest();
+        let sources = Arc::clone(&plan);
+        let request = move || {
+            inspected.follow(&sources)?;
+            Ok((
+                clock::monotonic(),
+                bounds(&*inspected, &partitions_of(&*inspected, &sources)?)?,
+                inspected.identities()?,
+            ))
+        };
+        let (inspected_at, (earliest, mut ends), identities) = outage_policy.spawn_request(request).await?;
         let start_offsets = StartOffsets::of(Arc::clone(objects));
         let progress = Arc::new(IngestProgress::new(first_offsets(&start_offsets, v0, &earliest).await?.0));
         // Before a partition can halt: the end offsets that earlier processes stored still bound its staleness.
@@ -213,6 +253,8 @@ impl OpenedLog {
         let mut topics = KnownTopics::of(Arc::clone(objects));
         watch::check_topic_ids(&mut topics, identities, &progress).await?;
         progress.record_log_ends(LogEndSample { at: inspected_at, ends: ends.clone() });
+        // No read depends on a source that a backfill is still adding.
+        ends.0.retain(|partition, _| plan.source(partition.source()).is_some_and(|source| !source.past.is_pending));
         progress.rebuild.begin(started_at, ends);
         Ok(Self { log, progress, start_offsets, topics })
     }
@@ -220,6 +262,8 @@ impl OpenedLog {
     fn watch(self, parts: &ActorDependencies, readers: usize) -> Result<TopicWatcherHandle, NodeStartError> {
         let watched = TopicWatcher {
             log: self.log,
+            plans: Arc::clone(&parts.context.plans),
+            sources: 0,
             known: self.topics,
             start_offsets: self.start_offsets,
             progress: self.progress,
@@ -272,10 +316,10 @@ async fn first_offsets(
 fn dead_letter_store(
     topic: Option<&DeadLetterTopicName>,
     file: &Arc<DeadLetterFile>,
-    plan: &Plan,
+    plans: &Arc<PlanRegistry>,
 ) -> Result<Arc<dyn DeadLetterStore>, NodeStartError> {
     Ok(match topic {
-        Some(topic) => Arc::new(DeadLetterTopic::open(&topic.cluster, &topic.name, plan)?),
+        Some(topic) => Arc::new(DeadLetterTopic::open(&topic.cluster, &topic.name, Arc::clone(plans))?),
         None => Arc::clone(file) as Arc<dyn DeadLetterStore>,
     })
 }

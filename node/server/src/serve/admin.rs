@@ -8,6 +8,7 @@ use featuregrid_base::log::backoff::OutagePolicy;
 use featuregrid_base::{clock, obstacles};
 use featuregrid_object_store::meter::ANSWERS;
 use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::limits::PENDING_UPLOAD_BYTES_MAX;
 use featuregrid_protocol::position::OffsetVector;
@@ -20,6 +21,7 @@ use tonic::{Request, Response, Status};
 use super::reexamine::DeadLetterExaminer;
 use super::service::{deadline, event_micros, read_status};
 use super::{actor, apply, members, upgrade};
+use super::{backfill, import};
 use crate::cluster::snapshots::SnapshotStats;
 use crate::convert::encode;
 use crate::history;
@@ -156,6 +158,8 @@ impl Admin for AdminService {
             format_level: self.node.plans.format_level().0,
             newest_format_level: FormatLevel::NEWEST.0,
             partial_features: apply::partial_features(&plan),
+            backfill: backfill::notable(&self.node).await,
+            truncated_sources: plan.truncated_sources(clock::wall()).map(|source| source.name.clone()).collect(),
             partitions: partitions.collect(),
             views: views.collect(),
             ranges: state.ranges,
@@ -298,8 +302,29 @@ impl Admin for AdminService {
     }
 
     async fn apply(&self, request: Request<v1::ApplyRequest>) -> Result<Response<v1::ApplyResponse>, Status> {
-        let deadline = deadline(&request);
+        // Planning a backfill takes longer than the default deadline.
+        let has_deadline = request.metadata().contains_key("grpc-timeout") || !request.get_ref().backfill;
+        let deadline = has_deadline.then(|| deadline(&request));
         apply::apply(&self.node, request.into_inner(), deadline).await.map(Response::new)
+    }
+
+    async fn get_backfill(
+        &self,
+        request: Request<v1::GetBackfillRequest>,
+    ) -> Result<Response<v1::BackfillStatus>, Status> {
+        let status = backfill::status(&self.node, request.into_inner().control_index.map(ControlIndex)).await;
+        status.map(Response::new).ok_or_else(|| Status::not_found("this node knows of no such backfill"))
+    }
+
+    async fn import(&self, request: Request<v1::ImportRequest>) -> Result<Response<v1::ImportResponse>, Status> {
+        import::import(&self.node, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn put_import_file(
+        &self,
+        request: Request<v1::PutImportFileRequest>,
+    ) -> Result<Response<v1::PutImportFileResponse>, Status> {
+        import::put(&self.node, request.into_inner()).await.map(|()| Response::new(v1::PutImportFileResponse {}))
     }
 
     async fn upgrade(&self, request: Request<v1::UpgradeRequest>) -> Result<Response<v1::UpgradeResponse>, Status> {

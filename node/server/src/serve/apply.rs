@@ -4,6 +4,9 @@ use std::time::Instant;
 
 use featuregrid_actors::ownership::control::PlanActivation;
 use featuregrid_base::clock;
+use featuregrid_protocol::backfill::BackfillEnd;
+use featuregrid_protocol::codec;
+use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::definition::{self, ChangeRefusal};
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::{CoverageStart, Plan};
@@ -13,36 +16,91 @@ use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
 use super::service::event_micros;
-use crate::cluster::ownership::{AppliedDefinitions, ApplyError, RequestedChange};
+use crate::backfill::{ACTIVATION_TIMEOUT, ChangeError, ChangeRequest, PlannedChange};
+use crate::cluster::ownership::{AppliedDefinitions, ApplyError};
 use crate::node::Node;
 
 pub(super) async fn apply(
     node: &Node,
     request: v1::ApplyRequest,
-    deadline: Instant,
+    deadline: Option<Instant>,
 ) -> Result<v1::ApplyResponse, Status> {
-    let before = node.plans.latest();
-    // Applying identical definitions is a no-op, so a repeated deployment does not pause ingest.
-    if let Some(now) = node.plans.history().iter().find(|it| it.index == before.index)
-        && *node.plans.text(now.index) == *request.definitions
-    {
-        return Ok(v1::ApplyResponse { control_index: now.index.0, at: offsets(node, &now.at), paused_micros: 0 });
+    let v1::ApplyRequest { definitions: text, file, backfill, dry_run, rebuild, allow_gap, cancel } = request;
+    let served = node.plans.latest();
+    let served_text = node.plans.text(served.index);
+    if cancel {
+        served.backfill().ok_or_else(|| Status::failed_precondition("no backfill is running"))?;
+        let change = ControlChange::EndBackfill { definitions: served_text.to_string(), end: BackfillEnd::Cancelled };
+        let planned = PlannedChange { target: Plan::clone(&served), served, change, warnings: Vec::new() };
+        return carry_out(node, planned, false, deadline).await;
     }
-    match definition::compile_change(&request.definitions, &request.file, &before, node.plans.format_level()) {
-        Ok(_) => {}
+    if !backfill && (dry_run || allow_gap || !rebuild.is_empty()) {
+        return Err(Status::invalid_argument("`dry_run`, `rebuild` and `allow_gap` need `backfill`"));
+    }
+    let request = ChangeRequest { text, file, rebuild: rebuild.into_iter().collect(), allow_gap, import: None };
+    let is_served = *served_text == *request.text && request.rebuild.is_empty();
+    // A repeated deployment neither pauses ingest nor begins its backfill again.
+    match served.backfill() {
+        Some(running)
+            if running.request.definitions == request.text
+                && request.rebuild.is_subset(&running.request.rebuild)
+                && (backfill || is_served) =>
+        {
+            return Ok(v1::ApplyResponse { backfills: true, ..in_force(node, &served, &running.target) });
+        }
+        None if is_served => return Ok(in_force(node, &served, &served)),
+        _ => {}
+    }
+    if backfill {
+        let planned = node.backfills.context.plan(served, &request).await.map_err(change_status)?;
+        return carry_out(node, planned, dry_run, deadline).await;
+    }
+    let target = match definition::compile_change(&request.text, &request.file, &served, node.plans.format_level()) {
+        Ok(target) => target,
         Err(ChangeRefusal::Invalid(errors)) => return Err(Status::invalid_argument(errors.to_string())),
         Err(refusal) => return Err(Status::failed_precondition(refusal.to_string())),
+    };
+    let change = ControlChange::Definitions { definitions: request.text, start_offsets: OffsetVector::default() };
+    carry_out(node, PlannedChange { served, target, change, warnings: Vec::new() }, false, deadline).await
+}
+
+/// Activates a change, unless this is a dry run, and describes it.
+pub(super) async fn carry_out(
+    node: &Node,
+    PlannedChange { served, target, change, warnings }: PlannedChange,
+    dry_run: bool,
+    deadline: Option<Instant>,
+) -> Result<v1::ApplyResponse, Status> {
+    let backfills = matches!(change, ControlChange::Backfill { .. });
+    let response = v1::ApplyResponse { backfills, warnings, ..in_force(node, &served, &target) };
+    if dry_run {
+        return Ok(response);
     }
-    let change = RequestedChange::Definitions { text: request.definitions, after: before.index };
-    let within = deadline.saturating_duration_since(Instant::now());
-    let AppliedDefinitions { index, at, paused: stood } =
-        node.ownership.apply(change, within).await.map_err(to_status)?;
-    Ok(v1::ApplyResponse { control_index: index.0, at: offsets(node, &at), paused_micros: stood.0 })
+    let deadline = deadline.unwrap_or_else(|| Instant::now() + ACTIVATION_TIMEOUT);
+    let AppliedDefinitions { index, at, paused } =
+        node.backfills.context.activate(&change, served.index, deadline).await.map_err(to_status)?;
+    Ok(v1::ApplyResponse { control_index: index.0, at: offsets(node, &at), paused_micros: paused.0, ..response })
+}
+
+/// The version that is served, and the changes from there to `target`.
+pub(super) fn in_force(node: &Node, served: &Plan, target: &Plan) -> v1::ApplyResponse {
+    let history = node.plans.history();
+    let changes = if target == served { Vec::new() } else { definition::changes(served, target) };
+    v1::ApplyResponse {
+        control_index: served.index.0,
+        at: history.iter().rfind(|it| it.index == served.index).map(|it| offsets(node, &it.at)).unwrap_or_default(),
+        changes: changes.iter().map(Into::into).collect(),
+        partial_features: partial_features(target),
+        ..v1::ApplyResponse::default()
+    }
 }
 
 /// Every version, oldest first.
 pub(super) fn definitions(node: &Node) -> v1::GetDefinitionsResponse {
+    let stored = |it: &PlanActivation| node.plans.entry(it.index);
     let version = |it: &PlanActivation| v1::Definitions {
+        entry: stored(it).and_then(|it| codec::encode(&it.entry).ok()).unwrap_or_default(),
+        decision: stored(it).and_then(|it| codec::encode(&it.decision).ok()).unwrap_or_default(),
         control_index: it.index.0,
         text: node.plans.text(it.index).to_string(),
         at: offsets(node, &it.at),
@@ -78,7 +136,7 @@ pub(super) fn partial_features(plan: &Plan) -> Vec<v1::PartialFeature> {
 }
 
 /// The activation offset of each partition.
-fn offsets(node: &Node, at: &OffsetVector) -> Vec<v1::ActivationOffset> {
+pub(super) fn offsets(node: &Node, at: &OffsetVector) -> Vec<v1::ActivationOffset> {
     let plan = node.plans.latest();
     let offset = |partition: PartitionId| v1::ActivationOffset {
         source: plan.source(partition.source()).map_or_else(String::new, |source| source.name.clone()),
@@ -86,6 +144,15 @@ fn offsets(node: &Node, at: &OffsetVector) -> Vec<v1::ActivationOffset> {
         offset: at.get(partition),
     };
     node.partitions().into_iter().map(offset).collect()
+}
+
+pub(super) fn change_status(error: ChangeError) -> Status {
+    match error {
+        ChangeError::Invalid(_) => Status::invalid_argument(error.to_string()),
+        ChangeError::Refused(why) => Status::failed_precondition(why),
+        ChangeError::Log(_) | ChangeError::Store(_) | ChangeError::NoReplica => Status::unavailable(error.to_string()),
+        ChangeError::Activation(error) => to_status(error),
+    }
 }
 
 fn to_status(error: ApplyError) -> Status {

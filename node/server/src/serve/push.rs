@@ -12,6 +12,7 @@ use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
 use featuregrid_base::clock;
 use featuregrid_base::log::NewRecord;
+use featuregrid_kafka::ADMIT_HEADER;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::key;
@@ -80,12 +81,13 @@ pub(super) async fn push(
         headers: request.headers.into_iter().map(|header| (header.name, header.value)).collect(),
         ..NewRecord::default()
     };
+    record.admit = record.headers.extract_if(.., |(name, _)| name == ADMIT_HEADER).count() > 0;
     let decoded = decode_event(decoder_for(node, &plan, &record, deadline).await?, &record)?;
     // A default key would become the value of the fields that read the key.
     if record.key.is_none() && !reads(RecordPart::Key) {
         record.key = producer_key(&decoded);
     }
-    let times = (decoded.oldest, record.timestamp);
+    let times = (!record.admit).then_some((decoded.oldest, record.timestamp));
     let positions_before = lateness::positions(node, &OffsetVector::default(), deadline).await;
     let at = append(Arc::clone(&node.log), record, deadline).await?;
     if let Some(why) = node.progress.halted(at.partition) {
@@ -98,7 +100,9 @@ pub(super) async fn push(
     let (before, after) = read(node, &plan, &requested, selected, &decoded, &token, deadline).await?;
     let positions_after = lateness::positions(node, &token, deadline).await;
     let source = &plan.sources[usize::from(source.0)];
-    let lateness = PushLateness::of(source, times, at, [&positions_before, &positions_after]);
+    let lateness = times.map_or(PushLateness::InTime, |times| {
+        PushLateness::of(source, times, at, [&positions_before, &positions_after])
+    });
     let warnings: Vec<String> = lateness.warning(source).into_iter().chain(decoded.warning).collect();
     Ok(v1::PushResponse {
         partition: at.partition.number(),

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::ownership::control::ActivationHistory;
+use featuregrid_protocol::control::{ControlDecision, ControlEntry};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use parking_lot::Mutex;
@@ -17,6 +19,14 @@ pub struct PlanRegistry {
     /// The source text of each entry.
     texts: Mutex<BTreeMap<ControlIndex, Arc<str>>>,
     level: Mutex<FormatLevel>,
+    entries: Mutex<BTreeMap<ControlIndex, Arc<ActiveEntry>>>,
+}
+
+/// A control entry that was activated.
+#[derive(Debug)]
+pub struct ActiveEntry {
+    pub entry: ControlEntry,
+    pub decision: ControlDecision,
 }
 
 impl PlanRegistry {
@@ -28,6 +38,7 @@ impl PlanRegistry {
             history: watch::Sender::new(Arc::new(ActivationHistory::new(genesis))),
             texts,
             level: Mutex::new(FormatLevel::NEWEST),
+            entries: Mutex::default(),
         }
     }
 
@@ -58,6 +69,22 @@ impl PlanRegistry {
     pub fn text(&self, index: ControlIndex) -> Arc<str> {
         let texts = self.texts.lock();
         texts.get(&index).cloned().unwrap_or_default()
+    }
+
+    #[must_use]
+    pub fn entry(&self, index: ControlIndex) -> Option<Arc<ActiveEntry>> {
+        self.entries.lock().get(&index).cloned()
+    }
+
+    /// Must precede the activation.
+    pub(crate) fn add_entry(&self, active: ActiveEntry) {
+        self.entries.lock().insert(active.entry.index, Arc::new(active));
+    }
+
+    /// The offset at which a partition begins, if an entry lists it.
+    #[must_use]
+    pub fn start_offset(&self, partition: PartitionId) -> Option<Offset> {
+        self.entries.lock().values().find_map(|it| it.entry.change.start_offsets().0.get(&partition).copied())
     }
 
     /// Waits until `index` is activated here, which may be later than on other nodes, and returns all activations.

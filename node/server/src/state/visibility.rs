@@ -28,6 +28,11 @@ impl VisibleState {
         self.records.load(Ordering::Relaxed)
     }
 
+    /// Adds offsets that became visible without a frame, through a restore.
+    pub fn include(&self, restored: &OffsetVector) {
+        self.offsets.lock().raise(restored);
+    }
+
     /// Returns whether the frame has new offsets, unlike one that is replayed for lagging ranges.
     pub fn advance(&self, Frame { partition, chunk, .. }: &Frame) -> bool {
         let mut offsets = self.offsets.lock();

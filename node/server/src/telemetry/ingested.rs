@@ -25,24 +25,45 @@ pub(super) struct SourceMeter {
     outcomes: [IntCounter; OUTCOMES.len()],
     dead: [IntCounter; DeadReason::ALL.len()],
     late: [IntCounter; LatePolicy::ALL.len()],
-    written: Family<MetricLabels, IntCounter, fn() -> IntCounter>,
 }
 
-impl SourceMeter {
-    /// One for each source of a plan.
-    pub(super) fn all(registry: &mut Registry, plan: &Plan) -> Vec<Arc<Self>> {
-        let outcomes = family(registry, &names::EVENTS_INGESTED, IntCounter::default as fn() -> IntCounter);
-        let dead = family(registry, &names::EVENTS_REJECTED, IntCounter::default as fn() -> IntCounter);
-        let late = family(registry, &names::EVENTS_LATE, IntCounter::default as fn() -> IntCounter);
-        let written = family(registry, &names::DEAD_LETTERS_WRITTEN, IntCounter::default as fn() -> IntCounter);
-        let meter = |name: &str| Self {
+type CounterFamily = Family<MetricLabels, IntCounter, fn() -> IntCounter>;
+
+/// The meters of all sources, by id.
+#[derive(Debug)]
+pub(super) struct SourceMeters {
+    outcomes: CounterFamily,
+    dead: CounterFamily,
+    late: CounterFamily,
+    written: CounterFamily,
+    meters: Mutex<Vec<Arc<SourceMeter>>>,
+}
+
+impl SourceMeters {
+    pub(super) fn new(registry: &mut Registry, plan: &Plan) -> Self {
+        let names =
+            [&names::EVENTS_INGESTED, &names::EVENTS_REJECTED, &names::EVENTS_LATE, &names::DEAD_LETTERS_WRITTEN];
+        let [outcomes, dead, late, written] =
+            names.map(|name| family(registry, name, IntCounter::default as fn() -> IntCounter));
+        let meters = Self { outcomes, dead, late, written, meters: Mutex::default() };
+        meters.follow(plan);
+        meters
+    }
+
+    pub(super) fn follow(&self, plan: &Plan) {
+        let meter = |name: &str| SourceMeter {
             name: name.to_owned(),
-            outcomes: OUTCOMES.map(|outcome| of(&outcomes, &names::EVENTS_INGESTED, &[name, outcome])),
-            dead: DeadReason::ALL.map(|reason| of(&dead, &names::EVENTS_REJECTED, &[name, reason.name()])),
-            late: LatePolicy::ALL.map(|policy| of(&late, &names::EVENTS_LATE, &[name, policy.name()])),
-            written: written.clone(),
+            outcomes: OUTCOMES.map(|outcome| of(&self.outcomes, &names::EVENTS_INGESTED, &[name, outcome])),
+            dead: DeadReason::ALL.map(|reason| of(&self.dead, &names::EVENTS_REJECTED, &[name, reason.name()])),
+            late: LatePolicy::ALL.map(|policy| of(&self.late, &names::EVENTS_LATE, &[name, policy.name()])),
         };
-        plan.sources.iter().map(|source| Arc::new(meter(&source.name))).collect()
+        let mut meters = self.meters.lock();
+        let new = plan.sources.iter().skip(meters.len());
+        meters.extend(new.map(|source| Arc::new(meter(&source.name))));
+    }
+
+    pub(super) fn get(&self, partition: PartitionId) -> Option<Arc<SourceMeter>> {
+        self.meters.lock().get(usize::from(partition.source().0)).cloned()
     }
 }
 
@@ -122,9 +143,9 @@ fn add<const N: usize>(to: &[IntCounter; N], now: [u64; N], before: [u64; N]) {
 
 impl NodeMetrics {
     pub(crate) fn count_dead_letters(&self, partition: PartitionId, reason: &str, count: u64) {
-        let Some(source) = self.source(partition) else { return };
+        let Some(source) = self.sources.get(partition) else { return };
         let labels = labels(&names::DEAD_LETTERS_WRITTEN, &[&source.name, reason]);
-        source.written.get_or_create(&labels).inc_by(count);
+        self.sources.written.get_or_create(&labels).inc_by(count);
     }
 }
 
@@ -160,7 +181,7 @@ mod tests {
         // Another node has read for a while.
         metrics.partition(partition, 500, &counters(400, 30)).unwrap();
         assert_eq!(again.read_to(501, &counters(401, 30), &mut tally), 501);
-        let source = metrics.source(partition).unwrap();
+        let source = metrics.sources.get(partition).unwrap();
         assert_eq!(source.outcomes.each_ref().map(|counter| counter.get()), [20, 0, 0, 1, 0]);
         assert_eq!(source.late.each_ref().map(|counter| counter.get()), [0, 0, 1]);
         assert_eq!(source.dead.iter().map(|counter| counter.get()).sum::<u64>(), 1);

@@ -27,7 +27,7 @@ use prometheus_client::registry::{Metric, Registry, Unit};
 use super::clients::ClientLibrary;
 use super::feature_status::FeatureStatusMeter;
 use super::histogram::{AtomicHistogram, FRESHNESS_EDGES, READ_EDGES, STAGE_EDGES};
-use super::ingested::{PartitionMeter, SourceMeter};
+use super::ingested::{PartitionMeter, SourceMeters};
 use super::input_problems::InputProblems;
 use super::names::{MEMBER_STATES, MetricDescriptor};
 use super::sinks::SinkMeters;
@@ -97,7 +97,7 @@ pub(crate) const ROW_OUTCOMES: [&str; 3] = ["applied", "duplicate", "rejected"];
 #[derive(Debug)]
 pub struct NodeMetrics {
     registry: Registry,
-    sources: Vec<Arc<SourceMeter>>,
+    pub(super) sources: SourceMeters,
     pub input_problems: InputProblems,
     pub sinks: SinkMeters,
     partitions: Mutex<BTreeMap<PartitionId, Arc<PartitionMeter>>>,
@@ -154,6 +154,8 @@ pub(crate) struct SampledMetrics {
     pub(crate) recovery_records: IntGauge,
     pub(crate) recovery_time: SecondsGauge,
     pub(crate) accounting: IntGauge,
+    pub(crate) backfill_running: IntGauge,
+    pub(crate) backfill_records: [IntGauge; 2],
 }
 
 impl NodeMetrics {
@@ -162,7 +164,7 @@ impl NodeMetrics {
     pub fn new(plan: &Plan) -> Self {
         let mut registry = Registry::default();
         let to = &mut registry;
-        let sources = SourceMeter::all(to, plan);
+        let sources = SourceMeters::new(to, plan);
         let input_problems = InputProblems::new(to);
         let rows = family(to, &names::VIEW_ROWS, IntCounter::default as fn() -> IntCounter);
         let event_to_feature = AtomicHistogram::new(&FRESHNESS_EDGES);
@@ -240,6 +242,8 @@ impl NodeMetrics {
             recovery_records: gauge(to, &names::RECOVERY_RECORDS, &[]),
             recovery_time,
             accounting: gauge(to, &names::ACCOUNTING_HOLDS, &[]),
+            backfill_running: gauge(to, &names::BACKFILL_RUNNING, &[]),
+            backfill_records: series(to, &names::BACKFILL_RECORDS, ["done", "left"]),
         };
         let started = SecondsGauge::default();
         started.set(seconds(Span(clock::wall().0)));
@@ -272,7 +276,7 @@ impl NodeMetrics {
         next: Offset,
         counters: &PartitionCounters,
     ) -> Option<Arc<PartitionMeter>> {
-        let source = self.source(partition)?;
+        let source = self.sources.get(partition)?;
         let mut partitions = self.partitions.lock();
         let begin = || Arc::new(PartitionMeter::new(source, next, counters.clone()));
         let meter = Arc::clone(partitions.entry(partition).or_insert_with(begin));
@@ -280,8 +284,9 @@ impl NodeMetrics {
         Some(meter)
     }
 
-    pub(super) fn source(&self, partition: PartitionId) -> Option<Arc<SourceMeter>> {
-        self.sources.get(usize::from(partition.source().0)).map(Arc::clone)
+    /// Adds the series of new sources.
+    pub fn follow(&self, plan: &Plan) {
+        self.sources.follow(plan);
     }
 
     /// Records the time that a batch spent in a stage.

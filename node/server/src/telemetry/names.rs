@@ -332,6 +332,15 @@ pub const HISTORY_LAG: MetricDescriptor = gauge(
     &["topic", "partition"],
     "Applied offsets that are not in the event history yet",
 );
+/// Whether a backfill runs.
+pub const BACKFILL_RUNNING: MetricDescriptor =
+    gauge("featuregrid_backfill_running", &[], "1 from the beginning of a backfill or an import to its switch");
+/// Progress of the backfill.
+pub const BACKFILL_RECORDS: MetricDescriptor = gauge(
+    "featuregrid_backfill_records",
+    &["state"],
+    "Offsets that this node has read for the running backfill (done), and that it still has to read (left)",
+);
 /// Gaps in the event history.
 pub const HISTORY_MISSING: MetricDescriptor = counter(
     "featuregrid_history_missing_total",
@@ -476,6 +485,8 @@ pub const ALL: &[&MetricDescriptor] = &[
     &STALENESS,
     &RECOVERY_RECORDS,
     &RECOVERY_TIME,
+    &BACKFILL_RUNNING,
+    &BACKFILL_RECORDS,
     &SINK_RECORDS,
     &SINK_LAG,
     &SINK_BUFFER,

@@ -1,10 +1,12 @@
-//! Finds the rows of a spine that were served under other definitions, by their column `control_index`.
+//! Relates a training set to the control log: what its sources have from their past, and which rows of the spine were
+//! served under other definitions, by their column `control_index`.
 
 use std::collections::BTreeMap;
 
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::SourcePlan;
 
 use super::spine::Spine;
 use crate::history::HistoryReader;
@@ -36,4 +38,21 @@ pub fn rows_of_other_definitions(
         }
     }
     Ok(other)
+}
+
+/// `plan` with the imports of the cluster, and with partial coverage where its topics had deleted records.
+///
+/// # Errors
+/// The store does not answer, or an entry is damaged.
+pub fn with_stored_past(plan: &Plan, reader: &HistoryReader) -> anyhow::Result<Plan> {
+    let served = reader.served_plan()?.map(|served| served.sources).unwrap_or_default();
+    let mut plan = plan.clone();
+    for source in &mut plan.sources {
+        if let Some(SourcePlan { past, .. }) = served.iter().find(|served| served.name == source.name) {
+            source.past.import = past.import;
+            source.past.newest_deleted = past.newest_deleted;
+        }
+    }
+    plan.cover_from_start();
+    Ok(plan)
 }

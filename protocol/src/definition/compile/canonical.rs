@@ -8,12 +8,18 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::fields::FieldResolver;
 use crate::expression::{Expression, canonical};
+use crate::ids::ControlIndex;
 use crate::ids::{ColumnId, ViewId};
 use crate::number::NumericDomain;
 use crate::plan::{FieldPlan, FieldRules, FieldSlot, JoinKey, MeasureType, PathStep, ReadingVersion, RecordPart};
 
 pub(super) fn view_id(project: &str, view: &str, entity: &str) -> ViewId {
     ViewId(xxh3_64([text("view"), text(project), text(view), text(entity)].concat().as_bytes()))
+}
+
+/// The id of the hidden view in which the backfill of entry `index` prepares ladders for `view`.
+pub(in crate::definition) fn prepared_id(view: ViewId, index: ControlIndex) -> ViewId {
+    ViewId(xxh3_64(format!("prepared {} {}", view.0, index.0).as_bytes()))
 }
 
 /// The part that all measures of a view share: source, keys and view filter.

@@ -4,37 +4,53 @@
 //! covers it, preferably the one with the longest history of the accumulators it needs. The remaining windows share a
 //! new ladder; exact windows get a separate one, because its tiles store rows, and so do the quarters and years of each
 //! zone. Missing accumulators get a new column.
+//!
+//! A backfill adds no column to an existing ladder: a new result that has no whole column gets a new ladder.
 
 use std::collections::BTreeMap;
 
+use super::canonical::prepared_id;
 use super::ladder::{self, WindowRequirement};
 use super::view::{ResolvedResult, ResolvedView};
+use crate::backfill::BackfillRequest;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::ids::{ColumnId, ControlIndex};
 use crate::limits;
+use crate::plan::Measure;
 use crate::plan::{
     AccumulatorSet, CalendarWindow, ColumnPlan, ExponentialDecay, FeaturePlan, LadderPlan, LargestEntity, LargestPage,
     ViewPlan, Window,
 };
+use crate::plan::{Plan, ViewBackfill, first_whole_time};
 use crate::time::Span;
+use crate::time::Timestamp;
 
 /// [`LadderPlan::exact`] and [`LadderPlan::quarters`].
 type LadderKind = (bool, Option<CalendarWindow>);
 
-/// Plans a view as control entry `index`; `before` is the view of the same id, if there was one.
+/// Plans a view as control entry `index`, which may begin a backfill.
 pub(super) fn plan(
     view: ResolvedView,
-    before: Option<&ViewPlan>,
+    previous: Option<&Plan>,
     slack: Span,
     index: ControlIndex,
+    backfill: Option<&BackfillRequest>,
     errors: &mut ErrorCollector,
 ) -> ViewPlan {
+    let namesake = previous.and_then(|plan| plan.views.iter().find(|before| before.id == view.id));
     // Different keys or a different filter yield different rows, so the old state cannot be reused.
     let rows = |view: &ViewPlan| view.measures.first().map(|measure| measure.id);
-    let before = before.filter(|before| rows(before) == view.measures.first().map(|measure| measure.id));
+    let before = namesake.filter(|before| rows(before) == view.measures.first().map(|measure| measure.id));
+    let before = before.filter(|before| backfill.is_none_or(|it| !it.rebuild.contains(&before.name)));
     let mut candidates: Vec<CandidateLadder> = before.map_or(Vec::new(), CandidateLadder::all);
+    let clock = backfill.map(|it| it.sources.get(&view.source).map_or(Timestamp::MIN, |source| source.clock));
+    let earlier = previous.zip(before).map(|(plan, view)| EarlierView { plan, view, clock });
     let mut assignments: Vec<Option<usize>> =
-        view.results.iter().map(|result| choose(&candidates, &view, result)).collect();
+        view.results.iter().map(|result| earlier.as_ref()?.choose(&candidates, &view, result)).collect();
+    let ladders = view.results.iter().zip(&assignments).map(|(result, at)| at.ok_or(result.ladder_kind()));
+    if backfill.is_some() && count_distinct(ladders) > limits::LADDERS_PER_VIEW_MAX {
+        assignments.fill(None);
+    }
     let mut kinds = vec![(false, None), (true, None)];
     kinds.extend(view.results.iter().map(|result| result.ladder_kind()).filter(|(_, quarters)| quarters.is_some()));
     for kind in kinds {
@@ -61,6 +77,7 @@ pub(super) fn plan(
     }
     check_bounds(&view, &ladders, slack, errors);
     check_ttl(&view, slack, errors);
+    let backfilled = backfilled(&view, &ladders, namesake, backfill.map(|_| index));
     let features = view.results.iter().zip(assignments).filter_map(|(result, assignment)| {
         let ladder = *places.get(&assignment?)?;
         let answers =
@@ -92,6 +109,38 @@ pub(super) fn plan(
         max_age: view.max_age,
         measures: view.measures,
         ladders,
+        backfilled,
+    }
+}
+
+fn count_distinct<T: PartialEq>(items: impl Iterator<Item = T>) -> usize {
+    let items: Vec<T> = items.collect();
+    items.iter().enumerate().filter(|(at, item)| !items[..*at].contains(item)).count()
+}
+
+/// What the view has from backfills, with that of entry `backfill`.
+fn backfilled(
+    view: &ResolvedView,
+    ladders: &[LadderPlan],
+    before: Option<&ViewPlan>,
+    backfill: Option<ControlIndex>,
+) -> Option<ViewBackfill> {
+    let is_new = |ladder: &LadderPlan| ladder.columns.first().map(|rows| rows.since) == backfill;
+    let earlier = before.and_then(|before| before.backfilled.clone());
+    match backfill.filter(|_| ladders.iter().any(is_new)) {
+        Some(since) if ladders.iter().all(is_new) => {
+            Some(ViewBackfill { since, ids: prepared_id(view.id, since), intervals: Vec::new() })
+        }
+        Some(since) => {
+            let first = ViewBackfill { since, ids: view.id, intervals: Vec::new() };
+            Some(ViewBackfill { since, ..earlier.unwrap_or(first) })
+        }
+        None => {
+            // Without one of its measures, the view may accept records that it rejected in those intervals.
+            let stays = |old: &Measure| view.measures.iter().any(|measure| measure.id == old.id);
+            let is_stricter = before.is_some_and(|before| before.measures.iter().all(stays));
+            earlier.map(|it| if is_stricter { it } else { ViewBackfill { intervals: Vec::new(), ..it } })
+        }
     }
 }
 
@@ -204,14 +253,39 @@ impl CandidateLadder {
     }
 }
 
-/// Among the ladders that cover a result, selects the one with the longest history for it, else the first.
-fn choose(candidates: &[CandidateLadder], view: &ResolvedView, result: &ResolvedResult) -> Option<usize> {
-    let able = candidates.iter().enumerate().filter(|(_, candidate)| candidate.covers(view, result));
-    able.min_by_key(|(_, candidate)| {
-        let since = candidate.since(view, result.measure, view.needs(result));
-        (since.is_none(), since)
-    })
-    .map(|(at, _)| at)
+/// The view whose ladders are the candidates.
+struct EarlierView<'p> {
+    plan: &'p Plan,
+    view: &'p ViewPlan,
+    /// For a backfill, the time at which the column of a new result must be whole.
+    clock: Option<Timestamp>,
+}
+
+impl EarlierView<'_> {
+    /// Among the ladders that cover a result, selects the one with the longest history for it, else the first.
+    fn choose(&self, candidates: &[CandidateLadder], view: &ResolvedView, result: &ResolvedResult) -> Option<usize> {
+        let since = |at: usize| candidates[at].since(view, result.measure, view.needs(result));
+        let missing = |at: usize| since(at).map(|since| self.plan.newest_missing(view.source, since));
+        let unchanged = self.view.features.iter().find(|it| self.is_same(it, view, result)).map(|it| it.ladder);
+        // After a backfill, a later ladder may have the longer history. A feature still never moves to another.
+        let is_backfilled = self.view.backfilled.is_some();
+        let order = |at: &usize| {
+            let rank = is_backfilled.then(|| (unchanged != Some(*at), missing(*at)));
+            (since(*at).is_none(), rank, since(*at))
+        };
+        let chosen = (0..candidates.len()).filter(|at| candidates[*at].covers(view, result)).min_by_key(order)?;
+        let Some(clock) = self.clock else { return Some(chosen) };
+        let whole_from = first_whole_time(missing(chosen)?, result.operator, result.named.window, result.named.shift);
+        (unchanged.is_some() || whole_from <= clock).then_some(chosen)
+    }
+
+    fn is_same(&self, feature: &FeaturePlan, view: &ResolvedView, result: &ResolvedResult) -> bool {
+        let measure = self.view.ladders[feature.ladder].columns[feature.column].measure;
+        let named = &result.named;
+        feature.name == named.name.value
+            && (feature.operator, feature.window, feature.shift) == (result.operator, named.window, named.shift)
+            && self.view.measures[measure].id == view.measures[result.measure].id
+    }
 }
 
 /// A new ladder for the results that no existing ladder covers, if there are any.

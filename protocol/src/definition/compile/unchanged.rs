@@ -1,12 +1,14 @@
 //! Rejects changes of settings that are immutable in a running cluster: project, topic, event time and lateness rules.
 //!
-//! The state holds the events that these rules accepted. With other rules it would no longer match the log.
+//! The state holds the events that these rules accepted. With other rules it would no longer match the log. Only the
+//! allowed lateness and the retention of ids may grow.
 
 use std::fmt::Display;
 
 use crate::definition::draft::SourceDraft;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, TextLocation};
+use crate::format_level::FormatLevel;
 use crate::plan::{PathStep, Plan, SourcePlan};
 
 /// Reports differences from `previous`. `sources` has the order of the previous plan.
@@ -40,14 +42,8 @@ fn check_source(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorColl
         let was = before.event_timestamp.location() + &before.event_timestamp.rules.settings();
         require_unchanged(time.at, "event_timestamp", &was, time.value == before.event_timestamp, errors);
     }
-    let spans = [
-        ("allowed_lateness", &draft.allowed_lateness, before.allowed_lateness),
-        ("max_skew", &draft.max_skew, before.max_skew),
-        ("slack", &draft.slack, before.slack),
-    ];
-    for (key, now, was) in spans {
-        require_unchanged(now.at, key, &was, now.value == was, errors);
-    }
+    require_unchanged(draft.max_skew.at, "max_skew", &before.max_skew, draft.max_skew.value == before.max_skew, errors);
+    check_lateness(draft, before, errors);
     let explode = draft.explode.as_ref();
     let was = before.explode.as_ref().map_or_else(|| "absent".to_owned(), |path| quoted(&PathStep::join(path)));
     let is_same = explode.map(|path| &path.value) == before.explode.as_ref();
@@ -55,6 +51,36 @@ fn check_source(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorColl
     let clock = &draft.lateness_clock;
     let was = before.lateness_clock;
     require_unchanged(clock.at, "lateness_clock", &was.name(), clock.value == was, errors);
+}
+
+fn check_lateness(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorCollector) {
+    let SourceDraft { allowed_lateness: lateness, slack, dedup_window, .. } = draft;
+    let was = before.allowed_lateness;
+    if lateness.value < was {
+        let message = format!(
+            "`allowed_lateness` is {was} in the running cluster and cannot become lower, because its state depends on it; keep it, or start a new cluster"
+        );
+        return errors.add(lateness.at, message);
+    }
+    if lateness.value > was {
+        errors.require_level(FormatLevel::THREE, lateness.at, "a higher `allowed_lateness`");
+    }
+    if lateness.value > was && slack.value != before.slack && slack.at == draft.name.at {
+        let message =
+            format!("`slack` would follow `allowed_lateness`, but cannot change; add `slack: {}`", before.slack);
+        errors.add(lateness.at, message);
+    } else {
+        require_unchanged(slack.at, "slack", &before.slack, slack.value == before.slack, errors);
+    }
+    let window = dedup_window.map(|window| window.value);
+    let source = SourcePlan { allowed_lateness: lateness.value, dedup_window: window, ..before.clone() };
+    if source.id_retention() < before.id_retention() {
+        let was = before.id_retention();
+        let message = format!(
+            "event ids are known for {was} in the running cluster, and that cannot become shorter; write `dedup_window: {was}` or more"
+        );
+        errors.add(dedup_window.map_or(draft.name.at, |window| window.at), message);
+    }
 }
 
 fn require_unchanged(at: TextLocation, key: &str, was: &dyn Display, is_same: bool, errors: &mut ErrorCollector) {

@@ -24,6 +24,7 @@ pub(super) const SOURCE: SectionKeys = SectionKeys {
         "allowed_lateness",
         "max_skew",
         "slack",
+        "dedup_window",
         "lateness_clock",
         "late_policy",
         "undated",
@@ -41,6 +42,8 @@ const UNSUPPORTED_TYPES: [&str; 4] = ["float", "bytes", "list", "map"];
 const ALLOWED_LATENESS: Span = Span::seconds(60);
 /// Default for how far an event time may be ahead of its record's timestamp.
 const MAX_SKEW: Span = Span::seconds(300);
+/// From this lateness on, the default of `slack` is `max_skew`: no view could have so many of its smallest tiles.
+const VERY_LATE: Span = Span::seconds(6 * 3600);
 
 pub(super) fn read(
     name: LocatedText,
@@ -67,23 +70,30 @@ pub(super) fn read(
     let event_timestamp = field::of_event(&section, "event_timestamp", reading.value, errors);
     let event_id = field::of_event(&section, "event_id", reading.value, errors);
     let explode = explode(&section, reading.value, errors);
-    let mut span = |key: &str, default: Span| {
-        let word = section.text(key, errors);
-        let read = word
-            .and_then(|word| Some(LocatedValue { at: word.at, value: duration(&word, &section.label(key), errors)? }));
-        read.unwrap_or(LocatedValue { at: name.at, value: default })
+    let mut span = |key: &str| {
+        let word = section.text(key, errors)?;
+        Some(LocatedValue { at: word.at, value: duration(&word, &section.label(key), errors)? })
     };
-    let allowed_lateness = span("allowed_lateness", ALLOWED_LATENESS);
-    let max_skew = span("max_skew", MAX_SKEW);
-    let least = allowed_lateness.value.max(max_skew.value);
-    let slack = span("slack", least);
-    if slack.value < least {
-        let message = format!(
-            "{}: {} is less than `allowed_lateness` or `max_skew`; write at least {least}",
-            section.label("slack"),
-            slack.value
+    let default = |value| LocatedValue { at: name.at, value };
+    let allowed_lateness = span("allowed_lateness").unwrap_or(default(ALLOWED_LATENESS));
+    let max_skew = span("max_skew").unwrap_or(default(MAX_SKEW));
+    let readable = if allowed_lateness.value < VERY_LATE { allowed_lateness.value } else { Span(0) };
+    let slack = span("slack").unwrap_or(default(readable.max(max_skew.value)));
+    let dedup_window = span("dedup_window");
+    if slack.value < max_skew.value {
+        let label = section.label("slack");
+        errors.add(
+            slack.at,
+            format!("{label}: {} is less than `max_skew`; write at least {}", slack.value, max_skew.value),
         );
-        errors.add(slack.at, message);
+    } else if slack.value < allowed_lateness.value {
+        errors.require_level(FormatLevel::THREE, allowed_lateness.at, "an `allowed_lateness` above `slack`");
+    }
+    if let Some(window) = dedup_window {
+        errors.require_level(FormatLevel::THREE, window.at, "`dedup_window`");
+        if section.get("event_id").is_none() {
+            errors.add(window.at, format!("{}: the source has no `event_id`; add one", section.label("dedup_window")));
+        }
     }
     let lateness_clock = one_of(&section, "lateness_clock", &LatenessClock::ALL, LatenessClock::name, errors);
     let lateness_clock = lateness_clock.unwrap_or(LocatedValue { at: name.at, value: LatenessClock::default() });
@@ -106,6 +116,7 @@ pub(super) fn read(
         allowed_lateness,
         max_skew,
         slack,
+        dedup_window,
         lateness_clock,
         late_policy,
         undated,

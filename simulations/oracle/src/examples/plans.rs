@@ -39,6 +39,8 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
         late_policy: LatePolicy::default(),
         undated: UndatedPolicy::default(),
         level: Default::default(),
+        dedup_window: None,
+        past: Default::default(),
     };
     let mut features = Vec::new();
     let ladders = ladders.iter().enumerate().map(|(at, (since, list))| {
@@ -59,6 +61,7 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
         request: Vec::new(),
         ladders,
         features,
+        backfilled: None,
     };
     Plan {
         index: ControlIndex(0),
@@ -68,6 +71,7 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
         services: Vec::new(),
         coverage: Vec::new(),
         sinks: Vec::new(),
+        backfills: Default::default(),
     }
 }
 

@@ -8,6 +8,8 @@ use featuregrid_actors::replicas::{ControllerEffect, ReplicaEvent};
 use featuregrid_actors::shard::Shard;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::position::offsets;
+use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::range::RangeSet;
 
 use super::{SimAction, SimMessage, SimNode, SimNodeContext};
@@ -42,8 +44,8 @@ impl SimNode {
             }
             OwnershipEffect::Activate { ref entry, ref at, level } => {
                 let previous = self.history.as_ref().map(|history| &*history.latest().plan);
-                match context.plan_cache.plan(entry.change.definitions(), previous, entry.index) {
-                    Ok(plan) => self.activate(context, Plan::clone(&plan).activated_at(level, at).into(), &at.offsets),
+                match context.plan_cache.plan(previous, entry, level, at) {
+                    Ok(plan) => self.activate(context, plan, &at.offsets),
                     Err(why) => context.halt(why),
                 }
             }
@@ -56,12 +58,20 @@ impl SimNode {
     fn activate(&mut self, context: &mut SimNodeContext<'_>, plan: Arc<Plan>, at: &OffsetVector) {
         let history = self.history.get_or_insert_with(|| Arc::new(ActivationHistory::new(Arc::clone(&plan))));
         Arc::make_mut(history).activate(plan.index, at.clone(), Arc::clone(&plan));
-        if let Some(range) = self.shard.get_or_insert_with(|| Shard::new(Arc::clone(&plan))).switch(plan, at).first() {
+        let shard = self.shard.get_or_insert_with(|| Shard::new(Arc::clone(&plan)));
+        let is_past = |range: &RangeId| shard.positions(*range).is_some_and(|it| !at.covers(&offsets(it)));
+        let past: RangeSet = shard.ranges().filter(is_past).collect();
+        let unfit = shard.switch(plan, at);
+        if let Some(range) = unfit.iter().find(|range| past.contains(**range)) {
             // A node that took part in the barrier was held at its reported offsets.
             if self.controller.engine.is_leased(context.mono) {
                 context.halt(format!("range {range} is past an activation, in spite of the hold"));
             }
             context.mark("folded_past_activation");
+        } else if !unfit.is_empty() {
+            context.mark("backfill_incomplete_at_switch");
+        }
+        if !unfit.is_empty() {
             self.restart_shard(context);
         }
         self.open_barrier(context);

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use featuregrid_actors::replicas::{InstallRequest, ReplicaCommand, ReplicaEvent, RestoreId};
+use featuregrid_actors::shard::InstallError;
+use featuregrid_actors::snapshot::RebuildError;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition, RangePositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
@@ -74,13 +76,25 @@ impl SimNode {
 
     fn install_loaded(&mut self, context: &mut SimNodeContext<'_>) {
         let (Some(history), Some(shard)) = (&self.history, &mut self.shard) else { return };
+        // A restore that waits for its turn may be overtaken by the switch.
+        if context.cluster.switches_early && history.latest().plan.backfill().is_some() && !self.random.chance(40) {
+            return;
+        }
         let is_known = |loaded: &mut LoadedSnapshot| loaded.1.iter().all(|it| it.index <= history.latest().index);
         for (range, manifest, parts) in self.tasks.loaded.extract_if(.., is_known) {
             let version = manifest.as_ref().map(|manifest| manifest.nonce).unwrap_or_default();
             let starts = self.readers.keys().map(|partition| (*partition, PartitionPosition::start(0))).collect();
             match (InstallRequest { range, manifest, parts, history: Arc::clone(history), starts }).install(shard) {
                 Ok(()) => context.actions.push(SimAction::Recovered(range, version)),
+                Err(RebuildError::Install(InstallError::Outdated { .. })) => {
+                    context.mark("backfill_snapshot_outdated");
+                    self.controller.drive(context.mono, |engine, now| engine.restore(now, range));
+                    continue;
+                }
                 Err(why) => context.halt(format!("range {range} cannot be restored: {why}")),
+            }
+            if history.latest().plan.backfill().is_some() {
+                context.mark("backfill_restores");
             }
             for (_, _, positions) in self.tasks.restores.iter_mut().filter(|(_, ranges, _)| ranges.contains(range)) {
                 positions.insert(range, shard.positions(range).cloned().unwrap_or_default());

@@ -22,6 +22,8 @@ fn plan(index: u64) -> Arc<Plan> {
         late_policy: LatePolicy::default(),
         undated: UndatedPolicy::default(),
         level: Default::default(),
+        dedup_window: None,
+        past: Default::default(),
     };
     let index = ControlIndex(index);
     Arc::new(Plan {
@@ -32,6 +34,7 @@ fn plan(index: u64) -> Arc<Plan> {
         services: Vec::new(),
         coverage: Vec::new(),
         sinks: Vec::new(),
+        backfills: Default::default(),
     })
 }
 

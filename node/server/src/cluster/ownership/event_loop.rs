@@ -45,7 +45,7 @@ pub(super) struct OwnershipEventLoop {
     store: Arc<StoreRequests>,
     replica_commands: mpsc::Sender<ReplicaCommand>,
     received: Receiver<TaskInput>,
-    file: String,
+    must_backfill_file: bool,
     me: Option<Incarnation>,
     plans: Option<Arc<PlanRegistry>>,
     barrier: Arc<ReaderBarrier>,
@@ -80,14 +80,21 @@ impl OwnershipEventLoop {
         // Validate the requested definitions before writing anything.
         let plan = definition::compile(&settings.definitions, &settings.file, None, ControlIndex(0))?;
         let v0 = (settings.earliest)(&plan)?;
-        let genesis = ControlChange::genesis(FormatLevel::NEWEST, settings.ranges, v0, settings.definitions.clone());
+        let newest_deleted = (settings.newest_deleted)(&plan, &v0)?;
+        let OwnershipSettings { ranges, definitions, .. } = settings.clone();
+        let genesis = match newest_deleted.is_empty() {
+            true => ControlChange::genesis(FormatLevel::NEWEST, ranges, v0, definitions),
+            false => {
+                ControlChange::TruncatedGenesis { level: FormatLevel::NEWEST, ranges, v0, definitions, newest_deleted }
+            }
+        };
         let engine = OwnershipEngine::new(settings.node, entropy::number(), Some(genesis));
         let mut event_loop = Self {
             controller: RangeController::new(settings.node, engine, settings.replicas),
             store: Arc::new(store),
             replica_commands: settings.replica_commands.clone(),
             received,
-            file: settings.file.clone(),
+            must_backfill_file: false,
             me: None,
             plans: None,
             barrier: Arc::clone(&settings.barrier),
@@ -125,7 +132,8 @@ impl OwnershipEventLoop {
         };
         let v0 = event_loop.v0.clone();
         let cluster = event_loop.cluster;
-        Ok((event_loop, StartedIncarnation { cluster, me, plans, v0, ranges }))
+        let must_backfill_file = event_loop.must_backfill_file;
+        Ok((event_loop, StartedIncarnation { cluster, me, plans, v0, ranges, must_backfill_file }))
     }
 
     /// Runs until a stop is requested. Without a lease, only the replica table continues.

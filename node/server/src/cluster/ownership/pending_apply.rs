@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use featuregrid_actors::ownership::ProposalOutcome;
 use featuregrid_actors::ownership::control::LevelUpgrade;
 use featuregrid_actors::ownership::engine::ProposeError;
+use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::control::ControlDecision;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
@@ -44,19 +45,27 @@ pub enum ApplyError {
 
 #[derive(Clone, Debug)]
 pub enum RequestedChange {
-    /// Definitions that compile against those of entry `after`.
-    Definitions {
-        text: String,
+    /// A change that was checked against the plan of entry `after`.
+    Entry {
+        change: ControlChange,
         after: ControlIndex,
     },
     Level(LevelUpgrade),
 }
 
 impl RequestedChange {
-    pub(super) fn is_in_force(&self, definitions: &str, level: FormatLevel) -> bool {
-        match self {
-            Self::Definitions { text, .. } => text == definitions,
-            Self::Level(upgrade) => level >= upgrade.to,
+    /// Whether it is needless after `latest`, which another node may have proposed.
+    pub(super) fn is_in_force(&self, latest: &ControlChange, level: FormatLevel) -> bool {
+        match (self, latest) {
+            (Self::Level(upgrade), _) => level >= upgrade.to,
+            (
+                Self::Entry { change: ControlChange::Backfill { request, .. }, .. },
+                ControlChange::Backfill { request: other, .. },
+            ) => {
+                (&request.definitions, &request.rebuild) == (&other.definitions, &other.rebuild)
+                    && request.imports().eq(other.imports())
+            }
+            (Self::Entry { change, .. }, _) => change == latest,
         }
     }
 }

@@ -33,7 +33,14 @@ impl LastStart {
     }
 
     /// Records that the node runs with the text `file`, whether that was applied or not.
-    pub(crate) fn record(path: &Path, file: &str, active: &str) -> io::Result<()> {
+    pub(crate) fn record_or_warn(path: &Path, file: &str, active: &str) {
+        if let Err(error) = Self::record(path, file, active) {
+            let path = path.display();
+            tracing::warn!(%path, %error, "cannot record the definitions file; the next start may take it as edited");
+        }
+    }
+
+    fn record(path: &Path, file: &str, active: &str) -> io::Result<()> {
         let start = Self::new(file, active);
         if Self::load(path).is_some_and(|last| last.file_hash == start.file_hash) {
             return Ok(());
@@ -63,7 +70,7 @@ impl DifferingFile<'_> {
         match self.last_start {
             _ if self.has_serving_peer => Some("other nodes are serving"),
             Some(last) if last.file_hash != start.file_hash => None,
-            // Only a start can add a source, so that request stays open until other definitions are applied.
+            // Below format level 3 only a start can add a source, so that request stays open until the next change.
             Some(last) if self.adds_source && last == start => None,
             Some(_) => Some("the file was not edited since the last start of this node"),
             None => self.was_active_before.then_some("the file is an earlier version"),

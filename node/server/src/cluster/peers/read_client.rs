@@ -1,10 +1,12 @@
-//! The client for forwarded reads, format levels and sinks. All messages are encrypted with the cluster's keys.
+//! The client for forwarded reads, format levels, sinks and backfills.
+//! All messages are encrypted with the cluster's keys.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use featuregrid_actors::backfill::BackfillProgress;
 use featuregrid_protocol::codec::{self, StoredRecord};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Incarnation, NodeId, Nonce};
@@ -71,6 +73,12 @@ impl PeerReadClient {
         let (_, cluster) = self.membership.me().ok_or_else(|| anyhow::anyhow!("this node is still starting"))?;
         let body = self.keyring.seal(cluster, &codec::encode(query)?);
         self.open(cluster, &self.client(node)?.sinks(Sealed { body }).await?.into_inner().body)
+    }
+
+    pub(super) async fn backfill(&self, node: NodeId) -> anyhow::Result<BackfillProgress> {
+        let (_, cluster) = self.membership.me().ok_or_else(|| anyhow::anyhow!("this node is still starting"))?;
+        let body = self.keyring.seal(cluster, &[]);
+        self.open(cluster, &self.client(node)?.backfill(Sealed { body }).await?.into_inner().body)
     }
 
     fn open<T: StoredRecord>(&self, cluster: Nonce, body: &[u8]) -> anyhow::Result<T> {

@@ -3,11 +3,13 @@
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use featuregrid_actors::backfill::BackfillProgress;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::Nonce;
 use featuregrid_protocol::wire::peer::peer_server::{Peer, PeerServer as Service};
 use featuregrid_protocol::wire::peer::{Heard, Sealed};
+use parking_lot::Mutex;
 use tonic::transport::Server as Transport;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -47,6 +49,7 @@ pub(super) struct PeerService {
     pub(super) router: Arc<OnceLock<Weak<ReadRouter>>>,
     pub(super) feed_handler: Arc<OnceLock<FeedHandler>>,
     pub(super) sink_handler: Arc<OnceLock<super::SinkHandler>>,
+    pub(super) backfill: Arc<Mutex<BackfillProgress>>,
 }
 
 #[tonic::async_trait]
@@ -79,6 +82,13 @@ impl Peer for PeerService {
         let query = codec::decode(&self.open(cluster, &request.into_inner().body)?);
         let reply = query.and_then(|query| codec::encode(&SinkStatuses(handler(&query))));
         let reply = reply.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        Ok(Response::new(Sealed { body: self.keyring.seal(cluster, &reply) }))
+    }
+
+    async fn backfill(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
+        let (_, cluster) = self.membership.me().ok_or_else(|| Status::unavailable("this node is still starting"))?;
+        self.open(cluster, &request.into_inner().body)?;
+        let reply = codec::encode(&*self.backfill.lock()).map_err(|error| Status::internal(error.to_string()))?;
         Ok(Response::new(Sealed { body: self.keyring.seal(cluster, &reply) }))
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::position::{OffsetVector, common, offsets};
 use featuregrid_protocol::range::RangeSet;
 
 use super::ReplicaContext;
@@ -28,6 +28,8 @@ impl ReplicaContext {
                 () = stopped => {}
             }
         };
+        // A quiet partition has no frames, and its event history would wait for the next record.
+        self.ingest.visible.include(&progress.reachable(offsets(&common(reached.values()))));
         // The log has grown meanwhile, and reads that other nodes answer must not become staler by coming here.
         if self.router.are_served_elsewhere(&ranges) {
             let refresh = self.follow(&ranges, SERVING_LAG_MAX, || progress.reachable(progress.log_ends()));

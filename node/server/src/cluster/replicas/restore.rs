@@ -2,10 +2,12 @@
 //! shard decodes them.
 
 use std::sync::Arc;
+use std::time::Duration;
 use std::time::Instant;
 
 use featuregrid_actors::host::{ShardHandle, ShardStopped};
 use featuregrid_actors::replicas::{InstallRequest, RestoreCause};
+use featuregrid_actors::shard::InstallError;
 use featuregrid_actors::snapshot::RebuildError;
 use featuregrid_base::crash::{self, CrashPoint};
 use featuregrid_protocol::position::{OffsetVector, RangePositions};
@@ -15,6 +17,9 @@ use thiserror::Error;
 
 use super::ReplicaContext;
 use crate::cluster::ownership::{SnapshotLoadError, StoredSnapshot};
+
+/// The pause before a snapshot is read again that the end of a backfill has overtaken.
+const OUTDATED_DELAY: Duration = Duration::from_millis(100);
 
 /// Why ranges were not restored. Their snapshots are unchanged.
 #[derive(Debug, Error)]
@@ -71,7 +76,28 @@ impl ReplicaContext {
         self.pacer.run(fetches, can_wait, |(range, stored)| self.install(&shard, range, stored)).await
     }
 
-    async fn install(&self, shard: &ShardHandle, range: RangeId, stored: StoredSnapshot) -> Result<(), RestoreError> {
+    async fn install(
+        &self,
+        shard: &ShardHandle,
+        range: RangeId,
+        mut stored: StoredSnapshot,
+    ) -> Result<(), RestoreError> {
+        loop {
+            match self.try_install(shard, range, stored).await {
+                Err(RestoreError::Rebuild(RebuildError::Install(InstallError::Outdated { .. }))) => {}
+                result => return result,
+            }
+            tokio::time::sleep(OUTDATED_DELAY).await;
+            stored = self.ownership.restore(range).await?;
+        }
+    }
+
+    async fn try_install(
+        &self,
+        shard: &ShardHandle,
+        range: RangeId,
+        stored: StoredSnapshot,
+    ) -> Result<(), RestoreError> {
         let StoredSnapshot { manifest, parts } = stored;
         tracing::debug!(%range, parts = parts.len(), "restoring");
         let bytes = parts.iter().map(|part| part.len() as u64).sum();

@@ -5,17 +5,19 @@
 //! topic, partition and offset. The header names are those of Kafka's `DeadLetterQueueReporter`.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use featuregrid_base::clock;
 use featuregrid_base::log::{EventLog, LogError, LogEvent, RecordHeader, RecordRefusal};
 use featuregrid_kafka::{DeadLetterRecord, KafkaCluster, KafkaLog, SourceTopics};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
-use featuregrid_protocol::plan::Plan;
+
 use featuregrid_protocol::time::Timestamp;
 use parking_lot::Mutex;
 
 use super::{DeadLetter, DeadLetterError, DeadLetterStore};
+use crate::state::plans::PlanRegistry;
 
 const PREFIX: &str = "__connect.errors.";
 const TOPIC: &str = "topic";
@@ -39,8 +41,7 @@ const WAIT: Duration = Duration::from_millis(100);
 
 pub struct DeadLetterTopic {
     log: KafkaLog,
-    /// Source names and topics, by id.
-    sources: Vec<(String, String)>,
+    plans: Arc<PlanRegistry>,
     /// The part of a failed write that succeeded. Without it, every retry would add duplicates.
     acknowledged: Mutex<BTreeSet<(PartitionId, Offset)>>,
 }
@@ -54,19 +55,19 @@ struct Omissions {
 }
 
 impl DeadLetterTopic {
-    /// Opens the existing topic `name` for the dead letters of a plan's sources.
+    /// Opens the existing topic `name` for the dead letters of all sources.
     ///
     /// # Errors
     /// [`DeadLetterError::Topic`] if the settings are refused.
-    pub fn open(cluster: &KafkaCluster, name: &str, plan: &Plan) -> Result<Self, DeadLetterError> {
+    pub fn open(cluster: &KafkaCluster, name: &str, plans: Arc<PlanRegistry>) -> Result<Self, DeadLetterError> {
         let log = KafkaLog::new(cluster, SourceTopics::one(name))?;
-        let sources = plan.sources.iter().map(|source| (source.name.clone(), source.topic.clone())).collect();
-        Ok(Self { log, sources, acknowledged: Mutex::default() })
+        Ok(Self { log, plans, acknowledged: Mutex::default() })
     }
 
     fn headers(&self, dead_letter: &DeadLetter, omitted: Omissions) -> Vec<RecordHeader> {
-        let none = (String::new(), String::new());
-        let (source, topic) = self.sources.get(usize::from(dead_letter.partition.source().0)).unwrap_or(&none);
+        let plan = self.plans.latest();
+        let (source, topic) =
+            plan.source(dead_letter.partition.source()).map_or(("", ""), |it| (&*it.name, &*it.topic));
         let (stage, message) = explain(&dead_letter.reason);
         let mut headers = if omitted.key_and_headers { Vec::new() } else { dead_letter.headers.clone() };
         let mut add = |name: String, value: String| {
@@ -76,10 +77,10 @@ impl DeadLetterTopic {
             }
         };
         let connect = [
-            (TOPIC, topic.clone()),
+            (TOPIC, topic.to_owned()),
             (PARTITION, dead_letter.partition.number().to_string()),
             (OFFSET, dead_letter.offset.to_string()),
-            (SOURCE, source.clone()),
+            (SOURCE, source.to_owned()),
             (TASK, dead_letter.partition.number().to_string()),
             (STAGE, stage.to_owned()),
             (CLASS, "featuregrid.reader".to_owned()),
@@ -194,7 +195,7 @@ impl DeadLetterTopic {
             String::from_utf8(value.clone()?).ok()
         };
         let topic = text(&format!("{PREFIX}{TOPIC}"))?;
-        let source = self.sources.iter().position(|(_, known)| *known == topic)?;
+        let source = self.plans.latest().sources.iter().position(|source| source.topic == topic)?;
         let number = text(&format!("{PREFIX}{PARTITION}"))?.parse().ok()?;
         let partition = PartitionId::of(SourceId(source as u16), number)?;
         Some((partition, text(&format!("{PREFIX}{OFFSET}"))?.parse().ok()?, text(CODE)?))

@@ -153,6 +153,11 @@ impl SampledMetrics {
                 self.history_lag.get_or_create(&labels(&names::HISTORY_LAG, &[topic, &number])).set(*lag);
             }
         }
+        self.backfill_running.set(u64::from(plan.backfill().is_some()));
+        let backfill = plan.backfill().map(|_| node.backfills.progress()).unwrap_or_default();
+        for (gauge, records) in self.backfill_records.iter().zip([backfill.done, backfill.left]) {
+            gauge.set(records);
+        }
         self.accounting.set(u64::from(state.accounting_holds));
     }
 }

@@ -37,6 +37,7 @@ impl PushLateness {
         let none_was_late =
             |after: &PartitionPosition| before.is_some_and(|it| it.counters.late == after.counters.late);
         match after {
+            _ if oldest < source.stays_late_before(at.partition) => Self::Late,
             _ if source.lateness_clock == LatenessClock::AppendTime => {
                 if is_behind(logged) {
                     Self::Late

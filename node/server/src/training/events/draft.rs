@@ -5,8 +5,7 @@ use featuregrid_actors::training::{DraftBatch, RecordDrafter, RecordOrigin};
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
 
-use super::block::{RecordBlock, RecordVisitor, RowOfBlock, SharedSchemas};
-use super::log_record::FileRecord;
+use crate::event_files::{FileRecord, RecordBlock, RecordVisitor, RowOfBlock, SharedSchemas};
 
 pub(super) fn draft(plan: &Plan, drafter: &mut RecordDrafter, block: &RecordBlock<'_>) -> DraftBatch {
     drafter.set_order(block.order);

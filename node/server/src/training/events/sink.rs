@@ -8,9 +8,7 @@ use featuregrid_actors::training::{DraftBatch, TrainingHistory};
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::Plan;
 
-use super::block::{RecordBlock, RecordVisitor, RowOfBlock, SharedSchemas};
-use super::feed::InputPiece;
-use super::log_record::FileRecord;
+use crate::event_files::{FileRecord, InputPiece, RecordBlock, RecordVisitor, RowOfBlock, SharedSchemas};
 use crate::training::progress::TrainingProgress;
 
 #[derive(Default)]

@@ -1,20 +1,25 @@
-//! Reads events from the stored event history.
+//! Reads events from the stored event history and from imports.
 
 use std::path::PathBuf;
 
 use anyhow::{Context, bail};
+use featuregrid_actors::training::TrainingQueries;
 use featuregrid_protocol::history::{HistoryFileName, UtcDay};
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::time::Timestamp;
 
-use super::feed::EventFeed;
-use super::{EventFile, table};
+use crate::event_files::{BlockRows, EventFeed, EventFile};
 use crate::history::HistoryReader;
-use crate::input::{InputFile, ParquetTable, ParquetTypes};
+use crate::import::StoredImport;
+use crate::input::InputFile;
 
 /// Reads the relevant files of every source that has a view, one at a time.
-pub(super) fn read(reader: &HistoryReader, feed: &mut EventFeed<'_, '_>) -> anyhow::Result<()> {
+pub(super) fn read(
+    reader: &HistoryReader,
+    queries: &TrainingQueries,
+    feed: &mut EventFeed<'_, '_>,
+) -> anyhow::Result<()> {
     let plan = feed.plan;
     let coverage = reader.coverage()?;
     for (at, source) in plan.sources.iter().enumerate() {
@@ -32,7 +37,8 @@ pub(super) fn read(reader: &HistoryReader, feed: &mut EventFeed<'_, '_>) -> anyh
         if names.is_empty() && covered.is_none() {
             bail!("{} has no event history of `{}`", reader.place(), source.name);
         }
-        let needs_from = feed.queries.earliest_needed(id);
+        let needs_from = queries.earliest_needed(id);
+        imported(reader, id, needs_from.unwrap_or(Timestamp::MIN), feed)?;
         for names in names.chunk_by(|a, b| a.partition == b.partition) {
             let number = names[0].partition;
             let partition = PartitionId::of(id, number).with_context(|| format!("there is no partition {number}"))?;
@@ -40,6 +46,20 @@ pub(super) fn read(reader: &HistoryReader, feed: &mut EventFeed<'_, '_>) -> anyh
             let first = needs_from.map_or(Ok(0), |from| first(reader, source, names, from))?;
             files(reader, id, &names[first..], feed)?;
         }
+    }
+    Ok(())
+}
+
+/// Reads the files of a source's import that matter if no event before `from` counts.
+fn imported(reader: &HistoryReader, id: SourceId, from: Timestamp, feed: &mut EventFeed<'_, '_>) -> anyhow::Result<()> {
+    let source = &feed.plan.sources[usize::from(id.0)];
+    let Some(import) = source.past.import else { return Ok(()) };
+    let (store, runtime) = reader.store();
+    let import = runtime.block_on(StoredImport::open(&**store, &source.name, import.id))?;
+    let order = feed.begin_file(false)?;
+    for file in import.index.split_at(from - source.id_retention()).1 {
+        let content = runtime.block_on(import.read(&**store, file))?;
+        feed.records(BlockRows::Import(import.block(feed.plan, id, file, &content)?), order)?;
     }
     Ok(())
 }
@@ -103,9 +123,8 @@ fn files(
             );
         }
         if contents.events > 0 {
-            let rows = ParquetTable::open(bytes, ParquetTypes::Plain).with_context(|| path.display().to_string())?;
             let input = InputFile { path, constants: Vec::new() };
-            table::read_parquet(EventFile::new(feed.plan, source, input), rows, feed)?;
+            EventFile::new(feed.plan, source, input).read_parquet(bytes, feed)?;
         }
     }
     Ok(())

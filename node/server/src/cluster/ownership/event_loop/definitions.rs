@@ -5,18 +5,21 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::ownership::ProposalOutcome;
 use featuregrid_base::clock;
+use featuregrid_protocol::backfill::BackfillRequest;
+use featuregrid_protocol::control::ControlDecision;
 use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlEntry};
 use featuregrid_protocol::definition;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::position::OffsetVector;
+
 use featuregrid_protocol::time::Span;
 
 use super::OwnershipEventLoop;
 use crate::cluster::ownership::pending_apply::{AppliedDefinitions, ApplyError, PendingApply, RequestedChange};
 use crate::cluster::ownership::start_file::DifferingFile;
 use crate::cluster::ownership::{OwnershipSettings, OwnershipTaskError};
+use crate::state::plans::ActiveEntry;
 use crate::state::plans::PlanRegistry;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -33,9 +36,13 @@ impl OwnershipEventLoop {
             return Ok(());
         };
         let active = plans.latest();
+        if active.backfill().is_some_and(|backfill| backfill.request.definitions == settings.definitions) {
+            return Ok(());
+        }
+        let can_backfill = plans.format_level() >= FormatLevel::THREE;
         let history = plans.history();
         let earlier = history.iter().rfind(|it| *plans.text(it.index) == *settings.definitions);
-        let adds_source = requested.sources.iter().any(|source| active.source_id(&source.name).is_none());
+        let adds_source = !can_backfill && requested.sources.iter().any(|it| active.source_id(&it.name).is_none());
         let file = DifferingFile {
             text: &settings.definitions,
             active: &self.definitions,
@@ -46,6 +53,10 @@ impl OwnershipEventLoop {
         };
         let reason = match file.reason_to_ignore() {
             Some(reason) => reason,
+            None if can_backfill && may_need_events(settings, &active)? => {
+                self.must_backfill_file = true;
+                return Ok(());
+            }
             None => match self.activate_file(deadline, settings, &active, plans.format_level()) {
                 Ok(()) if self.definitions == settings.definitions => return Ok(()),
                 Ok(()) => "another node activated its file first",
@@ -110,17 +121,19 @@ impl OwnershipEventLoop {
     pub(super) fn begin_apply(&mut self, pending: PendingApply) {
         let Some(plans) = &self.plans else { return pending.end(Err(ApplyError::Ended)) };
         let latest = plans.history().latest().clone();
-        if pending.change.is_in_force(&self.definitions, plans.format_level()) {
+        if plans
+            .entry(latest.index)
+            .is_some_and(|it| pending.change.is_in_force(&it.entry.change, plans.format_level()))
+        {
             return pending.end(Ok(AppliedDefinitions { index: latest.index, at: latest.at, paused: Span(0) }));
         }
         let now = clock::monotonic();
         let proposed = match pending.change.clone() {
             // The text was checked against other definitions, and no node could read past an entry that is invalid.
-            RequestedChange::Definitions { after, .. } if after != latest.index => {
+            RequestedChange::Entry { after, .. } if after != latest.index => {
                 return pending.end(Err(ApplyError::Superseded));
             }
-            RequestedChange::Definitions { text, .. } => {
-                let change = ControlChange::Definitions { definitions: text, start_offsets: OffsetVector::default() };
+            RequestedChange::Entry { change, .. } => {
                 self.controller.try_drive(now, |engine, now| engine.propose(now, change, false))
             }
             RequestedChange::Level(upgrade) => self
@@ -152,18 +165,25 @@ impl OwnershipEventLoop {
         }
         let text = entry.change.definitions();
         let previous = self.plans.as_ref().map(|plans| plans.latest());
-        let plan = definition::compile(text, &self.file, previous.as_deref(), entry.index)?;
-        let plan = Arc::new(plan.activated_at(level, &at));
+        let plan = Arc::new(definition::next_plan(previous.as_deref(), entry, level, &at)?);
         let plans = self.plans.get_or_insert_with(|| Arc::new(PlanRegistry::new(Arc::clone(&plan), text)));
         plans.set_format_level(level);
+        plans.add_entry(ActiveEntry { entry: entry.clone(), decision: ControlDecision::active(level, at.clone()) });
         plans.activate(entry.index, at.offsets.clone(), plan, text);
         text.clone_into(&mut self.definitions);
         // Publish the plan before the readers resume.
         let paused = self.resume_readers();
         tracing::info!(index = %entry.index, format_level = level.0, stood_ms = paused.0 / 1000, "definitions are active");
-        if let Some(pending) = self.pending_apply.take_if(|pending| pending.change.is_in_force(text, level)) {
+        if let Some(pending) = self.pending_apply.take_if(|pending| pending.change.is_in_force(&entry.change, level)) {
             pending.end(Ok(AppliedDefinitions { index: entry.index, at: at.offsets, paused }));
         }
         Ok(())
     }
+}
+
+/// Whether the file has a feature that the state lacks, or a new source.
+fn may_need_events(settings: &OwnershipSettings, active: &Plan) -> Result<bool, OwnershipTaskError> {
+    let request = BackfillRequest { definitions: settings.definitions.clone(), ..BackfillRequest::default() };
+    let target = definition::compile_backfill(&request, &settings.file, active, ControlIndex(active.index.0 + 1))?;
+    Ok(target.needs_backfill(active))
 }

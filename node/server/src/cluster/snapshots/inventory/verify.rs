@@ -12,7 +12,7 @@ use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::{StoreTimeoutError, get};
 use featuregrid_protocol::limits::{VERIFY_BYTES, VERIFY_RANGES_MAX};
 use featuregrid_protocol::manifest::{Manifest, SnapshotPart};
-use featuregrid_protocol::position::offsets;
+use featuregrid_protocol::position::all_offsets;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::{
     FOOTER_BYTES, HEADER_BYTES, PartError, PartFooter, PartIndex, RangeHead, SnapshotPage, check_order, check_start,
@@ -107,9 +107,9 @@ async fn verify_parts(store: &dyn ObjectStore, manifest: &Manifest) -> Result<Ve
     for part in &manifest.parts {
         let mut verifier = PartVerifier { store, range: manifest.range, part, damages: &mut damages };
         let Some(head) = verifier.verify().await? else { return Ok(damages) };
-        let previous = before.as_ref().map(|head| (offsets(&head.positions), head.index));
+        let previous = before.as_ref().map(|head| (all_offsets(&head.positions), head.index));
         let follows = head.follows(previous.as_ref().map(|(v, index)| (v, *index)));
-        if head.range != manifest.range || !follows || offsets(&head.positions) != part.v {
+        if head.range != manifest.range || !follows || all_offsets(&head.positions) != part.v {
             verifier.report_damage(
                 0..part.bytes,
                 "it does not continue the previous part, or its offsets differ from the manifest",

@@ -17,7 +17,7 @@ fn positions(next: u64) -> PartitionPositions {
 }
 
 fn at(next: u64) -> OffsetVector {
-    offsets(&positions(next))
+    all_offsets(&positions(next))
 }
 
 /// A base of some blocks, or a delta of one page.

@@ -1,6 +1,8 @@
 //! Finds the fields of a source among the columns of a table, and converts their cells for the decoder.
 
-use anyhow::bail;
+use std::borrow::Cow;
+
+use anyhow::anyhow;
 use arrow_array::Array;
 use arrow_array::cast::AsArray as _;
 use featuregrid_actors::decode::{DecodedField, follow_json};
@@ -10,7 +12,7 @@ use featuregrid_protocol::plan::{FieldKind, FieldPlan, JoinKey, PathStep, Plan, 
 
 use crate::input::cell::{TableCell, is_number};
 use crate::input::column::TableColumn;
-use crate::input::{ColumnKind, names};
+use crate::input::{ColumnKind, members, names};
 
 /// The slots of a source, with the names that their columns have in the event history.
 pub(super) fn named_slots(source: &SourcePlan) -> impl Iterator<Item = (&str, &FieldPlan)> {
@@ -109,11 +111,24 @@ impl<'p> FieldColumn<'p> {
         source: &'p SourcePlan,
         columns: &[String],
     ) -> anyhow::Result<Vec<Self>> {
+        let missing = |column: String| {
+            let columns = names::listed(columns.iter());
+            anyhow!("column `{column}` is missing, which source `{}` declares; the columns are {columns}", source.name)
+        };
+        Self::each(plan, id, source, columns).into_iter().map(|found| found.map_err(missing)).collect()
+    }
+
+    /// For each slot of the source, its place, or else the name of the column that it lacks.
+    pub(super) fn each(
+        plan: &Plan,
+        id: SourceId,
+        source: &'p SourcePlan,
+        columns: &[String],
+    ) -> Vec<Result<Self, String>> {
         let exact = |name: &str| columns.iter().position(|column| column == name);
         // In a table that was written by field name, the path of one field may be the name of another.
         let is_by_name = named_slots(source).all(|(name, _)| exact(name).is_some());
-        let mut found = Vec::new();
-        for (slot, (name, field)) in named_slots(source).enumerate() {
+        let find = |(slot, (name, field))| {
             let mut candidates = candidates(name, field);
             if is_by_name {
                 candidates.retain(|(candidate, _)| candidate == name);
@@ -121,17 +136,10 @@ impl<'p> FieldColumn<'p> {
             let place = candidates.iter().find_map(|(name, rest)| Some((exact(name)?, *rest))).or_else(|| {
                 candidates.iter().find_map(|(name, rest)| Some((names::find(columns.iter(), name)?, *rest)))
             });
-            let Some((column, rest)) = place else {
-                bail!(
-                    "column `{}` is missing, which source `{}` declares; the columns are {}",
-                    candidates[0].0,
-                    source.name,
-                    names::listed(columns.iter())
-                );
-            };
-            found.push(Self { column, field, rest, usage: FieldUse::of(plan, id, source, slot) });
-        }
-        Ok(found)
+            let (column, rest) = place.ok_or_else(|| candidates.swap_remove(0).0)?;
+            Ok(Self { column, field, rest, usage: FieldUse::of(plan, id, source, slot) })
+        };
+        named_slots(source).enumerate().map(find).collect()
     }
 
     /// `None` if its cells must stay as they are written.
@@ -191,7 +199,26 @@ impl<'p> FieldColumn<'p> {
             }
             rest = inner;
         }
-        match self.typed(TableCell::of(array, row), is_untyped) {
+        self.inside(TableCell::of(array, row), rest, is_untyped)
+    }
+
+    /// The field in a cell that was taken out of its column. A struct is JSON there.
+    pub(super) fn read_cell<'a>(&self, mut cell: TableCell<'a>, is_untyped: bool) -> DecodedField<'a> {
+        let mut rest = self.rest;
+        while let ([PathStep::Name(name), inner @ ..], TableCell::Nested(Cow::Borrowed(json))) = (rest, &cell)
+            && let Ok(members) = members(json)
+        {
+            match names::find(members.keys(), name).and_then(|at| members.values().nth(at)) {
+                Some(member) => cell = TableCell::of_json(member.get()),
+                None => return DecodedField::Missing,
+            }
+            rest = inner;
+        }
+        self.inside(cell, rest, is_untyped)
+    }
+
+    fn inside<'a>(&self, cell: TableCell<'a>, rest: &[PathStep], is_untyped: bool) -> DecodedField<'a> {
+        match self.typed(cell, is_untyped) {
             // A plain value where the path goes on is the field's own column, if that has the name of the first step.
             TableCell::Nested(json) | TableCell::Text(json) if !rest.is_empty() && json.starts_with(['{', '[']) => {
                 follow_json(&json, rest)

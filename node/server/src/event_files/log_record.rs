@@ -16,10 +16,10 @@ use serde_json::Value as Json;
 use crate::input::cell::TableCell;
 use crate::input::column::TableColumn;
 
-pub(super) type HeaderList = Vec<(String, Option<Vec<u8>>)>;
+pub(crate) type HeaderList = Vec<(String, Option<Vec<u8>>)>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum LogColumn {
+pub(crate) enum LogColumn {
     Source,
     Partition,
     Offset,
@@ -35,7 +35,7 @@ pub(super) enum LogColumn {
 
 impl LogColumn {
     /// In order of declaration.
-    pub(super) const ALL: [Self; 11] = [
+    pub(crate) const ALL: [Self; 11] = [
         Self::Source,
         Self::Partition,
         Self::Offset,
@@ -48,14 +48,14 @@ impl LogColumn {
         Self::Key,
         Self::Headers,
     ];
-    pub(super) const PAYLOADS: [Self; 3] = [Self::Payload, Self::PayloadBytes, Self::PayloadBase64];
+    pub(crate) const PAYLOADS: [Self; 3] = [Self::Payload, Self::PayloadBytes, Self::PayloadBase64];
 
     /// In order of time, it does not matter when a record arrived.
-    pub(super) fn applies_to(self, order: EventOrder) -> bool {
+    pub(crate) fn applies_to(self, order: EventOrder) -> bool {
         order == EventOrder::Arrival || !matches!(self, Self::Offset | Self::AppliedAt)
     }
 
-    pub(super) fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Source => "source",
             Self::Partition => "partition",
@@ -74,30 +74,30 @@ impl LogColumn {
 
 /// A record with the parts that its file has.
 #[derive(Default)]
-pub(super) struct FileRecord<'a> {
-    pub(super) source: Option<Cow<'a, str>>,
-    pub(super) partition: u32,
-    pub(super) offset: Option<Offset>,
-    pub(super) log_timestamp: Option<Timestamp>,
-    pub(super) applied_at: Option<Timestamp>,
-    pub(super) admit: bool,
-    pub(super) payload: Option<Cow<'a, [u8]>>,
+pub(crate) struct FileRecord<'a> {
+    pub(crate) source: Option<Cow<'a, str>>,
+    pub(crate) partition: u32,
+    pub(crate) offset: Option<Offset>,
+    pub(crate) log_timestamp: Option<Timestamp>,
+    pub(crate) applied_at: Option<Timestamp>,
+    pub(crate) admit: bool,
+    pub(crate) payload: Option<Cow<'a, [u8]>>,
     /// The payload is JSON, whatever the format of its source is.
-    pub(super) is_json: bool,
-    pub(super) key: Option<Cow<'a, [u8]>>,
-    pub(super) headers: HeaderList,
+    pub(crate) is_json: bool,
+    pub(crate) key: Option<Cow<'a, [u8]>>,
+    pub(crate) headers: HeaderList,
 }
 
 impl<'a> FileRecord<'a> {
     /// The source that it names, or else `default`.
-    pub(super) fn source(&self, plan: &Plan, default: SourceId) -> anyhow::Result<SourceId> {
+    pub(crate) fn source(&self, plan: &Plan, default: SourceId) -> anyhow::Result<SourceId> {
         let Some(name) = &self.source else { return Ok(default) };
         plan.source_id(name).with_context(|| format!("there is no source `{name}`; available: {}", plan.source_names()))
     }
 
     /// Supplies the parts that it lacks. `next` gives the offset if it has none.
     #[inline]
-    pub(super) fn to_raw(
+    pub(crate) fn to_raw(
         &self,
         plan: &Plan,
         source: SourceId,
@@ -120,7 +120,7 @@ impl<'a> FileRecord<'a> {
 
     /// Like [`Self::to_raw`], with a value for each slot of the source in place of a payload.
     #[inline]
-    pub(super) fn to_event<'f>(
+    pub(crate) fn to_event<'f>(
         &self,
         plan: &Plan,
         source: SourceId,
@@ -133,13 +133,13 @@ impl<'a> FileRecord<'a> {
         Ok((partition, ParsedRecord { offset, log_timestamp, admit, event_time, fields }))
     }
 
-    pub(super) fn set(&mut self, column: LogColumn, cell: TableCell<'a>) -> anyhow::Result<()> {
+    pub(crate) fn set(&mut self, column: LogColumn, cell: TableCell<'a>) -> anyhow::Result<()> {
         self.parse(column, cell).with_context(|| format!("column `{}`", column.name()))
     }
 
     /// Like [`Self::set`], with short cuts for the types of the event history.
     #[inline(always)]
-    pub(super) fn set_from(&mut self, column: LogColumn, cells: &'a TableColumn, row: usize) -> anyhow::Result<()> {
+    pub(crate) fn set_from(&mut self, column: LogColumn, cells: &'a TableColumn, row: usize) -> anyhow::Result<()> {
         if column == LogColumn::Headers && self.set_header_list(&*cells.array, row) {
             return Ok(());
         }

@@ -2,14 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
-use featuregrid_actors::training::{EventOrder, TrainingMode, TrainingQueries};
+use featuregrid_actors::training::{EventOrder, TrainingMode};
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::Plan;
 
 use super::block::{BlockRows, RecordBlock, SharedSchemas};
 use crate::input::TableNotation;
 
-pub(super) enum InputPiece<'p> {
+pub(crate) enum InputPiece<'p> {
     /// The order of the records that follow.
     Order(EventOrder),
     /// A partition that tokens may name even if it has no records.
@@ -22,35 +22,37 @@ pub(super) enum InputPiece<'p> {
 }
 
 /// Its methods fail once the pieces are no longer consumed.
-pub(super) struct EventFeed<'a, 'p> {
-    pub(super) plan: &'p Plan,
-    pub(super) queries: &'a TrainingQueries,
+pub(crate) struct EventFeed<'a, 'p> {
+    pub(crate) plan: &'p Plan,
+    pub(crate) mode: TrainingMode,
+    /// Whether the rows of tables have the columns that no field needs.
+    pub(crate) reads_all_columns: bool,
     /// `None` selects the default of each file.
-    pub(super) order: Option<EventOrder>,
-    pub(super) notation: &'a TableNotation,
-    pub(super) schemas: SharedSchemas,
-    pub(super) send: &'a mut dyn FnMut(InputPiece<'p>) -> anyhow::Result<()>,
+    pub(crate) order: Option<EventOrder>,
+    pub(crate) notation: &'a TableNotation,
+    pub(crate) schemas: SharedSchemas,
+    pub(crate) send: &'a mut dyn FnMut(InputPiece<'p>) -> anyhow::Result<()>,
 }
 
 impl<'p> EventFeed<'_, 'p> {
     /// Sets and returns the order of the next file. `is_unordered` holds for tables without offsets.
-    pub(super) fn begin_file(&mut self, is_unordered: bool) -> anyhow::Result<EventOrder> {
-        let by_time = is_unordered && self.queries.mode() == TrainingMode::AsHappened;
+    pub(crate) fn begin_file(&mut self, is_unordered: bool) -> anyhow::Result<EventOrder> {
+        let by_time = is_unordered && self.mode == TrainingMode::AsHappened;
         let order = self.order.unwrap_or(if by_time { EventOrder::Time } else { EventOrder::Arrival });
         (self.send)(InputPiece::Order(order))?;
         Ok(order)
     }
 
-    pub(super) fn register_partition(&mut self, partition: PartitionId) -> anyhow::Result<()> {
+    pub(crate) fn register_partition(&mut self, partition: PartitionId) -> anyhow::Result<()> {
         (self.send)(InputPiece::Partition(partition))
     }
 
-    pub(super) fn warn(&mut self, path: &Path, text: String) -> anyhow::Result<()> {
+    pub(crate) fn warn(&mut self, path: &Path, text: String) -> anyhow::Result<()> {
         (self.send)(InputPiece::Warning { path: path.to_owned(), text })
     }
 
     /// `order` is that of their file.
-    pub(super) fn records(&mut self, rows: BlockRows<'p>, order: EventOrder) -> anyhow::Result<()> {
+    pub(crate) fn records(&mut self, rows: BlockRows<'p>, order: EventOrder) -> anyhow::Result<()> {
         (self.send)(InputPiece::Records(Box::new(RecordBlock { rows, order, schemas: self.schemas.clone() })))
     }
 }

@@ -17,6 +17,7 @@ use crate::input::{ColumnKind, names};
 pub(super) struct TableLayout<'p> {
     pub(super) file: EventFile<'p>,
     pub(super) order: EventOrder,
+    pub(super) reads_all_columns: bool,
     /// The file's own columns, and then those from folder names.
     pub(super) names: Vec<String>,
     /// The types of the Parquet columns. All further columns are untyped text.
@@ -48,6 +49,7 @@ impl<'p> TableLayout<'p> {
         let mut layout = Self {
             file,
             order: EventOrder::Arrival,
+            reads_all_columns: feed.reads_all_columns,
             names,
             types,
             constants,
@@ -75,11 +77,7 @@ impl<'p> TableLayout<'p> {
             layout.list =
                 ListColumn::find(source, &layout.names, &layout.fields).with_context(|| path.display().to_string())?;
         }
-        if let (Some(list), Some(id)) = (&source.explode, &source.event_id)
-            && !id.path.starts_with(list)
-            && !layout.fields.is_empty()
-            && layout.list.is_none()
-        {
+        if source.rows_share_ids() && !feed.reads_all_columns && !layout.fields.is_empty() && layout.list.is_none() {
             feed.warn(path, "each row is a record, so rows with the same `event_id` and key are duplicates".into())?;
         }
         let has_offset = layout.find(LogColumn::Offset).is_some();

@@ -8,13 +8,15 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use arrow_array::{ArrayRef, NullArray, StringArray};
+use featuregrid_protocol::import::ImportTable;
 use parquet::file::reader::ChunkReader;
 
 use super::EventFile;
-use super::block::{BlockRows, RecordVisitor, RowOfBlock};
+use super::block::BlockRows;
 use super::feed::EventFeed;
 use super::log_record::FileRecord;
 use super::table_layout::TableLayout;
+use super::visitor::{RecordVisitor, RowOfBlock};
 use crate::input::cell::TableCell;
 use crate::input::column::TableColumn;
 use crate::input::{CsvTable, ParquetTable, RowLocation, TableBatch};
@@ -40,7 +42,8 @@ pub(super) fn read_parquet<'p>(
     let schema = table.schema();
     let (names, types) = schema.fields().iter().map(|field| (field.name().clone(), field.data_type().clone())).unzip();
     let layout = TableLayout::new(file, names, types, feed)?;
-    let selected = (0..schema.fields().len()).filter(|column| layout.uses(*column)).collect();
+    let selected =
+        (0..schema.fields().len()).filter(|column| layout.reads_all_columns || layout.uses(*column)).collect();
     let reader = Arc::new(TableReader { layout, selected, location: |path, row| RowLocation::Row(path, row) });
     reader.send(table.batches(reader.layout.file.path(), reader.selected.clone())?, feed)
 }
@@ -67,7 +70,7 @@ impl<'p> TableReader<'p> {
     }
 }
 
-pub(super) struct TableBlock<'p> {
+pub(crate) struct TableBlock<'p> {
     reader: Arc<TableReader<'p>>,
     batch: TableBatch,
     /// Parallel to the names of the layout. Built by the first thread that reads rows.
@@ -81,6 +84,14 @@ impl TableBlock<'_> {
 
     pub(super) fn path(&self) -> &Path {
         self.reader.layout.file.path()
+    }
+
+    pub(crate) fn header(&self) -> ImportTable {
+        ImportTable { columns: self.reader.layout.names.clone(), typed: self.reader.layout.types.len() }
+    }
+
+    pub(crate) fn cells(&self, row: usize) -> Vec<TableCell<'_>> {
+        self.columns.get_or_init(|| self.all_columns()).iter().map(|column| column.cell(row)).collect()
     }
 
     fn all_columns(&self) -> Vec<TableColumn> {
@@ -99,6 +110,7 @@ impl TableBlock<'_> {
         let TableLayout { file, types, fields: places, log, list, row_number, .. } = &self.reader.layout;
         let columns = self.columns.get_or_init(|| self.all_columns());
         let mut fields = Vec::with_capacity(places.len());
+        let others = if self.reader.layout.reads_all_columns { &self.reader.layout.names[..] } else { &[] };
         for index in rows {
             let at = &(self.reader.location)(file.path(), self.batch.numbers[index]);
             let row = RowOfBlock { index, at };
@@ -111,7 +123,7 @@ impl TableBlock<'_> {
                 continue;
             }
             if let Some(list) = list {
-                record.payload = Some(list.payload(places, columns, types.len(), index).into_bytes().into());
+                record.payload = Some(list.payload(places, (others, columns), types.len(), index).into_bytes().into());
                 record.is_json = true;
             }
             if places.is_empty() || list.is_some() {

@@ -14,9 +14,10 @@ use serde_json::value::RawValue;
 
 use super::EventFile;
 use super::added_members::AddedMembers;
-use super::block::{BlockRows, RecordVisitor, RowOfBlock};
+use super::block::BlockRows;
 use super::feed::EventFeed;
 use super::log_record::{FileRecord, LogColumn};
+use super::visitor::{RecordVisitor, RowOfBlock};
 use crate::input::cell::TableCell;
 use crate::input::{BATCH_BYTES, BATCH_ROWS, JsonLayout, JsonRows, RowLocation, members};
 
@@ -65,7 +66,7 @@ struct JsonReader<'p> {
     added: AddedMembers<'p>,
 }
 
-pub(super) struct JsonBlock<'p> {
+pub(crate) struct JsonBlock<'p> {
     reader: Arc<JsonReader<'p>>,
     text: String,
     /// The first line of each row in the file, and its place in `text`.

@@ -31,11 +31,11 @@ impl<'p> ListColumn<'p> {
         Ok(Some(Self { column, name }))
     }
 
-    /// The columns from index `typed` on are untyped text.
+    /// The columns from index `typed` on are untyped text. Those with `names` are added even if no field needs them.
     pub(super) fn payload(
         &self,
         fields: &[FieldColumn<'_>],
-        columns: &[TableColumn],
+        (names, columns): (&[String], &[TableColumn]),
         typed: usize,
         row: usize,
     ) -> String {
@@ -46,6 +46,11 @@ impl<'p> ListColumn<'p> {
             {
                 let cell = place.typed(columns[place.column].cell(row), place.column >= typed);
                 members.push((name, if place.rest.is_empty() { cell } else { unquoted(cell) }));
+            }
+        }
+        for (name, column) in names.iter().zip(columns) {
+            if members.iter().all(|(own, _)| own != name) {
+                members.push((name, column.cell(row)));
             }
         }
         json_object(members.into_iter())

@@ -1,0 +1,16 @@
+//! The decisions of a backfill (PROTOCOLS G). The server and the simulator do the I/O.
+//!
+//! ```text
+//! entry k   live frames  -> served views, as before
+//!           import, event history, log -> backfill frames -> prepared views, until live frames take over
+//! entry m   the prepared ladders answer
+//! ```
+//! `start` finds where a partition is read from, `stretch` what a node reads next, and `progress` when all can switch.
+
+mod progress;
+mod start;
+mod stretch;
+
+pub use self::progress::{BackfillProgress, may_switch};
+pub use self::start::{PartitionPast, RetainedLog, needed_from, views_before};
+pub use self::stretch::{BackfillDecoder, BackfillStretch, StretchOrigin};

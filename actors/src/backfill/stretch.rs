@@ -1,0 +1,123 @@
+//! What a node reads next for its replicas. It follows from their positions alone, so a reader keeps no state, and a
+//! frame that a range has ignored is read again.
+
+use std::sync::Arc;
+
+use featuregrid_protocol::frame::{DecodedChunk, Frame};
+use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
+use featuregrid_protocol::limits::BACKFILL_TURN_OFFSETS_MAX;
+use featuregrid_protocol::plan::BackfillPlan;
+use featuregrid_protocol::position::{LogCursor, PartitionCounters, RangePositions};
+use featuregrid_protocol::row::RowBatch;
+
+use crate::decode::RecordDecoder;
+use crate::ownership::control::ActivationHistory;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StretchOrigin {
+    /// The file of the import that has the first row. All rows are admitted.
+    Import,
+    /// The file of the event history that has the first offset. All records are admitted.
+    History,
+    Log,
+}
+
+/// Consecutive records of one partition that were written under one plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BackfillStretch {
+    pub partition: PartitionId,
+    pub origin: StretchOrigin,
+    from: LogCursor,
+    /// A file may end earlier.
+    pub until: Offset,
+}
+
+impl BackfillStretch {
+    /// The stretch for those of the ranges that are furthest behind; `None` if none can read the partition now.
+    #[must_use]
+    pub fn next(history: &ActivationHistory, partition: PartitionId, ranges: &RangePositions) -> Option<Self> {
+        let backfill = history.latest().plan.backfill()?;
+        let read = backfill.partitions.get(&partition)?;
+        let open = ranges.values().filter_map(|at| backfill.cursor(partition, at).zip(backfill.end(partition, at)));
+        let (from, end) = open.min()?;
+        let (origin, until) = if partition.is_import() {
+            (StretchOrigin::Import, end)
+        } else if from.next < read.history_end.min(end) {
+            (StretchOrigin::History, read.history_end)
+        } else {
+            let first = from.next.max(read.log_start);
+            let switch = history.next_switch(partition, first).map_or(Offset::MAX, |(at, _)| at);
+            (StretchOrigin::Log, end.min(switch).min(first + BACKFILL_TURN_OFFSETS_MAX).max(first))
+        };
+        Some(Self { partition, origin, from, until })
+    }
+
+    #[must_use]
+    pub fn first_offset(&self) -> Offset {
+        self.from.next
+    }
+
+    /// What remains of it after the records of `decoder`; `None` if nothing does.
+    #[must_use]
+    pub fn after(self, decoder: &BackfillDecoder) -> Option<Self> {
+        let from = LogCursor { next: decoder.next_offset(), max: decoder.records.position().max };
+        (from.next < self.until).then_some(Self { from, ..self })
+    }
+
+    /// Records must be passed to it from its position on. `begin` is the first offset that belongs to the cluster.
+    #[must_use]
+    pub fn decoder(&self, history: &ActivationHistory, backfill: &BackfillPlan, begin: Offset) -> BackfillDecoder {
+        let Self { partition, origin, from, until } = *self;
+        let records = match origin {
+            StretchOrigin::Import => {
+                RecordDecoder::of_prepared_views(backfill, &backfill.target, partition, from.into())
+            }
+            StretchOrigin::History => RecordDecoder::of_prepared_views(
+                backfill,
+                history.plan_at(partition, from.next),
+                partition,
+                from.into(),
+            ),
+            StretchOrigin::Log => {
+                let log_start = backfill.partitions.get(&partition).map_or(0, |read| read.log_start);
+                let first = from.next.max(log_start).max(begin.min(until));
+                let in_force = Arc::clone(history.plan_at(partition, first));
+                let mut records = RecordDecoder::without_views(in_force, partition, from.into()).of_log();
+                records.enable_backfill(backfill);
+                // After deleted records, the maximum may still be too low where live frames can take over.
+                let known = backfill.at.maxima.get(&partition).filter(|_| first >= backfill.at.offsets.get(partition));
+                records.skip_to(LogCursor { next: first, max: known.copied().unwrap_or(from.max) });
+                records
+            }
+        };
+        BackfillDecoder { records, index: backfill.index, rejected_rows: 0 }
+    }
+}
+
+#[derive(Debug)]
+pub struct BackfillDecoder {
+    pub records: RecordDecoder,
+    index: ControlIndex,
+    /// In the frames so far.
+    pub rejected_rows: u64,
+}
+
+impl BackfillDecoder {
+    #[must_use]
+    pub fn next_offset(&self) -> Offset {
+        self.records.position().next
+    }
+
+    /// The records since the last frame. Even without any, it lets ranges join that are at their live offset.
+    pub fn frame(&mut self) -> Frame {
+        self.rejected_rows += self.records.take_rejected_rows();
+        let cut = self.records.cut();
+        let to = self.next_offset();
+        let max_after = self.records.position().max;
+        let (from, max_before, rows) =
+            cut.map_or((to, max_after, RowBatch::default()), |chunk| (chunk.from, chunk.max_before, chunk.rows));
+        let deltas = PartitionCounters::default();
+        let chunk = DecodedChunk { index: self.index, from, to, max_before, max_after, deltas, rows };
+        chunk.into_local_frame(self.records.partition().backfill())
+    }
+}

@@ -1,0 +1,55 @@
+//! Decodes records for the prepared views of a backfill (PROTOCOLS G R3).
+//!
+//! The definitions that were in force at a record decide whether it is an event. A second decoder then projects it, so
+//! the prepared views affect no counter, dead letter or sink.
+
+use std::sync::Arc;
+
+use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::plan::{BackfillPlan, Plan};
+use featuregrid_protocol::position::{LogCursor, PartitionPosition};
+use featuregrid_protocol::time::Timestamp;
+
+use super::{DeadReason, RawRecord, RecordDecoder, RecordOutcome};
+
+impl RecordDecoder {
+    /// A decoder of the prepared views alone, for records that are known to be events.
+    pub(crate) fn of_prepared_views(
+        backfill: &BackfillPlan,
+        in_force: &Plan,
+        partition: PartitionId,
+        start: PartitionPosition,
+    ) -> Self {
+        let mut decoder = Self::new(Arc::new(backfill.decoding_plan(in_force)), partition, start);
+        decoder.projectors.iter_mut().for_each(|projector| projector.index += backfill.first_view as u16);
+        decoder
+    }
+
+    /// Adds the rows of the prepared views to the chunks, up to the next [`Self::switch`].
+    pub(crate) fn enable_backfill(&mut self, backfill: &BackfillPlan) {
+        let decoder = || Self::of_prepared_views(backfill, &self.plan, self.partition, PartitionPosition::start(0));
+        self.prepared = backfill.reads(self.partition.source()).then(|| Box::new(decoder()));
+    }
+
+    pub(super) fn prepare(&mut self, record: &RawRecord<'_>, outcome: RecordOutcome, max_before: Timestamp) {
+        // The size of the rows depends on the views, so the prepared ones judge that for themselves.
+        let is_event = outcome.is_accepted() || outcome == RecordOutcome::Dead(DeadReason::TooLarge);
+        let Some(prepared) = self.prepared.as_mut().filter(|_| is_event) else { return };
+        prepared.position.max = max_before;
+        std::mem::swap(&mut prepared.open.rows, &mut self.open.rows);
+        prepared.record(&RawRecord { admit: true, ..*record });
+        std::mem::swap(&mut prepared.open.rows, &mut self.open.rows);
+    }
+
+    /// Skips records that cannot be read, and of which only the maximum event time is known.
+    pub fn skip_to(&mut self, cursor: LogCursor) {
+        self.advance_to(cursor.next);
+        self.position.max = self.position.max.max(cursor.max);
+    }
+
+    /// The rows that prepared views have rejected since the last call. It must precede the cut.
+    pub(crate) fn take_rejected_rows(&mut self) -> u64 {
+        let views = self.prepared.as_mut().map_or(&mut self.open.views, |prepared| &mut prepared.open.views);
+        views.iter_mut().map(|counters| std::mem::take(counters).rejected).sum()
+    }
+}

@@ -1,0 +1,149 @@
+//! Applies the frames of a backfill to the prepared views, and hands those over to live frames (PROTOCOLS G R2).
+//!
+//! A backfill never passes the live offset of a range, and on a busy topic it would never reach it. So a range whose
+//! backfill is close keeps the rows that it could not apply yet, and applies them when the backfill arrives.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use featuregrid_protocol::frame::{DecodedChunk, Frame};
+use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::limits::BACKFILL_TAIL_OFFSETS_MAX;
+use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::position::{LogCursor, PartitionPosition, PartitionPositions};
+use featuregrid_protocol::range::RangeSet;
+use featuregrid_protocol::row::{Row, RowBatch};
+
+use super::Shard;
+use super::apply::apply_row;
+use super::range::RangeState;
+
+/// The rows of prepared views in the live frames of one partition, from an offset up to the range's position.
+#[derive(Debug)]
+pub(crate) struct LiveTail {
+    from: Offset,
+    pub(super) rows: RowBatch,
+}
+
+/// What a backfill frame does to one range.
+struct BackfillStep {
+    /// The offsets whose rows it takes.
+    offsets: Range<Offset>,
+    /// Whether live frames feed it afterwards.
+    joins: bool,
+    position: PartitionPosition,
+}
+
+impl RangeState {
+    /// Begins or drops the tail before the rows of a live frame are applied. `positions` are those after the frame.
+    pub(super) fn extend_tail(&mut self, Frame { partition, chunk, .. }: &Frame, positions: &PartitionPositions) {
+        let Some(backfill) = self.layout.plan.backfill().filter(|backfill| backfill.index == chunk.index) else {
+            return;
+        };
+        match backfill.cursor(*partition, positions) {
+            Some(cursor) if chunk.to.saturating_sub(cursor.next) <= BACKFILL_TAIL_OFFSETS_MAX => {
+                self.tails
+                    .entry(*partition)
+                    .or_insert_with(|| LiveTail { from: chunk.from, rows: RowBatch::default() });
+            }
+            _ => _ = self.tails.remove(partition),
+        }
+    }
+
+    /// `None` if the range ignores the chunk.
+    fn backfill_step(
+        &self,
+        partition: PartitionId,
+        chunk: &DecodedChunk,
+        positions: &PartitionPositions,
+    ) -> Option<BackfillStep> {
+        let backfill = self.layout.plan.backfill();
+        let backfill = backfill.filter(|it| it.index == chunk.index || enabled(Mutation::G5CancelledFrame))?;
+        let next = backfill.cursor(partition, positions)?.next;
+        let end = backfill.end(partition, positions)?;
+        let joins = chunk.to >= end || self.tails.get(&partition).is_some_and(|tail| tail.from <= chunk.to);
+        let continues = (chunk.from <= next || enabled(Mutation::G4FrameAfterGap)) && (next < chunk.to || joins);
+        let until = if enabled(Mutation::G3PassesLive) { chunk.to } else { chunk.to.min(end) };
+        let position = backfill.position((!joins).then_some(LogCursor { next: chunk.to, max: chunk.max_after }));
+        continues.then_some(BackfillStep { offsets: next..until, joins, position })
+    }
+}
+
+impl Shard {
+    /// The entities that must be in memory for [`Shard::apply`].
+    pub fn entities_of<'s>(&'s self, frame: &'s Frame) -> impl Iterator<Item = KeyHash> + 's {
+        let ranges = if frame.partition.is_backfill() { &self.ranges[..] } else { &[] };
+        let tails = ranges.iter().filter_map(|state| state.tails.get(&frame.partition.live()));
+        let reached = tails.filter(|tail| tail.from <= frame.chunk.to).flat_map(|tail| tail.rows.heads());
+        frame.chunk.rows.heads().iter().chain(reached).map(|head| head.hash)
+    }
+
+    /// Unlike a live frame, it needs no admission: each range takes the part that continues its position, if any.
+    pub(super) fn apply_backfill(&mut self, frame: &Frame, ranges: &RangeSet) -> usize {
+        let partition = frame.partition.live();
+        let step = |state: &RangeState| {
+            let positions = self.frontiers.positions(state.frontier);
+            ranges.contains(state.range).then(|| state.backfill_step(partition, &frame.chunk, positions))?
+        };
+        let steps: Vec<Option<BackfillStep>> = self.ranges.iter().map(step).collect();
+        let mut bounds_of = None;
+        let mut rows = 0;
+        for row in &frame.chunk.rows {
+            let is_taken =
+                |at: &usize| steps[*at].as_ref().is_some_and(|it| it.offsets.contains(&row.head.place.offset()));
+            if let Some(at) = self.find(row.head.hash).filter(is_taken) {
+                rows += self.apply_prepared(at, partition, &row, &mut bounds_of);
+            }
+        }
+        for (at, step) in steps.iter().enumerate() {
+            let Some(BackfillStep { offsets, joins: true, .. }) = step else { continue };
+            let Some(tail) = self.ranges[at].tails.remove(&partition) else { continue };
+            for row in tail.rows.iter().filter(|row| row.head.place.offset() >= offsets.end.max(offsets.start)) {
+                rows += self.apply_prepared(at, partition, &row, &mut bounds_of);
+            }
+        }
+        self.move_frontiers(frame.partition, steps);
+        rows
+    }
+
+    /// `bounds_of` is the range for whose frontier and plan the scratch buffer has the bounds.
+    fn apply_prepared(
+        &mut self,
+        at: usize,
+        partition: PartitionId,
+        row: &Row<'_>,
+        bounds_of: &mut Option<usize>,
+    ) -> usize {
+        let state = &self.ranges[at];
+        let is_alike =
+            |other: &RangeState| other.frontier == state.frontier && Arc::ptr_eq(&other.layout, &state.layout);
+        if !bounds_of.is_some_and(|other| is_alike(&self.ranges[other])) {
+            state.layout.bounds(self.frontiers.clocks(state.frontier), &mut self.scratch.bounds);
+            *bounds_of = Some(at);
+        }
+        let state = &mut self.ranges[at];
+        state.changed = state.generation;
+        usize::from(apply_row(state, &mut self.slab, &mut self.scratch, partition, row, None))
+    }
+
+    fn move_frontiers(&mut self, partition: PartitionId, steps: Vec<Option<BackfillStep>>) {
+        // The frontier and the step of the previous range, and its new frontier. Most ranges share them.
+        let mut last: Option<((usize, bool), usize)> = None;
+        for (state, step) in self.ranges.iter_mut().zip(steps) {
+            let Some(BackfillStep { joins, position, .. }) = step else { continue };
+            let from = state.frontier;
+            if let Some((_, to)) = last.filter(|(known, _)| *known == (from, joins)) {
+                self.frontiers.follow(from, to);
+                state.frontier = to;
+            } else {
+                let mut positions = self.frontiers.positions(from).clone();
+                positions.insert(partition, position);
+                state.frontier = self.frontiers.join(positions);
+                self.frontiers.leave(from);
+                last = Some(((from, joins), state.frontier));
+            }
+            state.expire_ids(partition.live(), self.frontiers.positions(state.frontier));
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! What backfills need of a node, and the requests to the cluster that their parts share.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::backfill::BackfillProgress;
+use featuregrid_actors::ownership::engine::ProposeError;
+use featuregrid_base::log::{LogError, OpenLog};
+use featuregrid_kafka::KafkaCluster;
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::read::StoreTimeoutError;
+use featuregrid_protocol::control::ControlChange;
+use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
+use featuregrid_protocol::ids::ControlIndex;
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use thiserror::Error;
+
+use crate::cluster::ownership::{AppliedDefinitions, ApplyError, OwnershipHandle, RequestedChange};
+use crate::cluster::peers::{ClusterMember, ClusterMembers};
+use crate::ingest::context::IngestContext;
+use crate::routing::ReadRouter;
+
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+const BUSY_DELAY: Duration = Duration::from_millis(100);
+
+pub struct BackfillContext {
+    pub ingest: IngestContext,
+    pub router: Arc<ReadRouter>,
+    pub ownership: OwnershipHandle,
+    /// `None` for a single node.
+    pub members: Option<Arc<ClusterMembers>>,
+    pub objects: Arc<dyn ObjectStore>,
+    /// For the topics of new sources.
+    pub open_log: Arc<OpenLog>,
+    pub kafka: Option<KafkaCluster>,
+    /// Records per second; `None` is unlimited.
+    pub rate: Option<u32>,
+    /// That of this node.
+    pub progress: Arc<Mutex<BackfillProgress>>,
+}
+
+/// Why a change was not begun. Nothing that is served has changed.
+#[derive(Debug, Error)]
+pub enum ChangeError {
+    #[error(transparent)]
+    Invalid(#[from] DefinitionErrors),
+    #[error("{0}")]
+    Refused(String),
+    #[error(transparent)]
+    Log(#[from] LogError),
+    #[error(transparent)]
+    Store(#[from] StoreTimeoutError),
+    #[error("this node has no replica from which to plan a backfill; try again, or use another node")]
+    NoReplica,
+    #[error(transparent)]
+    Activation(#[from] ApplyError),
+}
+
+impl From<anyhow::Error> for ChangeError {
+    fn from(error: anyhow::Error) -> Self {
+        error.downcast().map_or_else(|error| Self::Refused(format!("{error:#}")), Self::Store)
+    }
+}
+
+impl BackfillContext {
+    /// Activates a change that was checked against the plan of entry `after`. It waits for other proposals of this node.
+    pub async fn activate(
+        &self,
+        change: &ControlChange,
+        after: ControlIndex,
+        deadline: Instant,
+    ) -> Result<AppliedDefinitions, ApplyError> {
+        loop {
+            let request = RequestedChange::Entry { change: change.clone(), after };
+            match self.ownership.apply(request, deadline.saturating_duration_since(Instant::now())).await {
+                Err(ApplyError::Refused(ProposeError::Busy)) if Instant::now() + BUSY_DELAY < deadline => {
+                    tokio::time::sleep(BUSY_DELAY).await;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// The name and the progress of each live node. One that does not reply has made none.
+    pub async fn progress_of_all(&self) -> Vec<(String, BackfillProgress)> {
+        let Some(members) = &self.members else { return vec![("this node".to_owned(), self.progress.lock().clone())] };
+        let query = async |peer: ClusterMember| {
+            let progress = match peer.member.node() {
+                node if node == members.node() => Some(self.progress.lock().clone()),
+                node => {
+                    tokio::time::timeout(REPLY_TIMEOUT, members.query_backfill(node)).await.ok().and_then(Result::ok)
+                }
+            };
+            (peer.name, progress.unwrap_or_default())
+        };
+        join_all(members.all().into_iter().filter(ClusterMember::is_up).map(query)).await
+    }
+}

@@ -1,0 +1,255 @@
+//! Turns new definitions or an import into a control entry. `plan` and `apply` share it, so they report the same.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use featuregrid_actors::backfill::{needed_from, views_before};
+use featuregrid_base::log::backoff::OutagePolicy;
+use featuregrid_protocol::backfill::{BackfillRequest, PartitionBackfill, SourceBackfill};
+use featuregrid_protocol::control::ControlChange;
+use featuregrid_protocol::definition::{self, compile_backfill, lost_coverage};
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
+use featuregrid_protocol::import::{ImportIndex, SourceImport};
+use featuregrid_protocol::limits::BACKFILLS_MAX;
+use featuregrid_protocol::plan::sink::SinkDestination;
+use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::time::Timestamp;
+
+use super::context::{BackfillContext, ChangeError};
+use super::past::PastEvents;
+use crate::event_files::ImportReader;
+use crate::import::StoredImport;
+use crate::ingest::log_start::{newest_deleted, partitions_of};
+
+#[derive(Clone, Debug, Default)]
+pub struct ChangeRequest {
+    /// Text of the definitions.
+    pub text: String,
+    /// Its name in messages.
+    pub file: String,
+    /// The views to compute again.
+    pub rebuild: BTreeSet<String>,
+    pub allow_gap: bool,
+    pub import: Option<NewImport>,
+}
+
+#[derive(Clone, Debug)]
+pub struct NewImport {
+    pub source: SourceId,
+    pub import: SourceImport,
+    pub index: ImportIndex,
+}
+
+#[derive(Debug)]
+pub struct PlannedChange {
+    /// The plan that it was checked against.
+    pub served: Arc<Plan>,
+    /// The plan that answers in the end.
+    pub target: Plan,
+    pub change: ControlChange,
+    pub warnings: Vec<String>,
+}
+
+/// A request on its way to a backfill.
+struct BackfillDraft<'a> {
+    context: &'a BackfillContext,
+    served: &'a Plan,
+    change: &'a ChangeRequest,
+    request: BackfillRequest,
+    warnings: Vec<String>,
+}
+
+impl BackfillContext {
+    /// Changes nothing. The entry is a backfill only if the state lacks something.
+    pub async fn plan(&self, served: Arc<Plan>, change: &ChangeRequest) -> Result<PlannedChange, ChangeError> {
+        let level = self.ingest.plans.format_level().require(FormatLevel::THREE, "a backfill");
+        level.map_err(|too_low| ChangeError::Refused(too_low.to_string()))?;
+        let request = BackfillRequest {
+            definitions: change.text.clone(),
+            rebuild: change.rebuild.clone(),
+            ..BackfillRequest::default()
+        };
+        let mut draft = BackfillDraft { context: self, served: &served, change, request, warnings: Vec::new() };
+        let target = draft.compile()?;
+        if let Some(name) = change.rebuild.iter().find(|name| target.view(name).is_none()) {
+            let views: Vec<&str> = target.views.iter().map(|view| view.name.as_str()).collect();
+            return Err(ChangeError::Refused(format!(
+                "--rebuild: there is no view `{name}`; available: {}",
+                views.join(", ")
+            )));
+        }
+        let is_needed = |target: &Plan| change.import.is_some() || target.needs_backfill(&served);
+        // Without T, no column with a later start counts as whole.
+        if is_needed(&target) {
+            let past = PastEvents::list(self, &served).await?;
+            draft.set_clocks(&past);
+            let target = draft.compile()?;
+            if is_needed(&target) {
+                let start_offsets = draft.add_new_sources(&target).await?;
+                draft.add_partitions(&target, &past).await?;
+                let target = draft.compile()?;
+                draft.check(&target)?;
+                let BackfillDraft { request, warnings, .. } = draft;
+                let definitions = self.ingest.plans.text(served.index).to_string();
+                let change = ControlChange::Backfill { definitions, start_offsets, request: Box::new(request) };
+                return Ok(PlannedChange { served, target, change, warnings });
+            }
+        }
+        let target = definition::compile(&change.text, &change.file, Some(&served), target.index)?;
+        let change =
+            ControlChange::Definitions { definitions: change.text.clone(), start_offsets: OffsetVector::default() };
+        Ok(PlannedChange { served, target, change, warnings: Vec::new() })
+    }
+}
+
+fn with_ids(sources: &[SourcePlan]) -> impl Iterator<Item = (SourceId, &SourcePlan)> {
+    (0..).map(SourceId).zip(sources)
+}
+
+impl BackfillDraft<'_> {
+    fn compile(&self) -> Result<Plan, ChangeError> {
+        Ok(compile_backfill(&self.request, &self.change.file, self.served, ControlIndex(self.served.index.0 + 1))?)
+    }
+
+    fn source(&mut self, id: SourceId) -> &mut SourceBackfill {
+        self.request.sources.entry(id).or_insert(SourceBackfill::at(Timestamp::MIN))
+    }
+
+    /// Also marks the views that an import reaches into.
+    fn set_clocks(&mut self, past: &PastEvents<'_>) {
+        for (id, source) in with_ids(&self.served.sources) {
+            self.source(id).clock = past.clock(id, source);
+            let Some(NewImport { import, .. }) = self.change.import.as_ref().filter(|new| new.source == id) else {
+                continue;
+            };
+            let clock = self.source(id).clock.max(import.newest);
+            *self.source(id) = SourceBackfill { import: Some(*import), ..SourceBackfill::at(clock) };
+            let until = source.past.import.map_or(import.until, |earlier| earlier.until.max(import.until));
+            self.request.rebuild.extend(views_before(self.served, id, clock, until).map(|view| view.name.clone()));
+        }
+    }
+
+    /// Returns the offsets at which they begin.
+    async fn add_new_sources(&mut self, target: &Plan) -> Result<OffsetVector, ChangeError> {
+        let progress = &self.context.ingest.progress;
+        let is_pending =
+            |partition: &PartitionId| self.served.source(partition.source()).is_some_and(|it| it.past.is_pending);
+        self.request.ends.0.extend(progress.log_ends().0.into_iter().filter(|(partition, _)| is_pending(partition)));
+        let known = self.served.sources.len();
+        if target.sources.len() == known {
+            return Ok(OffsetVector::default());
+        }
+        let open_log = Arc::clone(&self.context.open_log);
+        let plan = target.clone();
+        let inspect = move || {
+            let log = open_log(&plan)?;
+            let [mut earliest, mut ends] = [OffsetVector::default(), OffsetVector::default()];
+            for partition in partitions_of(&*log, &plan)?.into_iter().filter(|it| usize::from(it.source().0) >= known) {
+                let bounds = log.bounds(partition)?;
+                earliest.0.insert(partition, bounds.earliest);
+                ends.0.insert(partition, bounds.end);
+            }
+            Ok((newest_deleted(&*log, &plan, &earliest)?, earliest, ends))
+        };
+        let (deleted, earliest, ends) = OutagePolicy::Fail.spawn_request(inspect).await?;
+        if let Some(cluster) = &self.context.kafka {
+            featuregrid_kafka::check_topics(cluster, target).await.map_err(anyhow::Error::from)?;
+        }
+        self.request.ends.raise(&ends);
+        for (id, newest) in deleted {
+            self.source(id).newest_missing = newest;
+            self.warnings.extend(target.source(id).map(|source| truncation_warning(&source.name)));
+        }
+        Ok(earliest)
+    }
+
+    /// Finds what to read for the new ladders of the known sources, and what they will lack.
+    async fn add_partitions(&mut self, target: &Plan, past: &PastEvents<'_>) -> Result<(), ChangeError> {
+        for (id, source) in with_ids(&target.sources[..self.served.sources.len()]) {
+            let views = || target.views.iter().filter(|view| view.source == id && view.is_backfilled_at(target.index));
+            if views().next().is_none() {
+                continue;
+            }
+            let ladders = views().flat_map(|view| &view.ladders);
+            let new = ladders.filter(|ladder| ladder.columns.iter().all(|column| column.since == target.index));
+            let from = needed_from(source, new, self.source(id).clock);
+            let in_log_from = source.past.import.map_or(from, |import| from.max(import.until));
+            let mut missing = Timestamp::MIN;
+            for (partition, found) in past.find((id, source), in_log_from, self.change.allow_gap).await? {
+                self.request.partitions.insert(partition, found.read);
+                missing = missing.max(found.newest_missing);
+            }
+            let skipped = self.add_import(target, id, from - source.id_retention()).await?;
+            self.source(id).newest_missing = source.newest_missing(missing).max(skipped);
+        }
+        Ok(())
+    }
+
+    /// Adds the import of a source, if it has one, and returns the time of the newest row that is not read.
+    async fn add_import(
+        &mut self,
+        target: &Plan,
+        id: SourceId,
+        skip_before: Timestamp,
+    ) -> Result<Timestamp, ChangeError> {
+        let source = &target.sources[usize::from(id.0)];
+        let index = match (self.change.import.as_ref().filter(|new| new.source == id), source.past.import) {
+            (Some(new), _) => new.index.clone(),
+            (None, Some(import)) => StoredImport::open(&*self.context.objects, &source.name, import.id).await?.index,
+            (None, None) => return Ok(Timestamp::MIN),
+        };
+        let (skipped, read) = index.split_at(skip_before);
+        if let Some(first) = read.first() {
+            self.request.partitions.insert(PartitionId::import(id), PartitionBackfill::from_offset(first.first_row));
+            let reader = ImportReader::new(target, id, &index.tables);
+            let warning = |column| {
+                format!("the import of `{}` has no column `{column}`, so it is null in those events", source.name)
+            };
+            self.warnings.extend(reader.missing_columns().map(warning).collect::<BTreeSet<_>>());
+        }
+        Ok(skipped.last().map_or(Timestamp::MIN, |file| file.newest))
+    }
+
+    fn check(&mut self, target: &Plan) -> Result<(), ChangeError> {
+        if self.served.backfills.count >= BACKFILLS_MAX {
+            let advice = "use --from-now, or start a new cluster";
+            return Err(ChangeError::Refused(format!(
+                "the cluster has run {BACKFILLS_MAX} backfills, the limit; {advice}"
+            )));
+        }
+        let clock = |source| self.request.sources.get(&source).map_or(Timestamp::MIN, |source| source.clock);
+        let lost = lost_coverage(self.served, target, |view| clock(view.source));
+        if let Some((view, feature)) = lost.first().filter(|_| !self.change.allow_gap) {
+            return Err(ChangeError::Refused(format!(
+                "`{}:{}` is whole, and would become partial: the events of `{}` from the beginning to {} are not all in the event history or the topic; import them, or add --allow-gap",
+                view.name,
+                feature.name,
+                target.source_of(view).name,
+                target.newest_missing(view.source, target.index)
+            )));
+        }
+        let is_backfilled =
+            |source| target.views.iter().any(|it| it.source == source && it.is_backfilled_at(target.index));
+        for sink in target
+            .sinks
+            .iter()
+            .filter(|it| matches!(it.destination, SinkDestination::Redis(_)) && is_backfilled(it.source))
+        {
+            self.warnings.push(format!(
+                "Redis gets the new values of an entity with its next event; after the switch, `featuregrid sinks resend {}` writes all",
+                sink.name
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// What to tell the user about a source whose topic had deleted records before it was first read.
+#[must_use]
+pub fn truncation_warning(source: &str) -> String {
+    format!(
+        "the topic of `{source}` had already deleted records, so long windows have partial coverage; `featuregrid import {source} FILES --until TIME` adds their events"
+    )
+}

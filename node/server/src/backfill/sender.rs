@@ -1,0 +1,117 @@
+//! Passes the frames of a backfill to the shards, as fast as `backfill.rate`, live ingest and memory allow.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::ensure;
+use featuregrid_actors::backfill::BackfillDecoder;
+use featuregrid_actors::host::ShardHandle;
+use featuregrid_actors::shard::FrameShare;
+use featuregrid_base::crash::{self, CrashPoint};
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::range::RangeSet;
+use featuregrid_protocol::time::Span;
+use parking_lot::Mutex;
+
+use super::context::BackfillContext;
+
+pub(super) const PAUSE: Duration = Duration::from_millis(100);
+/// While live ingest is further behind, each frame is followed by a pause.
+const LIVE_LAG_MAX: Span = Span::seconds(1);
+/// The share of the memory budget from which a backfill waits, so that it never pauses live ingest.
+const MEMORY_PERCENT: usize = 90;
+const FRAMES_PER_SECOND_MIN: u32 = 10;
+
+/// What a reading thread shares with its supervisor.
+#[derive(Debug, Default)]
+pub(super) struct ReaderState {
+    pub(super) stop: AtomicBool,
+    pub(super) waiting_for: Mutex<String>,
+    pub(super) rejected_rows: AtomicU64,
+}
+
+impl ReaderState {
+    pub(super) fn check(&self) -> anyhow::Result<()> {
+        ensure!(!self.stop.load(Ordering::Relaxed), "the backfill has ended");
+        Ok(())
+    }
+
+    pub(super) fn wait(&self, what: impl Into<String>) -> anyhow::Result<()> {
+        *self.waiting_for.lock() = what.into();
+        std::thread::park_timeout(PAUSE);
+        self.check()
+    }
+}
+
+pub(super) struct FrameSender<'a> {
+    context: &'a BackfillContext,
+    state: &'a ReaderState,
+    shards: Vec<ShardHandle>,
+    ranges: Arc<RangeSet>,
+    /// Records since the last frame.
+    records: u32,
+    /// When the rate allowed the last frame.
+    due: Instant,
+}
+
+impl<'a> FrameSender<'a> {
+    pub(super) fn new(context: &'a BackfillContext, state: &'a ReaderState) -> Self {
+        Self { context, state, shards: Vec::new(), ranges: Arc::default(), records: 0, due: Instant::now() }
+    }
+
+    /// Shards may have restarted since the last round.
+    pub(super) fn begin_round(&mut self, ranges: RangeSet) {
+        self.shards = self.context.router.handles().iter().map(ShardHandle::with_own_buffer).collect();
+        self.ranges = Arc::new(ranges);
+    }
+
+    /// Counts a record, and sends a frame if one is due.
+    pub(super) fn after_record(&mut self, decoder: &mut BackfillDecoder) -> anyhow::Result<()> {
+        self.records += 1;
+        let is_due = self.context.rate.is_some_and(|rate| self.records >= rate / FRAMES_PER_SECOND_MIN);
+        if is_due || decoder.records.is_full() { self.send(decoder) } else { Ok(()) }
+    }
+
+    pub(super) fn send(&mut self, decoder: &mut BackfillDecoder) -> anyhow::Result<()> {
+        self.wait_for_turn()?;
+        let frame = &decoder.frame();
+        self.state.rejected_rows.fetch_add(std::mem::take(&mut decoder.rejected_rows), Ordering::Relaxed);
+        let grouped = self.context.ingest.assignment.group(&frame.chunk.rows);
+        for (at, shard) in self.shards.iter().enumerate() {
+            let share = FrameShare { frame, ranges: &self.ranges, rows: grouped.of_shard(at) };
+            // The ranges of a stopped shard are restored, and a later round reads their records again.
+            let _ = self.context.ingest.runtime.block_on(shard.apply(share)).and_then(|()| shard.flush());
+        }
+        crash::at(CrashPoint::InBackfill);
+        Ok(())
+    }
+
+    fn wait_for_turn(&mut self) -> anyhow::Result<()> {
+        let records = std::mem::take(&mut self.records);
+        if let Some(rate) = self.context.rate {
+            let unused = Instant::now().checked_sub(PAUSE).unwrap_or(self.due);
+            self.due = self.due.max(unused) + Duration::from_secs(records.into()) / rate;
+            while Instant::now() < self.due {
+                self.state.wait("backfill.rate")?;
+            }
+        }
+        while self.context.router.bytes() >= self.context.ingest.memory_budget / 100 * MEMORY_PERCENT {
+            self.state.wait("memory; increase --memory-budget or add nodes")?;
+        }
+        if self.is_live_behind() {
+            return self.state.wait("live ingest");
+        }
+        self.state.waiting_for.lock().clear();
+        self.state.check()
+    }
+
+    fn is_live_behind(&self) -> bool {
+        let ingest = &self.context.ingest;
+        let visible = ingest.visible.offsets();
+        let is_stale =
+            |source: SourceId| ingest.progress.staleness(source, &visible).is_some_and(|lag| lag > LIVE_LAG_MAX);
+        let running = ingest.progress.running_partitions().into_iter();
+        running.filter(|it| ingest.progress.log_end(*it) > visible.get(*it)).any(|it| is_stale(it.source()))
+    }
+}

@@ -1,0 +1,70 @@
+//! Reads files of events as blocks of records, for training sets, imports and backfills.
+//!
+//! A row is a log record if it has `payload` and `offset`, and otherwise an event. `json`, `table` and `imported` split a
+//! file into blocks, and pass them to a `feed`. Any thread can interpret a `block`, with `log_record`, `table_layout`,
+//! `columns`, `nested` and `added_members`.
+
+mod added_members;
+mod block;
+mod columns;
+mod feed;
+mod imported;
+mod json;
+mod log_record;
+mod nested;
+mod table;
+mod table_layout;
+mod visitor;
+
+use std::path::Path;
+
+use anyhow::Context;
+use bytes::Bytes;
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::plan::{Plan, RecordFormat, SourcePlan};
+
+pub(crate) use self::block::{BlockRows, RecordBlock, SharedSchemas};
+pub(crate) use self::feed::{EventFeed, InputPiece};
+pub(crate) use self::imported::{ImportBlock, ImportReader, ImportedRow, write_frame};
+pub(crate) use self::log_record::FileRecord;
+use self::log_record::LogColumn;
+pub(crate) use self::visitor::{RecordVisitor, RowOfBlock};
+use crate::input::{self, ExpectedRows, FileRows, InputFile, ParquetTable, ParquetTypes};
+
+/// A file and the default source of its records.
+pub(crate) struct EventFile<'p> {
+    input: InputFile,
+    plan: &'p Plan,
+    id: SourceId,
+    source: &'p SourcePlan,
+}
+
+impl<'p> EventFile<'p> {
+    pub(crate) fn new(plan: &'p Plan, id: SourceId, input: InputFile) -> Self {
+        Self { input, plan, id, source: &plan.sources[usize::from(id.0)] }
+    }
+
+    fn path(&self) -> &Path {
+        &self.input.path
+    }
+
+    pub(crate) fn read(self, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
+        let fields = columns::named_slots(self.source).flat_map(|(name, field)| columns::candidates(name, field));
+        let log = LogColumn::ALL.map(|column| column.name().to_owned());
+        let columns: Vec<String> = fields.map(|(name, _)| name).chain(log).collect();
+        let plain_lines = matches!(self.source.format, RecordFormat::Csv(_) | RecordFormat::Text);
+        let expected = ExpectedRows { columns: &columns, types: ParquetTypes::Plain, plain_lines };
+        match input::open(self.path(), &expected)? {
+            FileRows::Json(rows) => json::read(self, rows, feed),
+            FileRows::Csv(rows) => table::read_csv(self, *rows, feed),
+            FileRows::Parquet(rows) => table::read_parquet(self, *rows, feed),
+        }
+    }
+
+    /// Reads a Parquet file that is in memory, such as one of the event history.
+    pub(crate) fn read_parquet(self, content: Bytes, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
+        let rows =
+            ParquetTable::open(content, ParquetTypes::Plain).with_context(|| self.path().display().to_string())?;
+        table::read_parquet(self, rows, feed)
+    }
+}

@@ -1,0 +1,14 @@
+//! Imports: events from files that replace the log of a source before a time.
+//!
+//! `featuregrid import` checks the rows (`rows`), orders them by event time on the local disk (`sort`), and packs them
+//! into files (`prepare`). A node writes these to the object store, where backfills and training sets read them
+//! (`stored`). Their format is in [`crate::event_files`].
+
+mod prepare;
+mod rows;
+mod sort;
+mod stored;
+
+pub use self::prepare::PreparedImport;
+pub use self::rows::{ImportCounts, ImportOptions};
+pub(crate) use self::stored::{ImportCleaner, StoredImport, put_file, stored_rows};

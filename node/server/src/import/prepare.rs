@@ -1,0 +1,120 @@
+//! Turns files of events into the files of an import, on the local disk.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::{Context, bail};
+use featuregrid_actors::training::{EventOrder, TrainingMode};
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::import::{ImportFile, ImportIndex};
+use featuregrid_protocol::limits::IMPORT_FILE_BYTES;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::time::Timestamp;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::rows::{ImportCounts, ImportOptions, NO_SPACE, RowChecker};
+use crate::event_files::{EventFeed, EventFile, InputPiece, SharedSchemas, write_frame};
+use crate::input::list_files;
+use crate::schemas::OfflineSchemas;
+
+#[derive(Debug)]
+pub struct PreparedImport {
+    pub index: ImportIndex,
+    pub counts: ImportCounts,
+    /// Why rows do not count, and what else suggests a mistake in the files.
+    pub warnings: Vec<String>,
+    /// All files, one after the other.
+    content: File,
+    /// Where each begins there, and where the last one ends.
+    bounds: Vec<u64>,
+}
+
+impl PreparedImport {
+    /// Reads files and folders in the order of their names. `progress` gets the number of rows so far.
+    ///
+    /// # Errors
+    /// A file cannot be read, a row is invalid (the error names file and line), or no row is before `until`.
+    pub fn read(
+        plan: &Arc<Plan>,
+        source: SourceId,
+        mut paths: Vec<PathBuf>,
+        options: &ImportOptions,
+        mut progress: impl FnMut(u64),
+    ) -> anyhow::Result<Self> {
+        let schemas = SharedSchemas::offline(OfflineSchemas::new(None, options.registry.clone()));
+        let mut checker = RowChecker::new(plan, source, options, schemas.clone())?;
+        let mut about_files = BTreeMap::new();
+        let send = &mut |piece: InputPiece<'_>| {
+            match piece {
+                InputPiece::Records(block) => checker.add_block(&block)?,
+                InputPiece::Warning { path, text } => _ = about_files.entry(text).or_insert(path),
+                InputPiece::Order(_) | InputPiece::Partition(_) => {}
+            }
+            progress(checker.counts.rows);
+            Ok(())
+        };
+        let feed = &mut EventFeed {
+            plan,
+            mode: TrainingMode::AsHappened,
+            reads_all_columns: true,
+            order: Some(EventOrder::Time),
+            notation: &options.notation,
+            schemas,
+            send,
+        };
+        paths.sort();
+        paths.dedup();
+        for path in paths {
+            list_files(&path)?.into_iter().try_for_each(|file| EventFile::new(plan, source, file).read(feed))?;
+        }
+        let mut warnings: Vec<String> =
+            about_files.iter().map(|(text, path)| format!("{}: {text}", path.display())).collect();
+        warnings.extend(checker.report().lines());
+        if let Some(failure) = checker.report().failure().or_else(|| nothing_to_import(&checker.counts, options.until))
+        {
+            warnings.push(failure);
+            bail!(warnings.join("\n"));
+        }
+        let index = ImportIndex { until: options.until, files: Vec::new(), tables: checker.tables };
+        let content = tempfile::tempfile().context(NO_SPACE)?;
+        let mut import = Self { index, counts: checker.counts, warnings, content, bounds: vec![0] };
+        let mut frames = Vec::new();
+        let mut rows = 0;
+        let pack = |time, row: &[u8]| {
+            write_frame(&mut frames, time, row)?;
+            rows += 1;
+            if frames.len() >= IMPORT_FILE_BYTES || rows == import.counts.imported {
+                import.add_file(&std::mem::take(&mut frames), rows, time)?;
+            }
+            Ok(())
+        };
+        checker.sorter.finish(pack).context(NO_SPACE)?;
+        Ok(import)
+    }
+
+    fn add_file(&mut self, frames: &[u8], end: u64, newest: Timestamp) -> io::Result<()> {
+        let file = zstd::bulk::compress(frames, zstd::DEFAULT_COMPRESSION_LEVEL)?;
+        self.content.write_all(&file)?;
+        self.bounds.push(self.bounds[self.index.files.len()] + file.len() as u64);
+        let first_row = self.index.rows();
+        self.index.files.push(ImportFile { first_row, rows: end - first_row, newest, checksum: xxh3_64(&file) });
+        Ok(())
+    }
+
+    /// The bytes of the file with this number in the index.
+    pub fn file(&self, number: usize) -> io::Result<Vec<u8>> {
+        let mut file = vec![0; (self.bounds[number + 1] - self.bounds[number]) as usize];
+        self.content.read_exact_at(&mut file, self.bounds[number]).map(|()| file)
+    }
+}
+
+fn nothing_to_import(counts: &ImportCounts, until: Timestamp) -> Option<String> {
+    (counts.imported == 0).then(|| match counts.times {
+        Some((oldest, _)) => format!("no row is before {until}, because the oldest is at {oldest}; correct --until"),
+        None => "the files have no rows with events; check the export".to_owned(),
+    })
+}

@@ -1,0 +1,117 @@
+//! A stable sort of rows by time that needs little memory: sorted runs in a temporary file, and one merge.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, Write};
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+
+use featuregrid_protocol::time::Timestamp;
+
+use crate::event_files::write_frame;
+
+/// Bounds of the buffer of a run during the merge.
+const BUFFER_BYTES: (usize, usize) = (512, 1 << 20);
+
+pub(super) struct RowSorter {
+    memory: usize,
+    bytes: Vec<u8>,
+    /// The rows of the open run, with their places in `bytes`.
+    rows: Vec<(Timestamp, Range<usize>)>,
+    file: File,
+    runs: Vec<Range<u64>>,
+}
+
+/// The rest of one run.
+struct RunReader<'f>(&'f File, Range<u64>);
+
+impl Read for RunReader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let Self(file, rest) = self;
+        let length = buffer.len().min((rest.end - rest.start) as usize);
+        file.read_at(&mut buffer[..length], rest.start).inspect(|read| rest.start += *read as u64)
+    }
+}
+
+impl RowSorter {
+    pub(super) fn new(memory: usize) -> io::Result<Self> {
+        Ok(Self { memory, bytes: Vec::new(), rows: Vec::new(), file: tempfile::tempfile()?, runs: Vec::new() })
+    }
+
+    pub(super) fn push(&mut self, time: Timestamp, row: &[u8]) -> io::Result<()> {
+        self.rows.push((time, self.bytes.len()..self.bytes.len() + row.len()));
+        self.bytes.extend_from_slice(row);
+        // A vector may have twice the capacity that it uses.
+        if 2 * (self.bytes.len() + size_of_val(&self.rows[..])) >= self.memory { self.end_run() } else { Ok(()) }
+    }
+
+    fn end_run(&mut self) -> io::Result<()> {
+        self.rows.sort_unstable_by_key(|(time, place)| (*time, place.start));
+        let start = self.file.stream_position()?;
+        let mut out = BufWriter::new(&self.file);
+        self.rows.drain(..).try_for_each(|(time, place)| write_frame(&mut out, time, &self.bytes[place]))?;
+        out.flush()?;
+        self.runs.push(start..out.stream_position()?);
+        self.bytes.clear();
+        Ok(())
+    }
+
+    /// Passes the rows to `take` by time. Those of one time stay in their order.
+    pub(super) fn finish(mut self, mut take: impl FnMut(Timestamp, &[u8]) -> io::Result<()>) -> io::Result<()> {
+        self.end_run()?;
+        drop((self.bytes, self.rows));
+        let capacity = (self.memory / self.runs.len()).clamp(BUFFER_BYTES.0, BUFFER_BYTES.1);
+        let open = |run| BufReader::with_capacity(capacity, RunReader(&self.file, run));
+        let mut runs: Vec<_> = self.runs.into_iter().map(open).collect();
+        let mut heads = BinaryHeap::new();
+        for (number, run) in runs.iter_mut().enumerate() {
+            heads.extend(next_time(run)?.map(|time| Reverse((time, number))));
+        }
+        let mut row = Vec::new();
+        while let Some(Reverse((time, number))) = heads.pop() {
+            let run = &mut runs[number];
+            row.resize(u32::from_le_bytes(read_array(run)?) as usize, 0);
+            run.read_exact(&mut row)?;
+            take(time, &row)?;
+            heads.extend(next_time(run)?.map(|time| Reverse((time, number))));
+        }
+        Ok(())
+    }
+}
+
+fn next_time(run: &mut impl BufRead) -> io::Result<Option<Timestamp>> {
+    if run.fill_buf()?.is_empty() { Ok(None) } else { Ok(Some(Timestamp(i64::from_le_bytes(read_array(run)?)))) }
+}
+
+fn read_array<const N: usize>(run: &mut impl Read) -> io::Result<[u8; N]> {
+    let mut bytes = [0; N];
+    run.read_exact(&mut bytes).map(|()| bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn equals_a_stable_sort_with_any_memory(
+            mut rows in vec((-5..5_i64, vec(any::<u8>(), 1..700)), 0..60),
+            memory in 1..20_000_usize,
+        ) {
+            let mut sorter = RowSorter::new(memory).unwrap();
+            rows.iter().for_each(|(time, row)| sorter.push(Timestamp(*time), row).unwrap());
+            let mut sorted = Vec::new();
+            let take = |time: Timestamp, row: &[u8]| {
+                sorted.push((time.0, row.to_vec()));
+                Ok(())
+            };
+            sorter.finish(take).unwrap();
+            rows.sort_by_key(|(time, _)| *time);
+            prop_assert_eq!(sorted, rows);
+        }
+    }
+}

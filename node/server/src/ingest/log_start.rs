@@ -1,0 +1,70 @@
+//! Where the partitions of a log begin, and how new the events can be that it has deleted.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use featuregrid_base::clock;
+use featuregrid_base::log::{EventLog, LogError, LogEvent};
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::time::Timestamp;
+
+const POLL_WAIT: Duration = Duration::from_millis(100);
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The partitions of the sources of `plan`. An embedded log may have more.
+pub fn partitions_of(log: &dyn EventLog, plan: &Plan) -> Result<Vec<PartitionId>, LogError> {
+    Ok(log.partitions()?.into_iter().filter(|partition| plan.source(partition.source()).is_some()).collect())
+}
+
+/// For each source that has lost records before `earliest`, a time that none of their events exceeds.
+///
+/// That is the log timestamp of the first record that remains, plus `max_skew`. Blocks.
+pub fn newest_deleted(
+    log: &dyn EventLog,
+    plan: &Plan,
+    earliest: &OffsetVector,
+) -> Result<BTreeMap<SourceId, Timestamp>, LogError> {
+    let mut newest = BTreeMap::new();
+    for (partition, logged) in first_timestamps(log, earliest)? {
+        let Some(source) = plan.source(partition.source()) else { continue };
+        let bound = newest.entry(partition.source()).or_insert(Timestamp::MIN);
+        *bound = (logged + source.max_skew).max(*bound);
+    }
+    Ok(newest)
+}
+
+/// The log timestamp at each of the offsets that are above 0; the present where there is none.
+pub fn first_timestamps(
+    log: &dyn EventLog,
+    earliest: &OffsetVector,
+) -> Result<BTreeMap<PartitionId, Timestamp>, LogError> {
+    let mut open: Vec<(PartitionId, Offset)> = earliest.0.clone().into_iter().filter(|(_, first)| *first > 0).collect();
+    let mut found = BTreeMap::new();
+    if open.is_empty() {
+        return Ok(found);
+    }
+    let mut consumer = log.open(&open)?;
+    let deadline = Instant::now() + READ_TIMEOUT;
+    while let Some((waiting, _)) = open.first() {
+        if Instant::now() >= deadline {
+            return Err(LogError::Unavailable {
+                what: format!("the first record of {waiting} of `{}`", log.name(*waiting)),
+                why: "it did not arrive in time".to_owned(),
+                help: "check the brokers",
+            });
+        }
+        consumer.poll(POLL_WAIT, &mut |event| {
+            let (partition, logged) = match event {
+                LogEvent::Record(partition, record) => (partition, record.log_timestamp),
+                LogEvent::End(partition, _) => (partition, Timestamp::MAX),
+            };
+            found.entry(partition).or_insert_with(|| logged.min(clock::wall()));
+        })?;
+        if open.extract_if(.., |(partition, _)| found.contains_key(partition)).count() > 0 {
+            consumer.assign(&open)?;
+        }
+    }
+    Ok(found)
+}

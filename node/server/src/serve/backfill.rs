@@ -1,0 +1,58 @@
+//! The `GetBackfill` call: how a backfill has ended, by the control log, or how far each node is.
+
+use featuregrid_actors::backfill::BackfillProgress;
+use featuregrid_protocol::backfill::BackfillEnd;
+use featuregrid_protocol::control::ControlChange;
+use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::wire::v1;
+
+use super::apply::offsets;
+use crate::node::Node;
+
+/// The backfill that entry `index` began, or else the latest one.
+pub(super) async fn status(node: &Node, index: Option<ControlIndex>) -> Option<v1::BackfillStatus> {
+    let history = node.plans.history();
+    let began =
+        history.iter().rfind(|it| it.plan.backfill().is_some() && index.is_none_or(|index| index == it.index))?;
+    let ended = history.iter().find(|it| it.index > began.index);
+    let entry = ended.and_then(|ended| node.plans.entry(ended.index));
+    let (state, failure) = match entry.as_ref().map(|it| &it.entry.change) {
+        None => ("running", ""),
+        Some(ControlChange::EndBackfill { end: BackfillEnd::Switched, .. }) => ("switched", ""),
+        Some(ControlChange::EndBackfill { end: BackfillEnd::Failed(why), .. }) => ("failed", why.as_str()),
+        Some(_) => ("cancelled", ""),
+    };
+    let of_node = |(name, progress): (String, BackfillProgress)| match progress.index == began.index {
+        true => Some(v1::NodeBackfill {
+            name,
+            records_done: progress.done,
+            records_left: progress.left,
+            seconds_left: progress.seconds_left,
+            waiting_for: if ended.is_none() { progress.waiting_for } else { String::new() },
+            rejected_rows: progress.rejected_rows,
+        }),
+        false => ended.is_none().then(|| v1::NodeBackfill {
+            name,
+            waiting_for: "its first report".to_owned(),
+            ..v1::NodeBackfill::default()
+        }),
+    };
+    Some(v1::BackfillStatus {
+        control_index: began.index.0,
+        state: state.to_owned(),
+        failure: failure.to_owned(),
+        end_index: ended.map_or(0, |ended| ended.index.0),
+        at: ended.map(|ended| offsets(node, &ended.at)).unwrap_or_default(),
+        nodes: node.backfills.context.progress_of_all().await.into_iter().filter_map(of_node).collect(),
+    })
+}
+
+/// The backfill that is running, or whose failure was the last change.
+pub(super) async fn notable(node: &Node) -> Option<v1::BackfillStatus> {
+    match node.plans.entry(node.plans.latest().index)?.entry.change {
+        ControlChange::Backfill { .. } | ControlChange::EndBackfill { end: BackfillEnd::Failed(_), .. } => {
+            status(node, None).await
+        }
+        _ => None,
+    }
+}

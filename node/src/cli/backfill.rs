@@ -1,0 +1,291 @@
+//! What `plan`, `apply`, `import` and `status` share: the flags of a backfill, its changes, its progress and its end.
+
+use std::io::IsTerminal;
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use anyhow::{anyhow, bail};
+use featuregrid_base::say;
+use featuregrid_base::terminal::{escaped, thousands};
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::wire::v1::admin_client::AdminClient;
+use featuregrid_protocol::wire::v1::{
+    ActivationOffset, ApplyRequest, ApplyResponse, BackfillStatus, DefinitionsChange, GetBackfillRequest, NodeBackfill,
+    PartialFeature,
+};
+use serde_json::{Value, json};
+use tonic::transport::Channel;
+
+use super::output::{OutputFormat, table};
+
+/// The exit code if `--wait` ends before the backfill does.
+const STILL_RUNNING: u8 = 3;
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The pause between two lines of progress, unless they go to a terminal.
+const LINE_INTERVAL: Duration = Duration::from_secs(10);
+/// Long enough for the node to restart.
+const SILENCE_MAX: Duration = Duration::from_secs(120);
+const BAR_WIDTH: u64 = 24;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct ChangeArguments {
+    /// Read no past events: new features begin empty.
+    #[arg(long, conflicts_with_all = ["rebuild", "allow_gap"])]
+    pub(super) from_now: bool,
+    /// Views to compute again from past events, with commas.
+    #[arg(long, value_name = "VIEW", value_delimiter = ',')]
+    pub(super) rebuild: Vec<String>,
+    /// Continue although whole features become partial, or files of the event history are lost.
+    #[arg(long)]
+    allow_gap: bool,
+}
+
+impl ChangeArguments {
+    /// The request for a cluster at `level`. Below level 3, a node may be one that ignores the fields for backfills.
+    pub(super) fn request(
+        &self,
+        definitions: String,
+        file: String,
+        level: FormatLevel,
+    ) -> anyhow::Result<ApplyRequest> {
+        if !self.rebuild.is_empty() {
+            level.require(FormatLevel::THREE, "--rebuild")?;
+        }
+        let backfill = level >= FormatLevel::THREE && !self.from_now;
+        let allow_gap = backfill && self.allow_gap;
+        Ok(ApplyRequest {
+            definitions,
+            file,
+            backfill,
+            rebuild: self.rebuild.clone(),
+            allow_gap,
+            ..ApplyRequest::default()
+        })
+    }
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct WaitArguments {
+    /// How long to wait until the change answers [default: as long as its backfill runs].
+    #[arg(long, value_parser = super::duration)]
+    pub(super) wait: Option<Duration>,
+    /// Exit as soon as the backfill has begun [env: FEATUREGRID_DETACH=true].
+    #[arg(long)]
+    detach: bool,
+}
+
+pub(super) fn message(status: tonic::Status) -> anyhow::Error {
+    anyhow!("{}", status.message())
+}
+
+impl WaitArguments {
+    /// Follows the backfill that `begun` reports, if any, and prints the result with the members of `report`.
+    pub(super) async fn finish(
+        &self,
+        client: &mut AdminClient<Channel>,
+        mut begun: ApplyResponse,
+        output: OutputFormat,
+        mut report: Value,
+    ) -> anyhow::Result<ExitCode> {
+        let detaches = self.detach || std::env::var("FEATUREGRID_DETACH").is_ok_and(|value| value == "true");
+        let mut backfill = None;
+        if begun.backfills {
+            let wait = if detaches { Some(Duration::ZERO) } else { self.wait };
+            let status = follow(client, begun.control_index, wait).await?;
+            match status.state.as_str() {
+                "running" => {}
+                "switched" => (begun.control_index, begun.at) = (status.end_index, status.at.clone()),
+                "failed" => bail!("the backfill has failed, and nothing has changed: {}", status.failure),
+                _ => bail!("the backfill was cancelled, or replaced by other definitions"),
+            }
+            backfill = Some(status);
+        }
+        let is_running = backfill.as_ref().is_some_and(|status| status.state == "running");
+        let ApplyResponse { control_index, at, paused_micros, changes, partial_features, warnings, .. } = begun;
+        let paused_ms = paused_micros as f64 / 1000.0;
+        if output == OutputFormat::Json {
+            report["control_index"] = control_index.into();
+            report["paused_ms"] = paused_ms.into();
+            report["at"] = offsets_json(&at);
+            report["changes"] = changes_json(&changes);
+            report["partial_features"] = partial_as_json(&partial_features);
+            report["warnings"] = warnings.into();
+            report["backfill"] = backfill.as_ref().map(status_json).into();
+            say!("{report}");
+        } else if is_running {
+            say!("backfill {control_index} continues; `featuregrid status` shows its progress");
+        } else {
+            backfill.iter().filter_map(summary).for_each(|line| say!("{line}"));
+            say!("definitions {control_index} are active; ingest was paused for {paused_ms} ms");
+            let row = |at: &ActivationOffset| vec![at.source.clone(), at.partition.to_string(), at.offset.to_string()];
+            table(&["source", "partition", "from offset"], &at.iter().map(row).collect::<Vec<_>>());
+        }
+        Ok(if is_running && !detaches { ExitCode::from(STILL_RUNNING) } else { ExitCode::SUCCESS })
+    }
+}
+
+/// Returns the last status: that of the end, or the one after `wait`.
+async fn follow(
+    client: &mut AdminClient<Channel>,
+    index: u64,
+    wait: Option<Duration>,
+) -> anyhow::Result<BackfillStatus> {
+    let began = Instant::now();
+    let mut answered = began;
+    let mut line = ProgressLine::default();
+    let mut last = BackfillStatus { control_index: index, state: "running".to_owned(), ..BackfillStatus::default() };
+    loop {
+        match client.get_backfill(GetBackfillRequest { control_index: Some(index) }).await {
+            Ok(reply) => {
+                last = reply.into_inner();
+                answered = Instant::now();
+            }
+            Err(_) if answered.elapsed() < SILENCE_MAX => {}
+            Err(status) => {
+                bail!("{}; the backfill continues, and the same command waits for it again", status.message())
+            }
+        }
+        if last.state != "running" || wait.is_some_and(|wait| began.elapsed() >= wait) {
+            return Ok(last);
+        }
+        if let Some(slowest) =
+            last.nodes.iter().max_by_key(|node| (node.records_left, node.waiting_for != "the switch"))
+        {
+            line.show(|| progress(slowest));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// One line on stderr that a terminal redraws. Elsewhere, it is printed from time to time.
+pub(super) struct ProgressLine {
+    shown: Instant,
+    is_drawn: bool,
+}
+
+impl Default for ProgressLine {
+    fn default() -> Self {
+        Self { shown: Instant::now(), is_drawn: false }
+    }
+}
+
+impl ProgressLine {
+    pub(super) fn show(&mut self, text: impl FnOnce() -> String) {
+        let redraws = std::io::stderr().is_terminal();
+        if self.shown.elapsed() >= if redraws { POLL_INTERVAL } else { LINE_INTERVAL } {
+            self.shown = Instant::now();
+            self.is_drawn = redraws;
+            if redraws { eprint!("\r{}\x1b[K", escaped(&text())) } else { eprintln!("{}", escaped(&text())) }
+        }
+    }
+}
+
+impl Drop for ProgressLine {
+    fn drop(&mut self) {
+        if self.is_drawn {
+            eprint!("\r\x1b[K");
+        }
+    }
+}
+
+fn time_left(node: &NodeBackfill) -> Option<Span> {
+    // Whole minutes or hours are easier to read, and the estimate is no better.
+    let seconds = node.seconds_left.filter(|seconds| *seconds > 0)?;
+    let unit = [3600, 60].into_iter().find(|unit| seconds >= 3 * unit).unwrap_or(1);
+    Some(Span::seconds(seconds.next_multiple_of(unit) as i64))
+}
+
+fn progress(node: &NodeBackfill) -> String {
+    let all = node.records_done + node.records_left;
+    let filled = (node.records_done * BAR_WIDTH).checked_div(all).unwrap_or(0) as usize;
+    let bar = format!("{:<1$}", "#".repeat(filled), BAR_WIDTH as usize);
+    let mut line = format!("[{bar}] {} of {} records", thousands(node.records_done), thousands(all));
+    line.extend(time_left(node).map(|left| format!(", {left} left")));
+    line.extend((!node.waiting_for.is_empty()).then(|| format!("; {} waits for {}", node.name, node.waiting_for)));
+    line
+}
+
+fn summary(status: &BackfillStatus) -> Option<String> {
+    let records = status.nodes.iter().map(|node| node.records_done).max()?;
+    let rejected = status.nodes.iter().map(|node| node.rejected_rows).max().filter(|rows| *rows > 0);
+    let rejected = rejected
+        .map(|rows| format!("; the new views rejected {} rows, for a null key or a wrong type", thousands(rows)));
+    Some(format!("the backfill has read {} records{}", thousands(records), rejected.unwrap_or_default()))
+}
+
+pub(super) fn show_status(status: &BackfillStatus) {
+    say!("");
+    if status.state != "running" {
+        return say!("backfill {} has FAILED: {}", status.control_index, escaped(&status.failure));
+    }
+    let row = |node: &NodeBackfill| {
+        let left = time_left(node).map_or_else(|| "-".to_owned(), |left| left.to_string());
+        vec![
+            node.name.clone(),
+            node.records_done.to_string(),
+            node.records_left.to_string(),
+            left,
+            escaped(&node.waiting_for),
+        ]
+    };
+    let heading = [&*format!("backfill {}", status.control_index), "records done", "left", "time left", "waiting for"];
+    table(&heading, &status.nodes.iter().map(row).collect::<Vec<_>>());
+}
+
+pub(super) fn status_json(status: &BackfillStatus) -> Value {
+    let node = |node: &NodeBackfill| {
+        json!({
+            "name": node.name, "records_done": node.records_done, "records_left": node.records_left,
+            "seconds_left": node.seconds_left, "waiting_for": node.waiting_for, "rejected_rows": node.rejected_rows,
+        })
+    };
+    let nodes: Value = status.nodes.iter().map(node).collect();
+    json!({ "control_index": status.control_index, "state": status.state, "failure": status.failure, "nodes": nodes })
+}
+
+pub(super) fn offsets_json(at: &[ActivationOffset]) -> Value {
+    at.iter().map(|at| json!({ "source": at.source, "partition": at.partition, "offset": at.offset })).collect()
+}
+
+pub(super) fn changes_json(changes: &[DefinitionsChange]) -> Value {
+    let change = |it: &DefinitionsChange| {
+        let mut change = json!({ "change": it.change, "subject": it.subject, "effect": it.effect });
+        if it.effect == "backfill" {
+            change["from"] = it.from_micros.map(|from| Timestamp(from).to_string()).into();
+        }
+        change
+    };
+    changes.iter().map(change).collect()
+}
+
+/// Prints the changes, the features that will be partial, and the warnings.
+pub(super) fn show_changes(planned: &ApplyResponse) {
+    let row = |it: &DefinitionsChange| vec![it.change.clone(), it.subject.clone(), it.description.clone()];
+    match planned.changes.is_empty() {
+        true => say!("no changes"),
+        false => table(&["change", "what", "effect"], &planned.changes.iter().map(row).collect::<Vec<_>>()),
+    }
+    show_partial(&planned.partial_features);
+    planned.warnings.iter().for_each(|warning| eprintln!("warning: {}", escaped(warning)));
+    say!("");
+}
+
+fn whole_from(partial: &PartialFeature) -> Option<String> {
+    partial.whole_from_micros.map(|at| Timestamp(at).to_string())
+}
+
+pub(super) fn partial_as_json(features: &[PartialFeature]) -> Value {
+    features.iter().map(|it| json!({ "view": it.view, "feature": it.feature, "whole_from": whole_from(it) })).collect()
+}
+
+pub(super) fn show_partial(features: &[PartialFeature]) {
+    if features.is_empty() {
+        return;
+    }
+    let row = |it: &PartialFeature| {
+        vec![format!("{}:{}", it.view, it.feature), whole_from(it).unwrap_or_else(|| "the flag stays".to_owned())]
+    };
+    say!("");
+    table(&["partial coverage", "whole from"], &features.iter().map(row).collect::<Vec<_>>());
+}

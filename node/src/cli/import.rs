@@ -1,0 +1,213 @@
+//! `featuregrid import`: adds past events from files to a source of a running cluster.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, bail, ensure};
+use featuregrid_base::terminal::{escaped, thousands};
+use featuregrid_base::{clock, say};
+use featuregrid_protocol::codec;
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::import::ImportId;
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::wire::v1::admin_client::AdminClient;
+use featuregrid_protocol::wire::v1::{ImportRequest, ImportResponse, PutImportFileRequest};
+use featuregrid_server::client;
+use featuregrid_server::import::{ImportCounts, ImportOptions, PreparedImport};
+use featuregrid_server::machine::memory_budget;
+use serde_json::{Value, json};
+use tonic::transport::Channel;
+
+use super::backfill::{ProgressLine, WaitArguments, changes_json, message, show_changes};
+use super::event_files::FileFormatArguments;
+use super::output::OutputFormat;
+
+/// `featuregrid import`
+#[derive(Debug, clap::Args)]
+pub(super) struct ImportArguments {
+    /// Source that the events belong to.
+    source: String,
+    /// Event files (JSON, CSV or Parquet) or folders, local or as s3://BUCKET/PATH, in any order.
+    #[arg(required = true)]
+    files: Vec<String>,
+    /// Time before which the files count, and from which the topic does, for example 2026-12-26T00:00:00Z.
+    #[arg(long, value_name = "TIME")]
+    until: Option<String>,
+    /// Check the files, and print the times that are safe as --until.
+    #[arg(long)]
+    dry_run: bool,
+    /// Count rows that have no usable time or cannot be decoded, instead of failing.
+    #[arg(long)]
+    skip_invalid: bool,
+    /// Continue although events between the files and the topic are missing.
+    #[arg(long)]
+    allow_gap: bool,
+    #[command(flatten)]
+    format: FileFormatArguments,
+    /// Memory for sorting, for example 8GiB [default: half of the memory].
+    ///
+    /// The rest is sorted in temporary files, which need about the size of the events as text.
+    #[arg(long, value_parser = featuregrid_server::config::size)]
+    memory: Option<usize>,
+    #[command(flatten)]
+    waiting: WaitArguments,
+    /// Address of any node of the cluster.
+    #[arg(long, default_value = super::ADDRESS)]
+    address: String,
+    /// Output format.
+    #[arg(short, long, value_enum, default_value = "table")]
+    output: OutputFormat,
+}
+
+/// The exit code is 0 only if reads include the events, or a dry run found nothing against that.
+pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> {
+    let ImportArguments { source, dry_run, allow_gap, output, .. } = &arguments;
+    let prepared = prepare(&arguments).await?;
+    prepared.warnings.iter().for_each(|warning| eprintln!("warning: {}", escaped(warning)));
+    let request = ImportRequest {
+        source: source.clone(),
+        index: codec::encode(&prepared.index)?,
+        newest_row_micros: prepared.counts.times.map_or(0, |(_, newest)| newest.0),
+        allow_gap: *allow_gap,
+        dry_run: true,
+    };
+    let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
+    let checked = client.import(request.clone()).await.map_err(message)?.into_inner();
+    let has_until = arguments.until.is_some();
+    let mut report = report(&prepared.counts, &checked);
+    if *output == OutputFormat::Table {
+        show(&prepared.counts, &checked, has_until, *dry_run);
+    } else if *dry_run {
+        report["changes"] = changes_json(checked.change.as_ref().map_or(&[], |change| &change.changes));
+        say!("{report}");
+    }
+    ensure!(checked.refusal.is_empty() || !has_until, checked.refusal);
+    if *dry_run {
+        return Ok(ExitCode::SUCCESS);
+    }
+    upload(&mut client, &request, &prepared, &checked.stored_files).await?;
+    let begun = client.import(ImportRequest { dry_run: false, ..request }).await.map_err(message)?.into_inner();
+    if begun.is_in_force && *output == OutputFormat::Table {
+        say!("this import is in force already");
+        return Ok(ExitCode::SUCCESS);
+    }
+    arguments.waiting.finish(&mut client, begun.change.unwrap_or_default(), *output, report).await
+}
+
+/// Reads and sorts the files, after the checks that need none.
+async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedImport> {
+    let now = clock::wall();
+    let until = match &arguments.until {
+        Some(text) => Timestamp::parse(text).context("--until")?,
+        None if arguments.dry_run => now,
+        None => bail!(
+            "--until is missing: the files count before that time, and the topic from then on; --dry-run prints the safe times"
+        ),
+    };
+    ensure!(
+        until <= now,
+        "--until {until} is in the future, so live events would not count; set it to the end of the files"
+    );
+    let (plan, level) = super::definitions::running(&arguments.address).await?;
+    level.require(FormatLevel::THREE, "an import")?;
+    let name = &arguments.source;
+    let source = plan
+        .source_id(name)
+        .with_context(|| format!("there is no source `{name}`; available: {}", plan.source_names()))?;
+    let options = ImportOptions {
+        until,
+        skip_invalid: arguments.skip_invalid,
+        memory: memory_budget(arguments.memory),
+        registry: arguments.format.registry(&plan)?,
+        notation: arguments.format.notation(),
+    };
+    let downloads = tempfile::tempdir().context("cannot create a temporary folder; set TMPDIR")?;
+    let mut paths = Vec::new();
+    for file in &arguments.files {
+        paths.push(local_path(file, downloads.path()).await?);
+    }
+    let mut line = ProgressLine::default();
+    let progress = |rows| line.show(|| format!("{} rows are read", thousands(rows)));
+    let read = tokio::task::block_in_place(|| PreparedImport::read(&Arc::new(plan), source, paths, &options, progress));
+    let with_urls = |text: &str| text.replace(&format!("{}/", downloads.path().display()), "s3://");
+    let mut prepared = read.map_err(|error| anyhow!(with_urls(&format!("{error:#}"))))?;
+    prepared.warnings.iter_mut().for_each(|warning| *warning = with_urls(warning));
+    Ok(prepared)
+}
+
+/// Files in a bucket are saved below `downloads` first.
+async fn local_path(file: &str, downloads: &Path) -> anyhow::Result<PathBuf> {
+    let Some(rest) = file.strip_prefix("s3://") else { return Ok(file.trim_start_matches("file://").into()) };
+    let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
+    let options = super::store::settings_from_url(&format!("s3://{bucket}"), "FILES")?.s3;
+    let mut line = ProgressLine::default();
+    let mut bytes = 0;
+    let progress = |piece| {
+        bytes += piece;
+        line.show(|| format!("{} MiB of {file} are downloaded", thousands(bytes >> 20)));
+    };
+    featuregrid_object_store::download((bucket, key), &options, downloads, progress).await?;
+    Ok(downloads.join(rest))
+}
+
+async fn upload(
+    client: &mut AdminClient<Channel>,
+    request: &ImportRequest,
+    prepared: &PreparedImport,
+    stored: &[u64],
+) -> anyhow::Result<()> {
+    let mut line = ProgressLine::default();
+    let import = ImportId::of(&request.index).0;
+    let files = &prepared.index.files;
+    for (number, file) in files.iter().enumerate().filter(|(_, file)| stored.binary_search(&file.first_row).is_err()) {
+        line.show(|| format!("{number} of {} files are stored", files.len()));
+        let content = prepared.file(number)?;
+        let request =
+            PutImportFileRequest { source: request.source.clone(), import, first_row: file.first_row, content };
+        client
+            .put_import_file(request)
+            .await
+            .map_err(message)
+            .context("the import is not complete; the same command continues it")?;
+    }
+    Ok(())
+}
+
+fn report(counts: &ImportCounts, checked: &ImportResponse) -> Value {
+    let time = |micros: Option<i64>| micros.map(|micros| Timestamp(micros).to_string());
+    json!({
+        "rows": counts.rows, "imported": counts.imported, "after_until": counts.after_until, "invalid": counts.invalid,
+        "oldest_row": time(counts.times.map(|(oldest, _)| oldest.0)), "newest_row": time(counts.times.map(|(_, newest)| newest.0)),
+        "safe_after": time(checked.safe_after_micros), "safe_until": time(checked.safe_until_micros),
+        "last_hour": { "files": counts.last_hour, "topic": checked.last_hour_events },
+        "refusal": (!checked.refusal.is_empty()).then_some(&checked.refusal), "in_force": checked.is_in_force,
+    })
+}
+
+fn show(counts: &ImportCounts, checked: &ImportResponse, has_until: bool, dry_run: bool) {
+    let ImportCounts { rows, imported, after_until, invalid, last_hour, times } = *counts;
+    say!("rows {rows} = imported {imported} + after_until {after_until} + invalid {invalid}");
+    let Some((oldest, newest)) = times.filter(|_| !checked.is_in_force) else { return };
+    say!("the files have events from {oldest} to {newest}");
+    if dry_run {
+        let after = checked.safe_after_micros.map_or(oldest, Timestamp);
+        let until = checked.safe_until_micros.map_or(newest, Timestamp).max(newest);
+        match after < until {
+            true => say!("--until is safe after {after}, and up to {until}"),
+            false => say!(
+                "no --until is safe, because the topic may lack events up to {after}; export files that reach further"
+            ),
+        }
+    }
+    if let Some(change) = checked.change.as_ref().filter(|_| has_until) {
+        // Very different counts reveal a wrong time zone.
+        say!(
+            "in the hour before --until, the files have {last_hour} events and the topic has {}",
+            checked.last_hour_events
+        );
+        say!("");
+        show_changes(change);
+    }
+}

@@ -1,0 +1,73 @@
+//! Stored formats of backfills in the control log (PROTOCOLS G).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::{Offset, PartitionId, SourceId};
+use crate::import::SourceImport;
+use crate::position::{LogCursor, OffsetVector};
+use crate::time::Timestamp;
+
+/// All that nodes need to prepare the same views from the same records.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackfillRequest {
+    /// Text of the definitions that answer after the switch.
+    pub definitions: String,
+    /// The views that keep none of their state.
+    pub rebuild: BTreeSet<String>,
+    pub sources: BTreeMap<SourceId, SourceBackfill>,
+    /// What to read. A partition of a prepared view that is not listed is read from its beginning.
+    pub partitions: BTreeMap<PartitionId, PartitionBackfill>,
+    /// Where the partitions of new sources ended. The switch waits until live ingest is there.
+    pub ends: OffsetVector,
+}
+
+impl BackfillRequest {
+    pub fn imports(&self) -> impl Iterator<Item = (SourceId, SourceImport)> {
+        self.sources.iter().filter_map(|(id, source)| Some((*id, source.import?)))
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SourceBackfill {
+    /// T of the source. A new feature uses an existing column only if that is whole at this time.
+    pub clock: Timestamp,
+    /// The time of the newest event that the prepared views will lack; [`Timestamp::MIN`] if they lack none.
+    pub newest_missing: Timestamp,
+    /// Replaces the source's import.
+    pub import: Option<SourceImport>,
+}
+
+impl SourceBackfill {
+    #[must_use]
+    pub fn at(clock: Timestamp) -> Self {
+        Self { clock, newest_missing: Timestamp::MIN, import: None }
+    }
+}
+
+/// The records of a partition come from the event history up to `history_end`, and from the log from `log_start` on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionBackfill {
+    pub start: LogCursor,
+    pub history_end: Offset,
+    /// Beyond `history_end` if neither has the records in between.
+    pub log_start: Offset,
+}
+
+impl PartitionBackfill {
+    /// Reads no history.
+    #[must_use]
+    pub fn from_offset(next: Offset) -> Self {
+        Self { start: LogCursor::start(next), history_end: next, log_start: next }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BackfillEnd {
+    /// The prepared views take over.
+    Switched,
+    Cancelled,
+    /// Records cannot be read, for this reason.
+    Failed(String),
+}

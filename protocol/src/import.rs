@@ -1,0 +1,86 @@
+//! Stored formats of an import: events from files that replace a source's log before a time.
+//!
+//! The rows are sorted by event time and numbered from 0, so they read like a partition. They are stored in files of
+//! consecutive rows, which an index lists. The hash of the index names the import.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::ids::Offset;
+use crate::time::Timestamp;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct ImportId(pub u64);
+
+impl ImportId {
+    /// The id of the import with this encoded [`ImportIndex`].
+    #[must_use]
+    pub fn of(index: &[u8]) -> Self {
+        Self(xxh3_64(index))
+    }
+}
+
+impl fmt::Display for ImportId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+/// What the control log says about an import.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SourceImport {
+    pub id: ImportId,
+    /// The import has the events before this time, and the log those from it on.
+    pub until: Timestamp,
+    pub rows: u64,
+    /// The time of its newest event.
+    pub newest: Timestamp,
+    /// The newest event of the log that it replaces and lacks; [`Timestamp::MIN`] unless a gap was accepted.
+    pub newest_missing: Timestamp,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportIndex {
+    pub until: Timestamp,
+    /// In order of rows.
+    pub files: Vec<ImportFile>,
+    /// The distinct headers of the tables that rows came from.
+    pub tables: Vec<ImportTable>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportFile {
+    pub first_row: Offset,
+    pub rows: u64,
+    /// The time of the newest event in this file or an earlier one.
+    pub newest: Timestamp,
+    /// xxh3 of its bytes.
+    pub checksum: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportTable {
+    pub columns: Vec<String>,
+    /// The columns from this index on are untyped text, as in CSV.
+    pub typed: usize,
+}
+
+impl ImportIndex {
+    #[must_use]
+    pub fn rows(&self) -> u64 {
+        self.files.last().map_or(0, |file| file.first_row + file.rows)
+    }
+
+    #[must_use]
+    pub fn newest(&self) -> Timestamp {
+        self.files.last().map_or(Timestamp::MIN, |file| file.newest)
+    }
+
+    /// The files whose events all lie before `time`, and the others.
+    #[must_use]
+    pub fn split_at(&self, time: Timestamp) -> (&[ImportFile], &[ImportFile]) {
+        self.files.split_at(self.files.partition_point(|file| file.newest < time))
+    }
+}

@@ -1,0 +1,224 @@
+//! The part of a plan that concerns backfills (PROTOCOLS G): the prepared views, and the positions of their partitions.
+//!
+//! In backfill number n, offset o of a partition is `n << 51 | o` in its [backfill partition](PartitionId::backfill).
+//! The last offset of n means that the range has no more to read. So these offsets never fall.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::{Plan, SourcePlan, ViewPlan};
+use crate::backfill::{BackfillRequest, PartitionBackfill};
+use crate::control::ActivationPoint;
+use crate::ids::{ControlIndex, Offset, PartitionId, SourceId, ViewId};
+use crate::position::{LogCursor, OffsetVector, PartitionPosition, PartitionPositions};
+
+const OFFSET_BITS: u32 = 51;
+const LAST_OFFSET: Offset = (1 << OFFSET_BITS) - 1;
+
+/// The backfills up to a control entry.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BackfillLog {
+    pub running: Option<Arc<BackfillPlan>>,
+    /// How many have begun.
+    pub count: u64,
+    /// The entries that began those that were switched to.
+    pub switched: BTreeSet<ControlIndex>,
+    /// A range that has not reached these offsets lacks rows of those backfills.
+    pub required: OffsetVector,
+    /// The last offsets of all that have ended, also without a switch.
+    pub ended: OffsetVector,
+}
+
+impl BackfillLog {
+    /// The log after the running backfill has ended.
+    #[must_use]
+    pub fn after_end(&self, has_switched: bool) -> Self {
+        let mut log = self.clone();
+        let Some(backfill) = log.running.take() else { return log };
+        let last = backfill.partitions.keys().map(|partition| (partition.backfill(), backfill.offset(LAST_OFFSET)));
+        let last = OffsetVector(last.collect());
+        log.ended.raise(&last);
+        if has_switched {
+            log.required.raise(&last);
+            log.switched.insert(backfill.index);
+        }
+        log
+    }
+
+    /// Moves positions past the backfills that have ended, so that replicas agree on them.
+    pub fn pass_ended(&self, positions: &mut PartitionPositions) {
+        for (partition, last) in &self.ended.0 {
+            if positions.get(partition).is_none_or(|position| position.next < *last) {
+                positions.insert(*partition, PartitionPosition::start(*last));
+            }
+        }
+    }
+}
+
+/// A running backfill.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BackfillPlan {
+    /// The entry that began it.
+    pub index: ControlIndex,
+    pub number: u64,
+    /// The activation of that entry. From here on, live frames have rows of the prepared views.
+    pub at: ActivationPoint,
+    pub request: BackfillRequest,
+    /// The plan after the switch. Its new ladders have `since` = `index`.
+    pub target: Plan,
+    /// The prepared views: those of `target` with only their new ladders, and with other ids.
+    pub views: Vec<ViewPlan>,
+    /// The view index of the rows of the first one.
+    pub first_view: usize,
+    /// The partitions that have records before `at`, and the imports.
+    pub partitions: BTreeMap<PartitionId, PartitionBackfill>,
+}
+
+impl BackfillPlan {
+    fn offset(&self, offset: Offset) -> Offset {
+        self.number << OFFSET_BITS | offset
+    }
+
+    /// The position in a backfill partition for a range that is at `cursor`, or has no more to read.
+    #[must_use]
+    pub fn position(&self, cursor: Option<LogCursor>) -> PartitionPosition {
+        let cursor = cursor.unwrap_or(LogCursor::start(LAST_OFFSET));
+        LogCursor { next: self.offset(cursor.next), ..cursor }.into()
+    }
+
+    /// Where a range continues to read `partition`; `None` if live frames feed its prepared views.
+    #[must_use]
+    pub fn cursor(&self, partition: PartitionId, positions: &PartitionPositions) -> Option<LogCursor> {
+        let start = self.partitions.get(&partition)?.start;
+        match positions.get(&partition.backfill()).filter(|position| position.next >= self.offset(0)) {
+            Some(position) if position.next >= self.offset(LAST_OFFSET) => None,
+            Some(position) => Some(LogCursor { next: position.next & LAST_OFFSET, max: position.max }),
+            None => Some(start),
+        }
+    }
+
+    /// The offset of [`Self::cursor`], from offsets alone.
+    #[must_use]
+    pub fn next_offset(&self, partition: PartitionId, all: &OffsetVector) -> Option<Offset> {
+        let position = PartitionPosition::start(all.get(partition.backfill()));
+        self.cursor(partition, &[(partition.backfill(), position)].into()).map(|cursor| cursor.next)
+    }
+
+    /// How far a range may read `partition`: to its live offset, or to the end of an import. `None` while its live
+    /// offset lies before the backfill's entry.
+    #[must_use]
+    pub fn end(&self, partition: PartitionId, positions: &PartitionPositions) -> Option<Offset> {
+        if partition.is_import() {
+            return Some(self.target.source(partition.source())?.past.import?.rows);
+        }
+        Some(positions.get(&partition)?.next).filter(|next| *next >= self.at.offsets.get(partition))
+    }
+
+    #[must_use]
+    pub fn is_complete(&self, positions: &PartitionPositions) -> bool {
+        self.partitions.keys().all(|partition| self.cursor(*partition, positions).is_none())
+    }
+
+    #[must_use]
+    pub fn prepares(&self, view: ViewId) -> bool {
+        self.views.iter().any(|prepared| prepared.id == view)
+    }
+
+    #[must_use]
+    pub fn reads(&self, source: SourceId) -> bool {
+        self.views.iter().any(|view| view.source == source)
+    }
+
+    /// The id that a prepared view has after the switch.
+    #[must_use]
+    pub fn served_id(&self, prepared: &ViewPlan) -> ViewId {
+        self.target.view(&prepared.name).map_or(prepared.id, |view| view.id)
+    }
+
+    /// A plan of the prepared views alone, for records that were written under `in_force` (trace G10).
+    #[must_use]
+    pub fn decoding_plan(&self, in_force: &Plan) -> Plan {
+        let mut sources = self.target.sources.clone();
+        for (source, then) in sources.iter_mut().zip(&in_force.sources) {
+            source.format = then.format.clone();
+            source.level = then.level;
+        }
+        Plan {
+            index: self.index,
+            project: self.target.project.clone(),
+            sources,
+            views: self.views.clone(),
+            services: Vec::new(),
+            coverage: Vec::new(),
+            sinks: Vec::new(),
+            backfills: BackfillLog::default(),
+        }
+    }
+}
+
+/// What a view has from backfills.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ViewBackfill {
+    /// The entry that began the latest one.
+    pub since: ControlIndex,
+    /// The id under which its event ids are listed. A view that kept no ladder has taken those of its prepared view.
+    pub ids: ViewId,
+    /// The offsets that they have read.
+    pub intervals: Vec<(PartitionId, Range<Offset>)>,
+}
+
+impl ViewBackfill {
+    #[must_use]
+    pub fn has_read(&self, partition: PartitionId, offset: Offset) -> bool {
+        self.intervals.iter().any(|(of, interval)| *of == partition && interval.contains(&offset))
+    }
+}
+
+impl ViewPlan {
+    /// The id under which its event ids are listed.
+    #[must_use]
+    pub fn ids(&self) -> ViewId {
+        self.backfilled.as_ref().map_or(self.id, |backfilled| backfilled.ids)
+    }
+
+    /// Whether it has ladders from the backfill of entry `index`.
+    #[must_use]
+    pub fn is_backfilled_at(&self, index: ControlIndex) -> bool {
+        self.backfilled.as_ref().is_some_and(|backfilled| backfilled.since == index)
+    }
+}
+
+impl Plan {
+    #[must_use]
+    pub fn backfill(&self) -> Option<&BackfillPlan> {
+        self.backfills.running.as_deref()
+    }
+
+    /// Whether this target of a backfill cannot follow `served` at once.
+    #[must_use]
+    pub fn needs_backfill(&self, served: &Self) -> bool {
+        self.sources.len() > served.sources.len() || self.views.iter().any(|view| view.is_backfilled_at(self.index))
+    }
+
+    /// The views that have state, by the view index of rows: the served ones, then the prepared ones.
+    pub fn all_views(&self) -> impl Iterator<Item = &ViewPlan> + Clone {
+        self.views.iter().chain(self.backfill().into_iter().flat_map(|backfill| &backfill.views))
+    }
+
+    /// The view with this index among [`Self::all_views`], and the source as that view sees it.
+    #[must_use]
+    pub fn view_of_rows(&self, index: usize) -> Option<(&ViewPlan, &SourcePlan)> {
+        if let Some(view) = self.views.get(index) {
+            return Some((view, self.source_of(view)));
+        }
+        let backfill = self.backfill()?;
+        backfill.views.get(index - self.views.len()).map(|view| (view, backfill.target.source_of(view)))
+    }
+
+    /// The view index of the trigger rows of the first sink.
+    #[must_use]
+    pub fn first_trigger(&self) -> usize {
+        self.views.len() + self.backfill().map_or(0, |backfill| backfill.views.len())
+    }
+}

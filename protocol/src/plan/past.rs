@@ -1,0 +1,131 @@
+//! What a source carries over from earlier control entries, and the rules for late events and event ids that follow.
+
+use std::collections::BTreeMap;
+
+use super::{LatenessClock, SourcePlan};
+use crate::format_level::FormatLevel;
+use crate::ids::PartitionId;
+use crate::import::SourceImport;
+use crate::mutations::{Mutation, enabled};
+use crate::time::{Span, Timestamp};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SourcePast {
+    /// One for each change of `allowed_lateness` or `dedup_window`, oldest first.
+    pub earlier_rules: Vec<EarlierTimeRules>,
+    pub import: Option<SourceImport>,
+    /// T is at least this: the time of the newest event that was ever imported.
+    pub clock_floor: Timestamp,
+    /// No event that the topic had deleted before the source began is newer.
+    pub newest_deleted: Timestamp,
+    /// A backfill has added the source, and the definitions in force do not declare it.
+    pub is_pending: bool,
+}
+
+impl Default for SourcePast {
+    fn default() -> Self {
+        Self {
+            earlier_rules: Vec::new(),
+            import: None,
+            clock_floor: Timestamp::MIN,
+            newest_deleted: Timestamp::MIN,
+            is_pending: false,
+        }
+    }
+}
+
+/// Rules that were in force up to an activation. What had expired by then stays so (trace G15).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EarlierTimeRules {
+    pub lateness_horizon: Span,
+    pub id_retention: Span,
+    /// The maximum event times at the activation.
+    pub maxima: BTreeMap<PartitionId, Timestamp>,
+}
+
+/// The time from which the retention of an event id counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IdAnchor {
+    EventTime,
+    /// The event time, or the arrival for an admitted event whose id would have expired by then.
+    ArrivalIfExpired,
+    /// The partition's maximum event time after the event.
+    Arrival,
+}
+
+/// How long the event ids of one partition are known.
+#[derive(Clone, Copy, Debug)]
+pub struct IdRules<'p> {
+    partition: PartitionId,
+    retention: Span,
+    pub anchor: IdAnchor,
+    earlier: &'p [EarlierTimeRules],
+}
+
+impl From<Span> for IdRules<'_> {
+    fn from(retention: Span) -> Self {
+        Self { partition: PartitionId::default(), retention, anchor: IdAnchor::EventTime, earlier: &[] }
+    }
+}
+
+impl IdRules<'_> {
+    /// The oldest anchor of a known id while the partition's maximum event time is `max`.
+    #[must_use]
+    pub fn horizon(&self, max: Timestamp) -> Timestamp {
+        let earlier = self.earlier.iter().filter(|_| !enabled(Mutation::G15ExpiredIdsReturn));
+        let expired = earlier.filter_map(|it| Some(max.min(*it.maxima.get(&self.partition)?) - it.id_retention));
+        expired.fold(max - self.retention, Timestamp::max)
+    }
+}
+
+impl SourcePlan {
+    /// How far an event that is not late can be behind its partition's maximum event time. That maximum is at most
+    /// `max_skew` ahead of its record's append time.
+    #[must_use]
+    pub fn lateness_horizon(&self) -> Span {
+        match self.lateness_clock {
+            LatenessClock::EventTime => self.allowed_lateness,
+            LatenessClock::AppendTime => self.allowed_lateness + self.max_skew,
+        }
+    }
+
+    /// How far the partition's maximum event time may pass the anchor of an id before it is dropped.
+    #[must_use]
+    pub fn id_retention(&self) -> Span {
+        self.dedup_window.unwrap_or_else(|| self.lateness_horizon())
+    }
+
+    #[must_use]
+    pub fn id_rules(&self, partition: PartitionId) -> IdRules<'_> {
+        let anchor = match self.dedup_window {
+            Some(_) => IdAnchor::Arrival,
+            None if self.level >= FormatLevel::THREE => IdAnchor::ArrivalIfExpired,
+            None => IdAnchor::EventTime,
+        };
+        IdRules { partition, retention: self.id_retention(), anchor, earlier: &self.past.earlier_rules }
+    }
+
+    /// Events before this time were late when `allowed_lateness` was raised, and stay late: their ids are gone.
+    #[must_use]
+    pub fn stays_late_before(&self, partition: PartitionId) -> Timestamp {
+        let edges = self.past.earlier_rules.iter();
+        let edges = edges.filter_map(|it| Some(*it.maxima.get(&partition)? - it.lateness_horizon));
+        edges.fold(Timestamp::MIN, Timestamp::max)
+    }
+
+    /// Whether an event lies on the other side of the import's `until`, and so counts as a duplicate (trace G13).
+    #[must_use]
+    pub fn is_replaced(&self, partition: PartitionId, ts: Timestamp) -> bool {
+        self.past.import.as_ref().is_some_and(|import| (ts < import.until) != partition.is_import())
+    }
+
+    /// The time of the newest event that is missing in the end, if the records that are read lack `newest_missing`.
+    #[must_use]
+    pub fn newest_missing(&self, newest_missing: Timestamp) -> Timestamp {
+        let missing = newest_missing.max(self.past.newest_deleted);
+        match &self.past.import {
+            Some(import) if missing < import.until => import.newest_missing,
+            _ => missing,
+        }
+    }
+}

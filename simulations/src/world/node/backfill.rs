@@ -1,0 +1,94 @@
+//! The reader of a backfill. Its frames reach the shard with delays, as through a mailbox.
+
+use featuregrid_actors::backfill::{BackfillProgress, BackfillStretch};
+use featuregrid_actors::ownership::control::ActivationHistory;
+use featuregrid_actors::replicas::ReplicaState;
+use featuregrid_protocol::frame::Frame;
+use featuregrid_protocol::ids::{ControlIndex, Offset};
+use featuregrid_protocol::plan::BackfillPlan;
+use featuregrid_protocol::position::{OffsetVector, RangePositions};
+
+use super::SimNode;
+use crate::environment::event_queue::SimMicros;
+use crate::world::log::SimFetchResult;
+use crate::world::ports::SimNodeContext;
+
+const SNAPSHOT_REQUEST_INTERVAL: SimMicros = 1_000_000;
+
+#[derive(Default)]
+pub(crate) struct SimBackfill {
+    pub(crate) progress: BackfillProgress,
+    /// The backfill whose records the log has deleted.
+    pub(crate) failed: Option<ControlIndex>,
+    /// With the time at which each arrives.
+    frames: Vec<(SimMicros, Frame)>,
+    next_snapshot_request: SimMicros,
+}
+
+impl SimNode {
+    pub(super) fn read_past(&mut self, context: &mut SimNodeContext<'_>) {
+        let (Some(history), Some(shard)) = (self.history.clone(), &mut self.shard) else { return };
+        let backfill = history.latest().plan.backfill();
+        if backfill.is_none() && self.backfill.frames.is_empty() {
+            return;
+        }
+        let view = self.controller.view();
+        let replicas = view.ranges_where(|state| !matches!(state, ReplicaState::Absent | ReplicaState::Draining));
+        let now = context.now;
+        for (_, frame) in self.backfill.frames.extract_if(.., |(due, _)| *due <= now) {
+            let is_current = backfill.is_some_and(|backfill| backfill.index == frame.chunk.index);
+            context.mark(if is_current { "backfill_frames" } else { "backfill_frames_outdated" });
+            shard.apply(&frame, &replicas);
+        }
+        let Some(backfill) = backfill else { return };
+        let positions: RangePositions =
+            replicas.iter().filter_map(|it| Some((it, shard.positions(it)?.clone()))).collect();
+        let owned = view.owned.iter().filter_map(|range| self.controller.engine.manifest(range));
+        let mut progress =
+            BackfillProgress::measure(backfill, (&replicas, &positions), owned, &OffsetVector::default());
+        progress.is_complete &= view.has_started;
+        if progress.is_complete && progress.durable != view.owned && context.now >= self.backfill.next_snapshot_request
+        {
+            self.backfill.next_snapshot_request = context.now + SNAPSHOT_REQUEST_INTERVAL;
+            self.scheduler.make_all_due(context.mono);
+        }
+        self.backfill.progress = progress;
+        for partition in backfill.partitions.keys().filter(|partition| !context.stalled.contains(partition)) {
+            if let Some(stretch) = BackfillStretch::next(&history, *partition, &positions) {
+                self.read_stretch(context, (&history, backfill), stretch);
+            }
+        }
+    }
+
+    fn read_stretch(
+        &mut self,
+        context: &mut SimNodeContext<'_>,
+        (history, backfill): (&ActivationHistory, &BackfillPlan),
+        stretch: BackfillStretch,
+    ) {
+        let mut decoder = stretch.decoder(history, backfill, 0);
+        // A frame for several replicas may reach beyond the live offset of one. The backfill's entry changes no rules.
+        let switch = history.next_switch(stretch.partition, decoder.next_offset());
+        let overshoots = switch.is_none_or(|(_, index)| index == backfill.index) && self.random.chance(30);
+        // Nodes differ in speed.
+        let usual = (stretch.until, self.random.between(1, 30 >> (self.me.node.0 % 2)) as usize);
+        let (until, most) = if overshoots { (Offset::MAX, 200) } else { usual };
+        let SimFetchResult::Records { records, mut next } =
+            context.log.fetch(stretch.partition, decoder.next_offset(), most)
+        else {
+            self.backfill.failed = Some(backfill.index);
+            return;
+        };
+        for record in records.iter().take_while(|record| record.offset < until) {
+            let record = record.as_raw();
+            if decoder.records.load_schemas(&record, |needed| self.schemas.get(needed).ok_or(())).is_err() {
+                next = record.offset;
+                break;
+            }
+            decoder.records.record(&record);
+        }
+        decoder.records.advance_to(next.min(until));
+        let delay = if self.random.chance(100) { self.random.between(0, 1_500_000) } else { 0 };
+        self.backfill.frames.push((context.now + delay, decoder.frame()));
+    }
+}

@@ -139,6 +139,12 @@ history:
   # Range: 1d to 36500d, or forever. Default: forever. Flag: --history-keep.
   keep: forever
 
+backfill:
+  # Records per second that this node reads for a backfill or an import. If it is not set, a backfill uses the processor time that
+  # reads and live ingest leave.
+  # Range: 1 to 1000000000. Default: not set. Flag: --backfill-rate.
+  rate: ~
+
 serve:
   # Address of the gRPC API, which the command line uses, too.
   # Range: HOST:PORT; port 0 takes a free one. Default: 127.0.0.1:7450. Flag: --listen.
@@ -192,7 +198,7 @@ schema_registry:
   token_file: ~
 
   # HTTP proxy through which the registry is reached. The variables HTTP_PROXY and HTTPS_PROXY are not used.
-  # Range: http://HOST:PORT or http://USER:PASSWORD@HOST:PORT. Default: not set. Flag: --schema-registry-proxy.
+  # Range: http://HOST:PORT or http://USER:PASSWORD@HOST:PORT. Default: not set.
   proxy: ~
 
   # Certificates of the CAs that sign the registry's certificate. Without it, those of the system are used.

@@ -9,7 +9,7 @@ backfill_frames_outdated backfill_incomplete_at_switch backfill_snapshot_outdate
 MUTATIONS = {
     "retries": ["g1_ids_not_handed_over", "g15_expired_ids_return"],
     "overtakes": ["g3_passes_live"],
-    "restores": [ "g4_frame_after_gap", "g6_delta_lacks_ids"],
+    "restores": ["g4_frame_after_gap", "g6_delta_lacks_ids"],
     "replaced": ["g5_cancelled_frame"],
     "slow_replicas": ["g2_incomplete_replica"],
     "crashes": ["g7_switch_before_durable"],

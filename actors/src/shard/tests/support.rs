@@ -478,19 +478,19 @@ impl ShardTestLog {
 }
 
 /// An id is retained until the partition's maximum event time exceeds its time by more than the allowed lateness, or
-/// the offset limit is reached.
+/// the offset limit is reached. The time of an event that is later than that already is its arrival.
 fn duplicates(events: &[ShardTestEvent]) -> Vec<(u32, Offset)> {
-    let (mut applied, mut duplicates): (Vec<&ShardTestEvent>, Vec<_>) = Default::default();
+    let (mut applied, mut duplicates): (Vec<(&ShardTestEvent, Timestamp)>, Vec<_>) = Default::default();
     let mut max = Timestamp::MIN;
     for event in events {
-        let same = |first: &&ShardTestEvent| {
-            let is_known = max <= first.ts + ALLOWED_LATENESS && event.offset - first.offset <= ID_OFFSETS_MAX;
+        let same = |(first, time): &(&ShardTestEvent, Timestamp)| {
+            let is_known = max <= *time + ALLOWED_LATENESS && event.offset - first.offset <= ID_OFFSETS_MAX;
             (first.key, first.id) == (event.key, event.id) && is_known
         };
         if event.key.is_some() && event.id.is_some() && applied.iter().any(same) {
             duplicates.push((event.partition, event.offset));
         } else {
-            applied.push(event);
+            applied.push((event, if max > event.ts + ALLOWED_LATENESS { max } else { event.ts }));
         }
         max = max.max(event.ts);
     }

@@ -55,7 +55,7 @@ pub enum ControlChange {
         /// No deleted event of the source is newer.
         newest_deleted: BTreeMap<SourceId, Timestamp>,
     },
-    /// Begins a backfill, and ends a running one. The `definitions` in force stay.
+    /// Starts a backfill, and ends a running one. The `definitions` in force stay.
     Backfill { definitions: String, start_offsets: OffsetVector, request: Box<BackfillRequest> },
     /// Ends the running backfill. `definitions` are in force from here on.
     EndBackfill { definitions: String, end: BackfillEnd },

@@ -36,7 +36,7 @@ struct BackfillStep {
 }
 
 impl RangeState {
-    /// Begins or drops the tail before the rows of a live frame are applied. `positions` are those after the frame.
+    /// Starts or drops the tail before the rows of a live frame are applied. `positions` are those after the frame.
     pub(super) fn extend_tail(&mut self, Frame { partition, chunk, .. }: &Frame, positions: &PartitionPositions) {
         let Some(backfill) = self.layout.plan.backfill().filter(|backfill| backfill.index == chunk.index) else {
             return;

@@ -158,7 +158,7 @@ async fn follow(
     }
 }
 
-/// One line on stderr that a terminal redraws. Elsewhere, it is printed from time to time.
+/// One line on stderr that a terminal redraws. Without one, it is printed from time to time.
 pub(super) struct ProgressLine {
     shown: Instant,
     is_drawn: bool,

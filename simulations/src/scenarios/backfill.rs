@@ -111,7 +111,7 @@ fn retries(seed: u64) -> RunPlan {
     let mut draft = rebuilding("backfill_retries", seed, 5_000);
     let workload = &mut draft.plan().workload;
     workload.keys = 4;
-    workload.events_per_s = 40;
+    workload.events_per_s = 60;
     workload.disorder_ms = 900;
     workload.lateness_step_s = 1;
     draft.finish()

@@ -161,7 +161,7 @@ pub async fn compare(node: &Node, reference: &mut ReferenceModel, v: &OffsetVect
                 for (key, answer) in keys.iter().zip(answers.of_selection(0)) {
                     let got = answer.to_reading();
                     let token = answer.token;
-                    if **token != *v {
+                    if !(token.covers(v) && v.covers(token)) {
                         bail!(
                             "the node advanced to {token:?} while {v:?} was compared; stop producing records, then try again"
                         );

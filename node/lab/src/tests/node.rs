@@ -165,8 +165,8 @@ async fn changed_definitions_are_activated_at_the_start() {
     node.stop().await;
 
     let more = format!("{DEFINITIONS}      views: {{ count: true, where: type == \"view\", windows: [1h, 7d] }}\n");
-    for index in 1..4 {
-        let definitions = if index % 2 == 1 { more.as_str() } else { DEFINITIONS };
+    // A backfill takes two entries.
+    for (definitions, index) in [(more.as_str(), 2), (DEFINITIONS, 3), (more.as_str(), 5)] {
         let node = fixture.start(definitions).await;
         assert_eq!(node.plans.latest().index, ControlIndex(index));
         fixture.append(1000);
@@ -176,7 +176,7 @@ async fn changed_definitions_are_activated_at_the_start() {
         node.stop().await;
     }
     let node = fixture.start(&more).await;
-    assert_eq!(node.plans.latest().index, ControlIndex(3), "equal definitions are no change");
+    assert_eq!(node.plans.latest().index, ControlIndex(5), "equal definitions are no change");
     node.stop().await;
 }
 

@@ -1,4 +1,4 @@
-//! Copies a file or a folder of any bucket to the local disk. It needs only the rights to list and to read.
+//! Downloads a file or a folder of any bucket to the local disk. It needs only the rights to list and to read.
 
 use std::io::Write;
 use std::path::{Component, Path};

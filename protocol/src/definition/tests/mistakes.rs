@@ -327,11 +327,7 @@ fn invalid_sections_are_reported() {
         ("path: a.b", "path: a..b", "8:61 field `amount`, `path`: `a..b` is not a path"),
         ("    event_timestamp: ts\n", "", "5:3 source `s`: `event_timestamp` is missing"),
         ("ts\n", "ts\n    allowed_lateness: soon\n", "10:23 source `s`, `allowed_lateness`: `soon` is not a duration"),
-        (
-            "ts\n",
-            "ts\n    slack: 4m\n",
-            "10:12 source `s`, `slack`: 4m is less than `allowed_lateness` or `max_skew`; write at least 5m",
-        ),
+        ("ts\n", "ts\n    slack: 4m\n", "10:12 source `s`, `slack`: 4m is less than `max_skew`; write at least 5m"),
         (
             "ts\n",
             "ts\n    late_policy: dropp\n",

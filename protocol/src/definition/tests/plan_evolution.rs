@@ -163,7 +163,7 @@ fn the_type_of_a_field_is_part_of_its_column() {
 }
 
 #[test]
-fn lateness_settings_cannot_change() {
+fn lateness_settings_can_only_grow() {
     let text = with_features(BASE);
     let first = plan(&text);
     for (from, to, want) in [
@@ -177,14 +177,20 @@ fn lateness_settings_cannot_change() {
         ),
         (
             "ts\n",
-            "ts\n    allowed_lateness: 2m\n",
-            "10:23 `allowed_lateness` is 1m in the running cluster and cannot change, because its state depends on it; keep it, or start a new cluster",
+            "ts\n    allowed_lateness: 30s\n",
+            "10:23 `allowed_lateness` is 1m in the running cluster and cannot become lower, because its state depends on it; keep it, or start a new cluster",
         ),
+        ("ts\n", "ts\n    allowed_lateness: 1h\n", "10:23 `slack` would follow `allowed_lateness`"),
         ("ts\n", "ts\n    slack: 6m\n", "10:12 `slack` is 5m in the running cluster"),
     ] {
         let got = mistakes(&text.replacen(from, to, 1), Some(&first));
         assert!(got.len() == 1 && got[0].starts_with(want), "{got:#?}");
     }
+    let longer = after(&text.replacen("ts\n", "ts\n    allowed_lateness: 2m\n", 1), &first, 1);
+    assert_eq!(
+        longer.sources[0].allowed_lateness,
+        first.sources[0].allowed_lateness + first.sources[0].allowed_lateness
+    );
     let got = mistakes(&text.replacen("ts\n", "ts\n    max_skew: 6m\n", 1), Some(&first));
     assert!(got[1].starts_with("10:15 `max_skew` is 5m in the running cluster"), "{got:#?}");
 }

@@ -178,7 +178,7 @@ fn by_append_time_an_id_is_known_until_no_copy_can_be_in_time() {
 }
 
 #[test]
-fn old_admitted_records_are_not_deduplicated() {
+fn old_admitted_records_are_deduplicated() {
     let mut log = TestLog::new(counts());
     event(&mut log, 0, 0, seconds(1000), r#""a""#);
     let payload = format!(r#"{{"user_id":"u","id":"x","ts":"{}"}}"#, noon(0));
@@ -187,7 +187,7 @@ fn old_admitted_records_are_not_deduplicated() {
         let record = ReferenceRecord { offset, log_timestamp: noon(0), admit: true, payload };
         log.0.push(PartitionId(0), record).unwrap();
     }
-    assert_eq!(view_counts(&mut log, 0, &[3]), [3, 3, 0, 0]);
+    assert_eq!(view_counts(&mut log, 0, &[3]), [3, 2, 1, 0]);
 }
 
 #[test]

@@ -236,14 +236,15 @@ async fn running_node_exports_every_metric() {
                 assert!(series.contains(&format!("{label}=\"")), "{series} lacks {label}");
             }
         }
-        // All metrics are nonzero except these: nothing halts, pauses or waits for the store in this test, JSON has
-        // no schema, and a folder is not billed.
+        // All metrics are nonzero except these: nothing halts, pauses, backfills or waits for the store in this test,
+        // JSON has no schema, and a folder is not billed.
         let quiet =
             ["featuregrid_partitions_halted", "featuregrid_consumption_paused", "featuregrid_snapshot_debt_bytes"];
         let quiet = quiet.contains(&name.name)
             || ["featuregrid_consumer_lag_records", "featuregrid_control_index"].contains(&name.name)
             || [names::HISTORY_LAG.name, names::HISTORY_MISSING.name].contains(&name.name)
             || [names::STORE_BILLED.name, names::PARTS_READ.name, names::PARTS_KEPT.name].contains(&name.name)
+            || [names::BACKFILL_RUNNING.name, names::BACKFILL_RECORDS.name].contains(&name.name)
             || [names::SNAPSHOT_ALARM.name, names::SCHEMAS.name].contains(&name.name)
             || [names::RECOVERY_RECORDS.name, names::MOVE_PAUSE.name, names::EFFECTS_REFUSED.name].contains(&name.name);
         if (sum(&samples, &family, &[]) > 0.0) == quiet {

@@ -95,19 +95,17 @@ fn start_applies_its_file_only_after_an_edit() {
 }
 
 #[test]
-fn plan_and_apply_refuse_a_new_source_that_a_start_adds() {
+fn new_source_needs_a_backfill_and_a_topic_cannot_change() {
     let node = SingleNode::new(TestFolder::new());
-    let process = node.start(FIRST);
+    let _process = node.start(FIRST);
     let two_sources = FIRST.replace("feature_views:", SECOND_SOURCE);
-    let refusal = node.refusal(&two_sources);
-    assert!(refusal.contains("refused.yaml:11:3: source `refunds` is new"), "{refusal}");
-    assert_eq!(
-        FinishedCommand::of(&["plan", &node.data.at("start.yaml"), &node.data.at("refused.yaml")]).stderr,
-        refusal
-    );
+    let file = node.data.write("refused.yaml", &two_sources);
+    for command in ["plan", "apply"] {
+        let refusal = node.run(&[command, &file, "--from-now"]).stderr;
+        assert!(refusal.contains("refused.yaml:11:3: source `refunds` is new"), "{refusal}");
+    }
     assert!(node.refusal(&FIRST.replace("topic: payments", "topic: other")).contains("topic"));
-    process.terminate();
-    let _process = node.start(&two_sources);
+    node.apply(&two_sources);
     assert_eq!(node.active(), two_sources);
 }
 
@@ -130,7 +128,7 @@ fn released_folder_stays_at_level_1_until_upgrade_and_then_coverage_clears() {
     assert_eq!(node.json(&["state", "digest"])["sha256"], digest);
 
     node.push("2025-03-02T02:00:30Z");
-    node.apply(&format!("{released}{LARGE}"));
+    node.json(&["apply", &node.data.write("applied.yaml", &format!("{released}{LARGE}")), "--from-now"]);
     process.kill_9();
     let _process = node.start(&released);
     for (as_of, is_partial) in [("2025-03-02T03:00:59Z", true), ("2025-03-02T03:01:00Z", false)] {

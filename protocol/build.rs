@@ -29,6 +29,8 @@ fn wire() -> Result<(), Box<dyn std::error::Error>> {
         "SourceDescription",
         "SourceField",
         "ViewDescription",
+        "JoinedViewDescription",
+        "JoinDescription",
         "TypedName",
         "ServiceDescription",
         "SinkSummary",

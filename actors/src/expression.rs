@@ -22,7 +22,7 @@ use std::fmt;
 use std::sync::Arc;
 
 pub use self::derived::DerivedEvaluators;
-pub(crate) use self::derived::of_result;
+pub(crate) use self::derived::{DerivedEvaluator, of_result};
 
 use self::condition::CompiledCondition;
 use self::shared::CompiledOperand;

@@ -7,6 +7,7 @@
 //! computes past values from the events that [`history`] archives. [`ports`] defines the object store interface.
 //! [`replicas`] decides which ranges a node holds and serves, [`schemas`] what the schema id of a record means, and
 //! [`sinks`] which records leave the cluster. [`backfill`] decides what is read for new features, and when they answer.
+//! [`joins`] computes joined views from the results of other views.
 
 pub mod ports;
 pub mod schemas;
@@ -19,6 +20,7 @@ pub mod dedup;
 pub mod entity;
 pub mod window;
 pub mod aggregate;
+pub mod joins;
 pub mod history;
 pub mod training;
 pub mod backfill;

@@ -4,8 +4,8 @@
 //! bincode 2 `standard()`. Clients never see bincode.
 
 use bincode::config;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::control::{ControlDecision, ControlEntry, PartitionStart};
@@ -117,10 +117,7 @@ pub enum CodecError {
 /// # Errors
 /// [`CodecError::Body`] if it is larger than [`OBJECT_BYTES_MAX`].
 pub fn encode<T: StoredRecord>(record: &T) -> Result<Vec<u8>, CodecError> {
-    let body = bincode::serde::encode_to_vec(record, config::standard().with_limit::<OBJECT_BYTES_MAX>())
-        .ok()
-        .filter(|body| body.len() <= OBJECT_BYTES_MAX)
-        .ok_or(CodecError::Body(T::NAME))?;
+    let body = encode_body(record, T::NAME)?;
     let mut bytes = Vec::with_capacity(HEADER + body.len());
     bytes.extend_from_slice(&MAGIC);
     bytes.extend_from_slice(&T::KIND.to_le_bytes());
@@ -153,9 +150,26 @@ pub fn decode<T: StoredRecord>(bytes: &[u8]) -> Result<T, CodecError> {
     if crc32c::crc32c(body) != u32::from_le_bytes(*checksum) {
         return Err(CodecError::Damaged(T::NAME));
     }
-    match bincode::serde::decode_from_slice(body, config::standard().with_limit::<OBJECT_BYTES_MAX>()) {
-        Ok((record, used)) if used == body.len() => Ok(record),
-        _ => Err(CodecError::Body(T::NAME)),
+    decode_body(body, T::NAME)
+}
+
+/// Encodes a value without a header, for a file that has its own frames and checksums. `name` is for messages.
+///
+/// # Errors
+/// [`CodecError::Body`] if it is larger than [`OBJECT_BYTES_MAX`].
+pub fn encode_body(value: &impl Serialize, name: &'static str) -> Result<Vec<u8>, CodecError> {
+    let body = bincode::serde::encode_to_vec(value, config::standard().with_limit::<OBJECT_BYTES_MAX>());
+    body.ok().filter(|body| body.len() <= OBJECT_BYTES_MAX).ok_or(CodecError::Body(name))
+}
+
+/// The inverse of [`encode_body`].
+///
+/// # Errors
+/// [`CodecError::Body`] unless `body` is exactly one value.
+pub fn decode_body<'a, T: Deserialize<'a>>(body: &'a [u8], name: &'static str) -> Result<T, CodecError> {
+    match bincode::serde::borrow_decode_from_slice(body, config::standard().with_limit::<OBJECT_BYTES_MAX>()) {
+        Ok((value, used)) if used == body.len() => Ok(value),
+        _ => Err(CodecError::Body(name)),
     }
 }
 

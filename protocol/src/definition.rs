@@ -16,7 +16,7 @@ mod warnings;
 pub use self::activation::next_plan;
 pub use self::change::{ChangeEffect, ChangeKind, PlanChange, changes, lost_coverage};
 pub use self::running::{ChangeRefusal, compile_change};
-pub use self::warnings::warnings;
+pub use self::warnings::{may_accept_more, warnings};
 use crate::backfill::BackfillRequest;
 use crate::backfill::SourceBackfill;
 use crate::diagnostics::errors::{DefinitionErrors, ErrorCollector};

@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 pub use self::canonical::canonical;
 pub use self::check::read;
 pub(crate) use self::check::{NameResolver, TypeClass, check};
-pub(crate) use self::parse::{ExpressionText, SyntaxTree, parse, request_name};
+pub(crate) use self::parse::{ExpressionText, SyntaxKind, SyntaxTree, parse, request_name};
 pub use self::patterns::pattern;
 use crate::number::NumericDomain;
 use crate::time::Timestamp;
@@ -109,6 +109,7 @@ pub struct Expression {
 pub enum ExpressionKind {
     /// A field by slot, or a result or request value as defined by [`crate::plan::ViewPlan::formula_input`].
     Input(usize),
+    /// In a joined view, the evaluation time.
     EventTime,
     Literal(ExpressionLiteral),
     Call(ExpressionFunction, Vec<Expression>),

@@ -16,6 +16,8 @@ pub const RECORD_ROW_BYTES_MAX: usize = 3 << 20;
 pub const MEASURES_PER_VIEW_MAX: usize = 64;
 /// Views of one project. A row stores its view index in 16 bits.
 pub const VIEWS_MAX: usize = 1024;
+/// Joins of one joined view.
+pub const JOINS_MAX: usize = 16;
 /// Sources of one project: each has its own log client and its own clock in every frontier.
 pub const SOURCES_MAX: usize = 64;
 /// Levels of one ladder: each is a pass boundary of every read.

@@ -1,5 +1,5 @@
 //! The plan: compiled definitions with fields by slot, measures by index and windows by ladder level. Its parts are
-//! `operator`, `calendar` and `session` windows, `derived` features, `coverage`, size bounds in `entity_size`, a
+//! `operator`, `calendar` and `session` windows, `derived` features, `joined` views, `coverage`, size bounds in `entity_size`, a
 //! running `backfill`, and what a source carries over from its `past`.
 //!
 //! A plan depends only on the control log: `compile(definitions n, plan n - 1)`. A measure of plan n - 1 keeps its
@@ -13,6 +13,7 @@ mod derived;
 mod entity_size;
 mod field;
 mod format;
+mod joined;
 mod key_spelling;
 mod operator;
 mod past;
@@ -31,6 +32,7 @@ pub use derived::{DerivedFeature, FormulaInput, RequestValue};
 pub use entity_size::{LargestEntity, LargestPage};
 pub use field::{ErrorPolicy, FieldEncoding, FieldPlan, FieldRules, ReadingVersion, RecordPart};
 pub use format::{BinaryFormat, CsvFormat, RecordFormat, SchemaIdKind};
+pub use joined::{JoinInput, JoinPlan, JoinedViewPlan, ReadableView};
 pub use operator::{
     AccumulatorSet, AnomalyBaseline, Operator, OperatorArgument, PercentileLevel, ResultType, SECONDS, SigmaThreshold,
     VarianceKind,
@@ -63,6 +65,9 @@ pub struct Plan {
     pub sources: Vec<SourcePlan>,
     /// In order of name.
     pub views: Vec<ViewPlan>,
+    /// In order of name. No state depends on them.
+    #[serde(skip)]
+    pub joined_views: Vec<JoinedViewPlan>,
     /// Named ordered lists of features.
     pub services: Vec<ServicePlan>,
     /// What the columns lack that began at an activation, where it is known: see [`Plan::activated_at`].
@@ -131,7 +136,7 @@ impl Plan {
         features.find(|(_, feature)| feature.operator == Operator::Last && feature.window == Window::Lifetime)
     }
 
-    /// The result names of each of `views` (indexes into the plan). A name that occurs in several of them is prefixed
+    /// The result names of each of `views` (read indexes). A name that occurs in several of them is prefixed
     /// with the view's name.
     ///
     /// # Panics
@@ -139,15 +144,15 @@ impl Plan {
     #[must_use]
     pub fn result_names(&self, views: &[usize]) -> Vec<Vec<String>> {
         let mut occurrences: BTreeMap<&str, usize> = BTreeMap::new();
-        for result in views.iter().flat_map(|view| self.views[*view].results()) {
+        for result in views.iter().flat_map(|view| self.readable(*view).results()) {
             *occurrences.entry(result).or_default() += 1;
         }
-        let name = |view: &ViewPlan, result: &str| match occurrences.get(result) {
-            Some(2..) => format!("{}__{result}", view.name),
+        let name = |view: ReadableView<'_>, result: &str| match occurrences.get(result) {
+            Some(2..) => format!("{}__{result}", view.name()),
             _ => result.to_owned(),
         };
-        let of_view = |view: &ViewPlan| view.results().map(|result| name(view, result)).collect();
-        views.iter().map(|view| of_view(&self.views[*view])).collect()
+        let of_view = |view: ReadableView<'_>| view.results().map(|result| name(view, result)).collect();
+        views.iter().map(|view| of_view(self.readable(*view))).collect()
     }
 
     #[must_use]
@@ -282,9 +287,9 @@ pub struct ServicePlan {
 /// One feature of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceResult {
-    /// Index into [`Plan::views`].
+    /// The read index of a view: see [`Plan::readable`].
     pub view: usize,
-    /// Index among [`ViewPlan::results`].
+    /// Index among its results.
     pub result: usize,
 }
 
@@ -547,6 +552,7 @@ pub enum ConstantValue {
     },
     Bool(bool),
     Text(String),
+    Timestamp(Timestamp),
 }
 
 /// The rows that a feature aggregates at evaluation time `t`.

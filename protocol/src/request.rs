@@ -13,7 +13,7 @@ use thiserror::Error;
 use crate::expression::ValueType;
 use crate::limits::{REQUEST_BYTES_MAX, REQUEST_TEXT_BYTES_MAX, REQUEST_VALUES_MAX};
 use crate::number::{NumericDomain, ParsedNumber};
-use crate::plan::{FieldKind, Plan, RequestValue, ViewPlan};
+use crate::plan::{FieldKind, Plan, ReadableView, RequestValue};
 use crate::time::Timestamp;
 
 /// Maximum characters of a value quoted in an error.
@@ -156,7 +156,7 @@ fn listed(names: &[String]) -> String {
     if names.is_empty() { "they have none".to_owned() } else { format!("available: {}", names.join(", ")) }
 }
 
-/// Converts the request values of a read for each of `views` (indexes into the plan), in order.
+/// Converts the request values of a read for each of `views` (read indexes), in order.
 ///
 /// # Panics
 /// If the plan has no such view.
@@ -167,7 +167,7 @@ pub fn values(
     columns: &[RawRequestColumn<'_>],
 ) -> Result<Vec<TypedRequestColumns>, RequestValueError> {
     check(plan, views, entities, columns)?;
-    views.iter().map(|view| of_view(&plan.views[*view].name, &plan.views[*view].request, columns)).collect()
+    views.iter().map(|view| of_view(plan.readable(*view), columns)).collect()
 }
 
 /// Converts the request values of one entity of `view`. `sent` looks up each declared name.
@@ -179,7 +179,7 @@ pub fn of_row<'r>(
     view: usize,
     sent: impl Fn(&str) -> Option<RawRequestValue<'r>>,
 ) -> Result<TypedRequestColumns, RequestValueError> {
-    let ViewPlan { name, request, .. } = &plan.views[view];
+    let request = plan.readable(view).request();
     if request.is_empty() {
         return Ok(TypedRequestColumns::default());
     }
@@ -187,7 +187,7 @@ pub fn of_row<'r>(
     let columns: Vec<RawRequestColumn<'_>> =
         sent.map(|(name, value)| RawRequestColumn { name, values: vec![value] }).collect();
     check(plan, &[view], 1, &columns)?;
-    of_view(name, request, &columns)
+    of_view(plan.readable(view), &columns)
 }
 
 /// Checks the number of values, which is possible before the columns are decoded.
@@ -205,7 +205,7 @@ fn check(
     columns: &[RawRequestColumn<'_>],
 ) -> Result<(), RequestValueError> {
     check_count(columns.len(), entities)?;
-    let declared = || views.iter().flat_map(|view| &plan.views[*view].request).map(|value| value.name.as_str());
+    let declared = || views.iter().flat_map(|view| plan.readable(*view).request()).map(|value| value.name.as_str());
     let mut seen = BTreeSet::new();
     let mut bytes = 0;
     for RawRequestColumn { name, values } in columns {
@@ -234,11 +234,7 @@ fn check(
     if bytes > REQUEST_BYTES_MAX { Err(RequestValueError::TooLarge(bytes)) } else { Ok(()) }
 }
 
-fn of_view(
-    view: &str,
-    declared: &[RequestValue],
-    columns: &[RawRequestColumn<'_>],
-) -> Result<TypedRequestColumns, RequestValueError> {
+fn of_view(view: ReadableView<'_>, columns: &[RawRequestColumn<'_>]) -> Result<TypedRequestColumns, RequestValueError> {
     let typed = |RequestValue { name, kind }: &RequestValue| {
         let Some(column) = columns.iter().find(|column| column.name == *name) else { return Ok(Vec::new()) };
         let values = column.values.iter().enumerate().map(|(row, raw)| {
@@ -246,13 +242,13 @@ fn of_view(
                 name: name.clone(),
                 row,
                 found: raw.to_string(),
-                view: view.to_owned(),
+                view: view.name().to_owned(),
                 expected: (*kind).into(),
             })
         });
         values.collect()
     };
-    Ok(TypedRequestColumns(declared.iter().map(typed).collect::<Result<_, _>>()?))
+    Ok(TypedRequestColumns(view.request().iter().map(typed).collect::<Result<_, _>>()?))
 }
 
 impl TypedRequestValue {

@@ -7,6 +7,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::time::Timestamp;
+
 pub use self::compact::CompactValue;
 pub use self::packed::{CompactReading, PackedReadings, PackedSlice};
 
@@ -31,6 +33,8 @@ pub enum Value {
     /// An ordered list of values of one type.
     List(Box<[Value]>),
     Counts(Box<ValueCounts>),
+    /// Only joined views have such results.
+    Timestamp(Timestamp),
 }
 
 /// A histogram: the number of rows per value.
@@ -131,6 +135,7 @@ impl fmt::Display for Value {
                 f.write_str("]")
             }
             Self::Counts(counts) => counts.fmt(f),
+            Self::Timestamp(at) => write!(f, "\"{at}\""),
         }
     }
 }

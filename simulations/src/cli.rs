@@ -216,8 +216,9 @@ fn run_seeds(
     for (seed, run) in (seeds.0..).zip(&runs) {
         builder.add(run);
         if run.violation.is_some() {
+            // A scenario may expand to the plan of another, with another seed.
             let plan = (of_seed(seed).expand)(seed);
-            describe(&plan, run, mutation);
+            describe((of_seed(seed).name, seed), run, mutation);
             if let Some(folder) = save {
                 save_plan(folder, &plan)?;
             }
@@ -229,11 +230,11 @@ fn run_seeds(
 }
 
 /// Prints the violated invariant, its time, and the command that reproduces it.
-fn describe(plan: &RunPlan, run: &RunReport, mutation: Option<&str>) {
+fn describe((scenario, seed): (&str, u64), run: &RunReport, mutation: Option<&str>) {
     let Some(violation) = &run.violation else { return };
     let mutation = mutation.map(|name| format!(" --plant {name}")).unwrap_or_default();
     println!("VIOLATED {} at {} ms: {}", violation.invariant, violation.at_ms, violation.found);
-    println!("  featuregrid sim replay {} --seed {}{mutation} --trace trace.txt", plan.scenario, plan.seed);
+    println!("  featuregrid sim replay {scenario} --seed {seed}{mutation} --trace trace.txt");
 }
 
 fn save_plan(folder: &Path, plan: &RunPlan) -> Result<(), CliError> {
@@ -273,7 +274,7 @@ fn replay(what: &str, seed: u64, trace: Option<&Path>, mutation: Option<&str>) -
     if let Some(path) = trace {
         write(path, lines.as_bytes())?;
     }
-    describe(&plan, &run, mutation);
+    describe(if scenarios::find(what).is_some() { (what, seed) } else { (&plan.scenario, plan.seed) }, &run, mutation);
     let mut builder = SimSummaryBuilder::default();
     builder.add(&run);
     print_summary(&builder.finish(0.0), Format::Json)?;

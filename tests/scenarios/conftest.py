@@ -11,6 +11,7 @@ import pytest
 
 pytest.register_assert_rewrite("servers", "clusters", "kafka_topics", "past_payments", "schema_topics", "sink_grid")
 
+from python_package import import_package  # noqa: E402
 from servers import Servers, release  # noqa: E402
 from sink_grid import SinkGrid  # noqa: E402
 
@@ -46,6 +47,12 @@ def redis(servers):
 @pytest.fixture
 def grid(servers, kafka):
     return SinkGrid(servers, kafka)
+
+
+@pytest.fixture
+def package():
+    """The Python package."""
+    return import_package()
 
 
 @pytest.fixture(scope="session")

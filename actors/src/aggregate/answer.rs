@@ -3,9 +3,11 @@
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{ConstantValue, ExponentialDecay, MeasureType, Operator, SECONDS, VarianceKind};
+use featuregrid_protocol::plan::{FeaturePlan, ResultType, ViewPlan};
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
+use super::CollectionKind;
 use super::collected::{self, ValueOverflow};
 use super::moments::WeightedMoments;
 use super::{BasicStatistics, MeasureAccumulator, ValueCollection};
@@ -25,6 +27,37 @@ pub struct AnswerSpec {
 }
 
 impl AnswerSpec {
+    pub(crate) fn of(view: &ViewPlan, feature: &FeaturePlan) -> Self {
+        let items = view.measures[view.ladders[feature.ladder].columns[feature.column].measure].items();
+        Self {
+            operator: feature.operator,
+            items,
+            span: feature.window.span(),
+            decay: feature.operator.decay(feature.window),
+            default: match (feature.operator.result_type(items), &feature.default) {
+                (ResultType::Scalar(of), Some(constant)) => Some(default(of, constant)),
+                _ => None,
+            },
+        }
+    }
+
+    /// The collection that the operator is computed from, if it needs one.
+    pub(crate) fn collection(&self) -> Option<CollectionKind> {
+        match self.operator.baseline() {
+            Some(_) => Some(CollectionKind::Quantiles),
+            None => CollectionKind::of(self.operator.accumulators(self.items)).next(),
+        }
+    }
+
+    /// The reading of a window without events.
+    pub(crate) fn without_events(&self) -> FeatureReading {
+        let rows = MeasureAccumulator::default();
+        match self.collection().map(CollectionKind::empty) {
+            Some(empty) if self.operator.baseline().is_some() => compare_with_baseline(self, &rows, &empty, &rows),
+            empty => answer(self, &rows, empty.as_ref(), Timestamp(0)),
+        }
+    }
+
     /// Whether the operator needs only [`BasicStatistics`], unless the feature has a collection.
     pub(crate) fn is_basic(&self) -> bool {
         use Operator::{All, Any, Count, Max, Mean, Min, Sum};
@@ -178,6 +211,7 @@ pub fn default(of: ValueType, constant: &ConstantValue) -> Value {
         ConstantValue::Number { unscaled, domain } => number((*unscaled).into(), *domain),
         ConstantValue::Bool(truth) => Value::Bool(*truth),
         ConstantValue::Text(text) => Value::Text(text.as_str().into()),
+        ConstantValue::Timestamp(at) => Value::Timestamp(*at),
     }
 }
 
@@ -193,11 +227,10 @@ fn rate(n: u64, span: Span) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use featuregrid_protocol::plan::ResultType;
     use featuregrid_protocol::row::Position;
 
     use super::*;
-    use crate::aggregate::{CollectionKind, PositionedNumber};
+    use crate::aggregate::PositionedNumber;
 
     const NOW: Timestamp = Timestamp(10_000_000);
 

@@ -1,6 +1,8 @@
 //! Derived features: expressions over other results of the same view and over request values.
 
+use featuregrid_protocol::expression::ExpressionKind;
 use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::plan::DerivedFeature;
 use featuregrid_protocol::plan::{FormulaInput, ViewPlan};
 use featuregrid_protocol::request::{TypedRequestRow, TypedRequestValue};
 use featuregrid_protocol::time::Timestamp;
@@ -14,10 +16,12 @@ use crate::aggregate;
 pub struct DerivedEvaluators(Vec<DerivedEvaluator>);
 
 #[derive(Debug)]
-struct DerivedEvaluator {
+pub(crate) struct DerivedEvaluator {
     program: CompiledExpression,
     /// The source of each cell.
     inputs: Vec<FormulaInput>,
+    /// Whether the formula is only its input, which may then be a list or a histogram.
+    is_copy: bool,
     /// The result type.
     of: ValueType,
     /// Replaces a null result.
@@ -27,14 +31,19 @@ struct DerivedEvaluator {
 impl DerivedEvaluators {
     #[must_use]
     pub fn new(view: &ViewPlan) -> Self {
-        let compiled = view.derived.iter().map(|derived| {
+        Self::of_formulas(&view.derived, |input| view.formula_input(input))
+    }
+
+    pub(crate) fn of_formulas(formulas: &[DerivedFeature], resolve: impl Fn(usize) -> FormulaInput) -> Self {
+        let compiled = formulas.iter().map(|derived| {
             let mut inputs = ExpressionInputs::default();
             let program = CompiledExpression::new(&derived.formula, &mut inputs);
-            let inputs = inputs.cells().iter().map(|(input, _)| view.formula_input(*input)).collect();
+            let inputs = inputs.cells().iter().map(|(input, _)| resolve(*input)).collect();
             let of = derived.formula.of;
             DerivedEvaluator {
                 program,
                 inputs,
+                is_copy: matches!(derived.formula.kind, ExpressionKind::Input(_)),
                 of,
                 default: derived.default.as_ref().map(|constant| aggregate::default(of, constant)),
             }
@@ -48,12 +57,28 @@ impl DerivedEvaluators {
     /// If the view has no such derived feature.
     #[must_use]
     pub fn evaluate(&self, derived: usize, readings: &[FeatureReading], sent: TypedRequestRow<'_>) -> FeatureReading {
-        self.0[derived].evaluate(readings, sent)
+        self.0[derived].evaluate(readings, sent, Timestamp::MIN)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &DerivedEvaluator> {
+        self.0.iter()
     }
 }
 
 impl DerivedEvaluator {
-    fn evaluate(&self, readings: &[FeatureReading], sent: TypedRequestRow<'_>) -> FeatureReading {
+    /// The indexes of the results that it uses.
+    pub(crate) fn results(&self) -> impl Iterator<Item = usize> {
+        self.inputs
+            .iter()
+            .filter_map(|input| if let FormulaInput::Result(result) = input { Some(*result) } else { None })
+    }
+
+    pub(crate) fn evaluate(
+        &self,
+        readings: &[FeatureReading],
+        sent: TypedRequestRow<'_>,
+        as_of: Timestamp,
+    ) -> FeatureReading {
         let mut shared = FeatureReading {
             value: Value::Null,
             status: ValueStatus::Present,
@@ -89,15 +114,17 @@ impl DerivedEvaluator {
         if matches!(shared.status, ValueStatus::NotFound | ValueStatus::OutOfRange) {
             return shared;
         }
-        let value = self.program.run(&ExpressionRow { cells: &cells, event_time: Timestamp::MIN }, |cell| match cell {
-            ExpressionCell::Number(unscaled) => number(unscaled, self.of),
-            ExpressionCell::Float(value) => Value::Float(value),
-            ExpressionCell::Null
-            | ExpressionCell::Bad
-            | ExpressionCell::Bool(_)
-            | ExpressionCell::Text(_)
-            | ExpressionCell::Timestamp(_) => Value::Null,
-        });
+        let value = match self.results().next().map(|result| &readings[result].value) {
+            Some(whole @ (Value::List(_) | Value::Counts(_))) if self.is_copy => whole.clone(),
+            _ => self.program.run(&ExpressionRow { cells: &cells, event_time: as_of }, |cell| match cell {
+                ExpressionCell::Null | ExpressionCell::Bad => Value::Null,
+                ExpressionCell::Number(unscaled) => number(unscaled, self.of),
+                ExpressionCell::Float(value) => Value::Float(value),
+                ExpressionCell::Bool(truth) => Value::Bool(truth),
+                ExpressionCell::Text(text) => Value::Text(text.into()),
+                ExpressionCell::Timestamp(at) => Value::Timestamp(at),
+            }),
+        };
         match (value, &self.default) {
             (Value::Null, Some(value)) if absent == ValueStatus::NullValue => {
                 FeatureReading { value: value.clone(), status: ValueStatus::Defaulted, ..shared }
@@ -116,6 +143,7 @@ pub(crate) fn of_result(value: &Value) -> ExpressionCell<'_> {
         Value::Int(value) | Value::Decimal { unscaled: value, .. } => ExpressionCell::Number(*value),
         Value::Float(value) => ExpressionCell::Float(*value),
         Value::Text(text) => ExpressionCell::Text(text),
+        Value::Timestamp(at) => ExpressionCell::Timestamp(*at),
     }
 }
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use featuregrid_protocol::ids::{ControlIndex, SourceId, ViewId};
 use featuregrid_protocol::mutations::{Mutation, enabled};
-use featuregrid_protocol::plan::{FormulaInput, Plan, ResultType, ViewPlan, Window, WindowShift};
+use featuregrid_protocol::plan::{FormulaInput, Plan, ViewPlan, Window, WindowShift};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::frontier::max_event_time;
-use crate::aggregate::{self, AnswerSpec, CollectionKind};
+use crate::aggregate::{AnswerSpec, CollectionKind};
 use crate::expression::DerivedEvaluators;
 use crate::window::{LadderBounds, LadderShape, WindowIndex};
 
@@ -182,8 +182,6 @@ fn dependencies(view: &ViewPlan) -> Vec<Vec<usize>> {
 
 fn features(plan: &Plan, view: &ViewPlan, shapes: &[LadderShape]) -> Vec<FeatureLayout> {
     let layout = |feature: &featuregrid_protocol::plan::FeaturePlan| {
-        let column = view.ladders[feature.ladder].columns[feature.column];
-        let items = view.measures[column.measure].items();
         let shape = &shapes[feature.ladder];
         let before = shapes[..feature.ladder].iter().map(|shape| shape.groups.len()).sum::<usize>();
         let access = |window: Window, requested: Option<CollectionKind>| {
@@ -197,21 +195,8 @@ fn features(plan: &Plan, view: &ViewPlan, shapes: &[LadderShape]) -> Vec<Feature
             }
         };
         let baseline = feature.operator.baseline();
-        let requested = match baseline {
-            Some(_) => Some(CollectionKind::Quantiles),
-            None => CollectionKind::of(feature.operator.accumulators(items)).next(),
-        };
-        let own = access(feature.window, requested);
-        let answer = AnswerSpec {
-            operator: feature.operator,
-            items,
-            span: feature.window.span(),
-            decay: feature.operator.decay(feature.window),
-            default: match (feature.operator.result_type(items), &feature.default) {
-                (ResultType::Scalar(of), Some(constant)) => Some(aggregate::default(of, constant)),
-                _ => None,
-            },
-        };
+        let answer = AnswerSpec::of(view, feature);
+        let own = access(feature.window, answer.collection());
         let is_of_cells = own.gather.is_none() && own.last_n.is_none();
         let is_decaying = shape.groups[own.target.group].anchor.is_decaying();
         FeatureLayout {

@@ -112,7 +112,7 @@ pub fn to_float(value: &Value) -> Option<f64> {
             Some(unscaled as f64 / 10_i64.pow(scale.into()) as f64)
         }
         Value::Decimal { .. } => value.to_string().parse().ok(),
-        Value::Null | Value::Text(_) | Value::List(_) | Value::Counts(_) => None,
+        Value::Null | Value::Text(_) | Value::List(_) | Value::Counts(_) | Value::Timestamp(_) => None,
     }
 }
 

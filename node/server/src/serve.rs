@@ -1,6 +1,6 @@
 //! The client APIs of a node: gRPC (`featuregrid.v1`, health and reflection) and Feast's HTTP API.
 //!
-//! Parts: the feature service (name resolution, reads, pushes, response encoding), the admin service (entity
+//! Parts: the feature service (name resolution, reads, joins, pushes, response encoding), the admin service (entity
 //! inspection, definitions changes, backfills, imports, members and ranges), the Feast server, and `monitoring` with metrics and probes.
 
 mod actor;
@@ -11,6 +11,7 @@ mod backfill;
 mod feast;
 mod groups;
 mod import;
+mod joins;
 mod members;
 mod named_keys;
 pub mod monitoring;

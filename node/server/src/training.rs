@@ -1,7 +1,8 @@
 //! Builds training sets from files: takes a spine and events, and returns the spine with feature values. The values are
 //! computed by `actors`, with the code that serves reads.
 //!
-//! Parts: [`spine`] and [`events`] read the input, [`results`] holds the values, [`table`] writes
+//! Parts: [`spine`] and [`events`] read the input, [`results`] holds the values, `queries` lists what
+//! is computed, `joins` adds joined views, [`table`] writes
 //! the output, [`compare`] checks it against served values. [`completeness`] and [`versions`] check the spine against
 //! the event history, [`progress`] counts the work, `parallel` spreads it, and `warnings` points out suspicious input.
 
@@ -9,8 +10,10 @@ pub mod results;
 pub mod compare;
 pub mod completeness;
 pub mod events;
+mod joins;
 mod parallel;
 pub mod progress;
+mod queries;
 pub mod spine;
 pub mod table;
 pub mod versions;
@@ -22,11 +25,9 @@ use anyhow::{Context, bail};
 use featuregrid_actors::shard::ViewReading;
 use featuregrid_actors::training::{
     EventOrder, QueryHandler, ReplayShard, TrainingHistory, TrainingHistoryError, TrainingMode, TrainingPart,
-    TrainingQueries,
 };
 use featuregrid_protocol::definition;
-use featuregrid_protocol::key::{self, KeyHash};
-use featuregrid_protocol::limits::{KEY_PART_BYTES_MAX, TRAINING_PARTS_MAX};
+use featuregrid_protocol::limits::TRAINING_PARTS_MAX;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_protocol::request::TypedRequestColumns;
@@ -34,7 +35,9 @@ use featuregrid_protocol::request::TypedRequestColumns;
 use parking_lot::Mutex;
 
 use self::events::{EventFindings, EventInput, EventSink};
+use self::joins::SpineJoins;
 use self::progress::TrainingProgress;
+use self::queries::QueryRound;
 use self::results::TrainingResults;
 use self::spine::Spine;
 use self::warnings::KeyMatches;
@@ -143,9 +146,8 @@ impl TrainingJob<'_> {
         let mut parts = 1;
         loop {
             let mut answers = TrainingResults::new(self.plan, &spine);
-            let error = match self.evaluate_parts(&spine, left, parts, &mut answers) {
+            let error = match self.evaluate_rounds(&spine, left, parts, &mut answers) {
                 Ok(totals) => {
-                    answers.arrange();
                     let warnings = self.review(&spine, &totals)?;
                     let PassTotals { counters, applied, duplicate, .. } = totals;
                     return Ok(TrainingSet { spine, answers, counters, applied, duplicate, parts, warnings });
@@ -166,18 +168,45 @@ impl TrainingJob<'_> {
         }
     }
 
-    /// Reads the events for each part of the keys.
-    fn evaluate_parts(
+    /// Reads the events, and reads them again if the key of a join is a feature.
+    fn evaluate_rounds(
         &self,
         spine: &Spine,
         memory: usize,
         parts: u64,
         answers: &mut TrainingResults,
     ) -> anyhow::Result<PassTotals> {
-        let Self { plan, progress, options: TrainingOptions { known, .. }, .. } = *self;
+        let joins = &SpineJoins::new(self.plan, spine);
+        let first = QueryRound { spine, joins, direct: spine.views(self.plan)?, keyed: joins.keyed(false) };
+        let second = QueryRound { spine, joins, direct: Vec::new(), keyed: joins.keyed(true) };
         let mut totals = PassTotals::default();
+        if !second.keyed.is_empty() && self.events.iter().any(|events| events.is_pipe(self.plan)) {
+            bail!("a pipe cannot be read twice, as a join with a feature in its `key` needs; save it as a file");
+        }
+        self.evaluate_parts(&first, (memory, parts), answers, &mut totals)?;
+        if !second.keyed.is_empty() {
+            let duplicate = totals.duplicate;
+            self.evaluate_parts(&second, (memory, parts), answers, &mut totals)?;
+            if self.counts_all_keys {
+                totals.duplicate = duplicate;
+            }
+        }
+        joins.evaluate(answers)?;
+        Ok(totals)
+    }
+
+    /// Reads the events for each part of the keys.
+    fn evaluate_parts(
+        &self,
+        round: &QueryRound<'_>,
+        (memory, parts): (usize, u64),
+        answers: &mut TrainingResults,
+        totals: &mut PassTotals,
+    ) -> anyhow::Result<()> {
+        let Self { plan, progress, options: TrainingOptions { known, .. }, .. } = *self;
+        let spine = round.spine;
         for part in 0..parts {
-            let (queries, places) = build_queries(plan, spine, known, |hash| hash % parts == part)?;
+            let (queries, places) = round.queries(plan, known, answers, |hash| hash % parts == part)?;
             let mut history = TrainingHistory::new(queries, memory);
             if self.counts_all_keys {
                 history.count_all_duplicates(part, parts);
@@ -203,7 +232,8 @@ impl TrainingJob<'_> {
             totals.duplicate += history.duplicates();
             totals.matches.add(plan, &history);
         }
-        Ok(totals)
+        answers.arrange(round.reads());
+        Ok(())
     }
 
     /// Returns the warnings, or fails if the files are unusable. An event history is never refused: it was served.
@@ -227,7 +257,7 @@ impl TrainingJob<'_> {
     }
 }
 
-/// Maps each query to its spine row and view.
+/// Maps each query to its spine row and read index.
 struct SpineQueries<'a, 'r> {
     plan: &'a Plan,
     spine: &'a Spine,
@@ -246,7 +276,7 @@ impl SpineQueries<'_, '_> {
         let mut answers = self.answers.lock();
         for (query, reading) in &self.pending {
             let (row, view) = self.places[*query];
-            answers.put(row as usize, view.into(), reading);
+            answers.put(row as usize, view.into(), &reading.readings, reading.edge);
         }
         self.progress.evaluated.add(self.pending.len() as u64);
         drop(answers);
@@ -267,50 +297,4 @@ impl QueryHandler for SpineQueries<'_, '_> {
             self.store();
         }
     }
-}
-
-/// Builds a query for each row and each view for which it has the join keys, if the key hash is in the part. Also
-/// returns the row and view of each query.
-fn build_queries(
-    plan: &Arc<Plan>,
-    spine: &Spine,
-    known: TrainingMode,
-    is_of_part: impl Fn(u64) -> bool,
-) -> anyhow::Result<(TrainingQueries, Vec<(u32, u16)>)> {
-    let mut queries = TrainingQueries::new(Arc::clone(plan), known);
-    let mut places = Vec::new();
-    let views = spine.views(plan)?;
-    let mut bytes = Vec::new();
-    for (number, row) in spine.rows.iter().enumerate() {
-        let mut has_view = false;
-        for (view, columns) in &views {
-            let Some((as_of, cutoff)) = row.query(*view) else { continue };
-            bytes.clear();
-            let mut is_whole = true;
-            for (at, column) in columns.iter().enumerate() {
-                let Some(part) = spine.key(plan, &plan.views[*view], at, *column, number)? else {
-                    is_whole = false;
-                    break;
-                };
-                if part.len() > KEY_PART_BYTES_MAX {
-                    let name = &spine.columns[*column].name;
-                    bail!(
-                        "{}, column `{name}`: the key has more than {KEY_PART_BYTES_MAX} bytes, the limit",
-                        spine.location(number)
-                    );
-                }
-                key::encode([part.as_str()], &mut bytes);
-            }
-            has_view |= is_whole;
-            if is_whole && is_of_part(KeyHash::of(&bytes).0) {
-                spine.request_values(plan, *view, number)?;
-                queries.push(*view, &bytes, as_of, cutoff);
-                places.push((number as u32, *view as u16));
-            }
-        }
-        if !has_view {
-            bail!("{}: no view has a value for each of its join keys in this row", spine.location(number));
-        }
-    }
-    Ok((queries, places))
 }

@@ -212,9 +212,14 @@ fn as_json(plan: &Plan) -> serde_json::Value {
             "column_ids": view.measures.iter().map(|measure| format!("{:016x}", measure.id.0)).collect::<Vec<_>>(),
         })
     });
+    let joined = plan
+        .joined_views
+        .iter()
+        .map(|view| json!({"name": view.name, "keys": view.keys, "features": view.derived.len()}));
     let services = plan.services.iter().map(|service| json!({"name": service.name, "features": service.results.len()}));
     json!({
         "valid": true, "warnings": definition::warnings(plan), "project": plan.project, "views": views.collect::<Vec<_>>(),
+        "joined_views": joined.collect::<Vec<_>>(),
         "services": services.collect::<Vec<_>>(), "description": Description::from(plan),
     })
 }
@@ -228,6 +233,14 @@ fn show(plan: &Plan) {
     table(&["view", "entity", "keys", "source", "features"], &rows.collect::<Vec<_>>());
     say!("");
     largest_entity::show(plan);
+    if !plan.joined_views.is_empty() {
+        let rows = plan.joined_views.iter().map(|view| {
+            let joins: Vec<&str> = view.joins.iter().map(|join| plan.views[join.view].name.as_str()).collect();
+            vec![view.name.clone(), view.keys.join(", "), joins.join(", "), view.derived.len().to_string()]
+        });
+        say!("");
+        table(&["joined view", "keys", "joins", "features"], &rows.collect::<Vec<_>>());
+    }
     if !plan.services.is_empty() {
         let rows = plan.services.iter().map(|service| vec![service.name.clone(), service.results.len().to_string()]);
         say!("");

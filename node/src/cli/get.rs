@@ -9,7 +9,8 @@ use featuregrid_base::say;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{
-    DescribeRequest, Description, EntityKey, FeatureColumn, GetFeaturesRequest, RequestColumn, ViewDescription,
+    DescribeRequest, Description, EntityKey, FeatureColumn, GetFeaturesRequest, GetFeaturesResponse, RequestColumn,
+    ViewColumn,
 };
 use featuregrid_server::client;
 use featuregrid_server::telemetry::traceparent::HEADER;
@@ -21,7 +22,7 @@ use super::{duration, millis};
 /// `featuregrid get`
 #[derive(Debug, clap::Args)]
 pub(super) struct GetArguments {
-    /// Feature view.
+    /// Feature view or joined view.
     view: String,
     /// Entity: KEY=VALUE for each join key.
     #[arg(required = true)]
@@ -72,8 +73,9 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
     // Nodes of the first release have no description. Any other failure shows in the read.
     let description = client.describe(DescribeRequest {}).await.ok().and_then(|reply| reply.into_inner().description);
     let description = description.unwrap_or_default();
-    let described = description.views.iter().find(|view| view.name == arguments.view);
-    let parts = key_parts(&pairs, described);
+    let stored = description.views.iter().map(|view| (&view.name, &view.join_keys));
+    let joined = description.joined_views.iter().map(|view| (&view.name, &view.join_keys));
+    let parts = key_parts(&pairs, stored.chain(joined).find(|(name, _)| **name == arguments.view));
     let request = GetFeaturesRequest {
         entities: vec![EntityKey { parts, as_of_micros: None }],
         views: vec![arguments.view.clone()],
@@ -93,7 +95,7 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
         Ok(response) => response.into_inner(),
         Err(status) => bail!("{}: {}", arguments.address, status.message()),
     };
-    let view = response.views.first().context("the reply is empty")?;
+    let view = response.views.iter().find(|view| view.view == arguments.view).context("the reply is empty")?;
     let evaluation_time =
         Timestamp(*view.effective_instants_micros.first().context("the reply has no evaluation time")?);
     // `i64::MAX` means unknown.
@@ -117,12 +119,10 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
                 (shown.feature.to_owned(), FeatureColumn::flag_names(shown.flags).collect::<Vec<_>>().into())
             };
             let flags: serde_json::Map<String, serde_json::Value> = features.iter().map(flags).collect();
-            let token = view.tokens.first().and_then(|place| response.tokens.get(*place as usize));
-            let token: BTreeMap<u32, u64> = token.cloned().unwrap_or_default().offsets.into_iter().collect();
             let report = json!({
                 "status": statuses, "flags": flags, "effective_instant": evaluation_time.to_string(),
-                "epoch": view.epochs.first(), "control_index": response.control_index, "token": token,
-                "tokens": described.and_then(|view| spine_tokens(&description, view, evaluation_time, &token)),
+                "epoch": view.epochs.first(), "control_index": response.control_index, "token": furthest_offsets(&response),
+                "tokens": spine_tokens(&description, &response),
                 "staleness_ms": staleness_ms,
             });
             say!("{}", with_values(&report, &[("features", &features)])?);
@@ -132,8 +132,8 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
 }
 
 /// The values in the order of the view's join keys. With other names, they stay in the order of the arguments.
-fn key_parts(pairs: &[(&str, &str)], view: Option<&ViewDescription>) -> Vec<String> {
-    if let Some(ViewDescription { name, join_keys, .. }) = view.filter(|view| view.join_keys.len() == pairs.len()) {
+fn key_parts(pairs: &[(&str, &str)], view: Option<(&String, &Vec<String>)>) -> Vec<String> {
+    if let Some((name, join_keys)) = view.filter(|(_, join_keys)| join_keys.len() == pairs.len()) {
         let value = |key: &String| pairs.iter().find(|(name, _)| name == key).map(|(_, value)| (*value).to_owned());
         if let Some(parts) = join_keys.iter().map(value).collect() {
             return parts;
@@ -143,17 +143,33 @@ fn key_parts(pairs: &[(&str, &str)], view: Option<&ViewDescription>) -> Vec<Stri
     pairs.iter().map(|(_, value)| (*value).to_owned()).collect()
 }
 
+/// A token that covers all reads of the reply.
+fn furthest_offsets(response: &GetFeaturesResponse) -> BTreeMap<u32, u64> {
+    let mut furthest = BTreeMap::new();
+    for (partition, next) in response.tokens.iter().flat_map(|token| &token.offsets) {
+        furthest.entry(*partition).and_modify(|known| *known = *next.max(known)).or_insert(*next);
+    }
+    furthest
+}
+
 /// The cell `tokens` of a spine row that reproduces the read.
-fn spine_tokens(
-    description: &Description,
-    view: &ViewDescription,
-    as_of: Timestamp,
-    token: &BTreeMap<u32, u64>,
-) -> Option<serde_json::Value> {
-    let source = description.sources.iter().find(|source| source.name == view.source)?;
-    let own = token.iter().filter(|(id, _)| u32::from(PartitionId(**id).source().0) == source.id);
-    let offsets: BTreeMap<u32, u64> = own.map(|(id, next)| (PartitionId(*id).number(), *next)).collect();
-    Some(json!({&view.name: {"as_of": as_of.to_string(), "offsets": {&source.name: offsets}}}))
+fn spine_tokens(description: &Description, response: &GetFeaturesResponse) -> Option<serde_json::Value> {
+    let position = |column: &ViewColumn| {
+        let as_of = Timestamp(*column.effective_instants_micros.first()?).to_string();
+        if description.joined_views.iter().any(|view| view.name == column.view) {
+            return Some(json!({"as_of": as_of, "offsets": {}}));
+        }
+        let mut joins = description.joined_views.iter().flat_map(|view| &view.joins);
+        let name = joins.find(|join| join.read == column.view).map_or(&column.view, |join| &join.view);
+        let view = description.views.iter().find(|view| view.name == *name)?;
+        let source = description.sources.iter().find(|source| source.name == view.source)?;
+        let token = &response.tokens.get(*column.tokens.first()? as usize)?.offsets;
+        let own = token.iter().filter(|(id, _)| u32::from(PartitionId(**id).source().0) == source.id);
+        let offsets: BTreeMap<u32, u64> = own.map(|(id, next)| (PartitionId(*id).number(), *next)).collect();
+        Some(json!({"as_of": as_of, "offsets": {&source.name: offsets}}))
+    };
+    let views = response.views.iter().map(|column| Some((column.view.clone(), position(column)?)));
+    views.collect::<Option<_>>().map(serde_json::Value::Object)
 }
 
 /// The bits of `FeatureColumn.flags` as words.

@@ -98,7 +98,7 @@ def test_client_follows_changed_definitions(tmp_path: Path) -> None:
         event = payment()
         client.push("payments", payment())
         client.get("pair_visits", event)
-        command("apply", changed, "--address", address)
+        command("apply", changed, "--from-now", "--address", address)
         client.push("payments", event)
         assert client.get("pair_visits", event) == {"visits": 1}
         changed.write_text(changed.read_text() + "  fraud_v2: [pair_visits]\n")

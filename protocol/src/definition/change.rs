@@ -5,6 +5,7 @@ use std::fmt;
 use crate::expression::canonical;
 use crate::ids::{ColumnId, ControlIndex};
 use crate::plan::FeaturePlan;
+use crate::plan::JoinedViewPlan;
 use crate::plan::sink::SinkPlan;
 use crate::plan::{ExponentialDecay, FormulaInput, Plan, ServiceResult, SourcePlan, ViewPlan, Window};
 use crate::time::Timestamp;
@@ -80,7 +81,7 @@ impl fmt::Display for ChangeEffect {
     }
 }
 
-/// Lists the differences in sources, views, results, services and sinks. `new` must have been compiled after `old`.
+/// Lists the differences in sources, views, results, joined views, services and sinks. `new` must have been compiled after `old`.
 #[must_use]
 pub fn changes(old: &Plan, new: &Plan) -> Vec<PlanChange> {
     let mut found = ChangeCollector::default();
@@ -104,6 +105,7 @@ pub fn changes(old: &Plan, new: &Plan) -> Vec<PlanChange> {
     for view in old.views.iter().filter(|view| new.view(&view.name).is_none()) {
         found.add(ChangeKind::Removed, format!("view {}", view.name), ChangeEffect::StateDeleted);
     }
+    found.joined_views(old, new);
     found.services(old, new);
     found.sinks(old, new);
     found.0
@@ -244,11 +246,28 @@ impl ChangeCollector {
         }
     }
 
+    /// They have no state, so changes apply immediately.
+    fn joined_views(&mut self, old: &Plan, new: &Plan) {
+        let find =
+            |plan: &Plan, name: &str| Some(joined_signature(plan, plan.joined_view(plan.readable_index(name)?)?));
+        for view in &new.joined_views {
+            let kind = match find(old, &view.name) {
+                None => ChangeKind::Added,
+                Some(before) if before != joined_signature(new, view) => ChangeKind::Changed,
+                Some(_) => continue,
+            };
+            self.add(kind, format!("joined view {}", view.name), ChangeEffect::Immediate);
+        }
+        for view in old.joined_views.iter().filter(|view| find(new, &view.name).is_none()) {
+            self.add(ChangeKind::Removed, format!("joined view {}", view.name), ChangeEffect::Immediate);
+        }
+    }
+
     fn services(&mut self, old: &Plan, new: &Plan) {
         let names = |plan: &Plan, results: &[ServiceResult]| -> Vec<String> {
             let name = |result: &ServiceResult| {
-                let view = &plan.views[result.view];
-                format!("{}:{}", view.name, view.results().nth(result.result).unwrap_or_default())
+                let view = plan.readable(result.view);
+                format!("{}:{}", view.name(), view.results().nth(result.result).unwrap_or_default())
             };
             results.iter().map(name).collect()
         };
@@ -298,6 +317,23 @@ fn signatures(view: &ViewPlan) -> Vec<(&str, String)> {
         format!("{} default {:?}", canonical(&derived.formula, &input), derived.default)
     });
     view.results().zip(features.chain(derived)).collect()
+}
+
+/// A joined view by names, because indexes shift when other views and results are added.
+fn joined_signature(plan: &Plan, view: &JoinedViewPlan) -> Vec<String> {
+    let inputs = view.inputs.iter().map(|input| {
+        let join = &view.joins[input.join];
+        format!("{}.{}", join.name, plan.views[join.view].results().nth(input.result).unwrap_or_default())
+    });
+    let derived = view.derived.iter().map(|derived| derived.name.clone());
+    let request = view.request.iter().map(|value| format!("request.{} {:?}", value.name, value.kind));
+    let names: Vec<String> = inputs.chain(derived).chain(request).collect();
+    let formulas = view.joins.iter().flat_map(|join| join.key.iter().flatten()).chain(&view.derived).map(|it| {
+        format!("{} = {} default {:?}", it.name, canonical(&it.formula, &|input| names[input].clone()), it.default)
+    });
+    let joins =
+        view.joins.iter().map(|join| format!("{}: {} {}", join.name, plan.views[join.view].name, join.key.is_some()));
+    joins.chain(formulas).chain(names.iter().cloned()).collect()
 }
 
 /// The control index from which a result counts events. For a derived result, the latest among its inputs.

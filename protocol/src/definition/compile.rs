@@ -1,6 +1,6 @@
 //! Compiles a draft to a plan.
 //!
-//! `fields`, `view`, `derived`, `service` and `sink` resolve names and types; `constant` parses numbers; `canonical`
+//! `fields`, `view`, `derived`, `joined`, `service` and `sink` resolve names and types; `constant` parses numbers; `canonical`
 //! computes ids; `planning` and `ladder` assign columns and ladders; `unchanged` rejects changes of immutable settings;
 //! `wide` finds the expressions that need 38 digits.
 
@@ -8,6 +8,7 @@ mod canonical;
 mod constant;
 mod derived;
 mod fields;
+mod joined;
 mod ladder;
 mod planning;
 mod service;
@@ -66,11 +67,22 @@ pub(super) fn plan(
         planning::plan(view, previous, slack, index, backfill, errors)
     });
     let views: Vec<_> = views.collect();
-    let services = draft.services.iter().map(|service| service::resolve(service, &views, errors)).collect();
+    let joined_views = joined::resolve_all(draft, &views, errors);
     let coverage = previous.map(|previous| previous.coverage.clone()).unwrap_or_default();
-    let project = draft.project.as_ref()?.value.clone();
+    let project = draft.project.as_ref().map(|project| project.value.clone()).unwrap_or_default();
     let backfills = previous.map(|previous| previous.backfills.after_end(false)).unwrap_or_default();
-    let mut plan = Plan { index, project, sources, views, services, coverage, sinks: Vec::new(), backfills };
+    let mut plan = Plan {
+        index,
+        project,
+        sources,
+        views,
+        joined_views,
+        services: Vec::new(),
+        coverage,
+        sinks: Vec::new(),
+        backfills,
+    };
+    plan.services = draft.services.iter().map(|service| service::resolve(service, &plan, errors)).collect();
     // A view or sink with an error is missing, and each use of it would be another error.
     if errors.is_empty() {
         plan.sinks = sink::resolve_all(&draft.sinks, &plan, previous, &fields, errors);

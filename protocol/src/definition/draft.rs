@@ -1,8 +1,9 @@
 //! The draft: a syntax-checked definitions file with locations and unresolved names. Invalid parts are reported and
-//! omitted. `source`, `field`, `view`, `window` and `sink` parse their sections.
+//! omitted. `source`, `field`, `view`, `window`, `joined` and `sink` parse their sections.
 
 mod field;
 mod format;
+pub(super) mod joined;
 pub(super) mod sink;
 mod source;
 mod view;
@@ -29,6 +30,7 @@ pub(super) struct DefinitionsDraft {
     pub(super) entities: Option<Vec<EntityDraft>>,
     pub(super) sources: Option<Vec<SourceDraft>>,
     pub(super) views: Option<Vec<ViewDraft>>,
+    pub(super) joined_views: Vec<joined::JoinedViewDraft>,
     pub(super) services: Vec<ServiceDraft>,
     pub(super) sinks: Vec<sink::SinkDraft>,
 }
@@ -153,7 +155,7 @@ pub(super) struct ServiceDraft {
 }
 
 const FILE: SectionKeys = SectionKeys {
-    known: &["project", "entities", "sources", "feature_views", "feature_services", "sinks"],
+    known: &["project", "entities", "sources", "feature_views", "joined_views", "feature_services", "sinks"],
     unsupported: &[
         ("reference_tables", NOT_SUPPORTED),
         ("outputs", "is not a key; write `sinks`"),
@@ -167,7 +169,7 @@ const ENTITY: SectionKeys = SectionKeys { known: &["join_keys"], unsupported: &[
 
 /// All sections with fixed keys, by their name in the schema.
 #[cfg(test)]
-pub(super) const SECTIONS: [(&str, &SectionKeys); 26] = [
+pub(super) const SECTIONS: [(&str, &SectionKeys); 28] = [
     ("file", &FILE),
     ("entity", &ENTITY),
     ("source", &source::SOURCE),
@@ -180,6 +182,8 @@ pub(super) const SECTIONS: [(&str, &SectionKeys); 26] = [
     ("event_id", &field::EVENT_ID),
     ("view", &view::VIEW),
     ("derived", &view::DERIVED),
+    ("joined_view", &joined::JOINED_VIEW),
+    ("join", &joined::JOIN),
     ("feature", &view::FEATURE),
     ("rolling", &window::ROLLING),
     ("tumbling", &window::TUMBLING),
@@ -215,6 +219,12 @@ pub(super) fn read(root: &YamlNode, text: &SourceText<'_>, errors: &mut ErrorCol
             view::read(name, node, text, errors)
         })
     });
+    let joined_views = file.get("joined_views").and_then(|node| {
+        errors.require_level(FormatLevel::THREE, node.at, "`joined_views`");
+        section(node, "joined_views", "a joined view", errors, |name, node, errors| {
+            joined::read(name, node, text, errors)
+        })
+    });
     let services = file.get("feature_services");
     let services = services.and_then(|node| section(node, "feature_services", "a feature service", errors, service));
     let sinks = file.get("sinks").and_then(|node| {
@@ -226,17 +236,40 @@ pub(super) fn read(root: &YamlNode, text: &SourceText<'_>, errors: &mut ErrorCol
         entities,
         sources,
         views,
+        joined_views: joined_views.unwrap_or_default(),
         services: services.unwrap_or_default(),
         sinks: sinks.unwrap_or_default(),
     }
 }
 
-/// Parses an expression. `owner` names its context in messages.
+/// Parses an expression. The text names its context in messages.
+type ExpressionParser = fn(&YamlNode, &str, &SourceText<'_>, &mut ErrorCollector) -> Option<SyntaxTree>;
+
 fn expression(node: &YamlNode, owner: &str, text: &SourceText<'_>, errors: &mut ErrorCollector) -> Option<SyntaxTree> {
+    parse(node, owner, false, text, errors)
+}
+
+/// Its names may be `JOIN.RESULT`.
+fn joined_expression(
+    node: &YamlNode,
+    owner: &str,
+    text: &SourceText<'_>,
+    errors: &mut ErrorCollector,
+) -> Option<SyntaxTree> {
+    parse(node, owner, true, text, errors)
+}
+
+fn parse(
+    node: &YamlNode,
+    owner: &str,
+    has_joins: bool,
+    text: &SourceText<'_>,
+    errors: &mut ErrorCollector,
+) -> Option<SyntaxTree> {
     let word = node.word(owner, errors)?;
     let YamlValue::Scalar(scalar) = &node.value else { return None };
     let marks = text.marks(&word.value, scalar.style, node.at, scalar.end);
-    expression::parse(ExpressionText { text: &word.value, marks: &marks, owner }, errors)
+    expression::parse(ExpressionText { text: &word.value, marks: &marks, owner, has_joins }, errors)
 }
 
 /// Parses each named entry of a top-level section.

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use crate::expression::ValueType;
 use crate::expression::{CompareOp, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral};
+use crate::plan::ErrorPolicy;
 use crate::plan::sink::SinkDestination;
 use crate::plan::{FieldPlan, FieldSlot, JoinKey, PathStep, Plan, SourcePlan, ViewPlan};
 
@@ -96,6 +98,18 @@ fn truth_for_snapshot(condition: &Expression, op: FieldSlot) -> Option<bool> {
 /// The line that declares an untyped field with a type.
 pub(super) fn typed_declaration(field: &FieldPlan, kind: &str) -> String {
     format!("`{}: {{ {}, type: {kind}{} }}`", field.name, field.place_settings(), field.rules.settings())
+}
+
+/// Whether a view of `new` no longer uses a field in a way in which it could reject a row under `old`.
+#[must_use]
+pub fn may_accept_more(old: &Plan, new: &Plan, view: &ViewPlan) -> bool {
+    let Some(before) = old.view(&view.name) else { return false };
+    let uses: Vec<_> = field_uses(new, view).collect();
+    field_uses(old, before).any(|used| used.0.rules.on_error == ErrorPolicy::Reject && !uses.contains(&used))
+}
+
+fn field_uses<'p>(plan: &'p Plan, view: &'p ViewPlan) -> impl Iterator<Item = (&'p FieldPlan, ValueType)> {
+    expressions(view).flat_map(Expression::inputs).map(move |(slot, of)| (&plan.source_of(view).fields[slot], of))
 }
 
 fn expressions(view: &ViewPlan) -> impl Iterator<Item = &Expression> {

@@ -58,6 +58,11 @@ pub(crate) trait NameResolver {
 
     /// Whether `event_time()` is available.
     fn has_event(&self) -> bool;
+
+    /// Whether `as_of()` is available.
+    fn has_as_of(&self) -> bool {
+        false
+    }
 }
 
 /// Type-checks a tree against the expected class `wanted`.
@@ -80,7 +85,7 @@ pub fn read(text: &str, inputs: &[(&str, ValueType)], has_event: bool) -> Result
     let end = TextLocation { line: lines, column: text.lines().last().unwrap_or_default().chars().count() + 1 };
     let marks = source.marks(text, YamlStyle::Plain, TextLocation::START, end);
     let mut errors = ErrorCollector::default();
-    let tree = parse(ExpressionText { text, marks: &marks, owner: "expression" }, &mut errors);
+    let tree = parse(ExpressionText { text, marks: &marks, owner: "expression", has_joins: false }, &mut errors);
     let checked = tree.and_then(|tree| check(&tree, None, &mut InputList { inputs, has_event }, &mut errors));
     checked.filter(|_| errors.is_empty()).ok_or_else(|| errors.finish("expression", &source))
 }

@@ -60,6 +60,7 @@ pub(super) enum CallLowering {
     Calendar(DatePart),
     IsWeekend,
     EventTime,
+    AsOf,
     Convert,
     Matches,
     Capture,
@@ -69,7 +70,7 @@ pub(super) enum CallLowering {
 }
 
 /// In the order of the documentation.
-pub const ALL: [FunctionSpec; 35] = {
+pub const ALL: [FunctionSpec; 36] = {
     use CallLowering::{Calendar, Plain};
     use ParameterKind::{Any, Ascending, Count, Digits, Number, NumberOrText, Pattern, Same, Text};
     [
@@ -200,6 +201,8 @@ pub const ALL: [FunctionSpec; 35] = {
             "event time; not available in derived features",
         )
         .null("never null"),
+        plain("as_of", &[], ValueType::Timestamp, CallLowering::AsOf, "evaluation time; only in joined views")
+            .null("never null"),
         zoned("hour_of_day", ValueType::Int, Calendar(DatePart::Hour), "0 to 23"),
         zoned("day_of_week", ValueType::Int, Calendar(DatePart::Weekday), "1 (Monday) to 7"),
         zoned("day_of_month", ValueType::Int, Calendar(DatePart::Day), "1 to 31"),

@@ -62,6 +62,8 @@ pub(crate) struct ExpressionText<'t> {
     pub(crate) marks: &'t [TextLocation],
     /// The context for messages: "`where`".
     pub(crate) owner: &'t str,
+    /// Whether any name may be a prefix, as that of a join is.
+    pub(crate) has_joins: bool,
 }
 
 /// Parses an expression and reports errors.
@@ -145,7 +147,7 @@ impl Translation<'_> {
             }
             Expr::Select(select)
                 if let Expr::Ident(scope) = &select.operand.expr
-                    && SCOPES.contains(&scope.as_str()) =>
+                    && (self.text.has_joins || SCOPES.contains(&scope.as_str())) =>
             {
                 let shape = SyntaxKind::Name(format!("{scope}.{}", select.field));
                 return Ok(SyntaxTree { at: self.at(&select.operand), shape });

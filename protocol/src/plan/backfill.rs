@@ -152,6 +152,7 @@ impl BackfillPlan {
             services: Vec::new(),
             coverage: Vec::new(),
             sinks: Vec::new(),
+            joined_views: Vec::new(),
             backfills: BackfillLog::default(),
         }
     }

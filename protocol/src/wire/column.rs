@@ -6,6 +6,7 @@
 use super::v1::feature_column::Values;
 use super::v1::value::Kind;
 use super::v1::{self, Bools, Decimals, FeatureColumn, Floats, Ints, Mixed, Status, Texts};
+use crate::time::Timestamp;
 use crate::value::{CompactValue, Value, ValueCounts};
 
 impl Values {
@@ -38,6 +39,11 @@ impl Values {
                     _ => String::new(),
                 };
                 Some(Self::Texts(Texts { values: all.map(text).collect() }))
+            }
+            CompactValue::Large(Value::Timestamp(_)) => {
+                let micros =
+                    |value| if let CompactValue::Large(Value::Timestamp(at)) = value { Some(at.0) } else { None };
+                packed(all, micros).map(|values| Self::Ints(Ints { values }))
             }
             CompactValue::Large(_) | CompactValue::Null => None,
         };
@@ -73,6 +79,7 @@ fn encode_value(value: &Value) -> v1::Value {
         Value::Decimal { .. } => Some(Kind::Decimal(value.to_string())),
         Value::Float(float) => Some(Kind::Float(*float)),
         Value::Text(text) => Some(Kind::Text(text.to_string())),
+        Value::Timestamp(at) => Some(Kind::Int(at.0)),
         Value::List(values) => Some(Kind::List(all(values.iter()))),
         Value::Counts(counts) => {
             let (values, each) = counts.values.iter().map(|(value, count)| (encode_value(value), *count)).unzip();
@@ -125,6 +132,9 @@ impl FeatureColumn {
         }
         let value = match &self.values {
             None => None,
+            Some(Values::Ints(ints)) if self.r#type.is_some_and(|of| of.kind() == v1::data_type::Kind::Timestamp) => {
+                ints.values.get(entity).map(|micros| Value::Timestamp(Timestamp(*micros)))
+            }
             Some(Values::Ints(ints)) => ints.values.get(entity).map(|int| Value::Int(i128::from(*int))),
             Some(Values::Decimals(Decimals { unscaled, scale })) => {
                 let decimal = unscaled.get(entity).zip(u8::try_from(*scale).ok());

@@ -6,10 +6,12 @@ use super::v1::data_type::{Kind, Shape};
 use super::v1::{
     DataType, Description, ServiceDescription, SourceDescription, SourceField, TypedName, ViewDescription,
 };
+use super::v1::{JoinDescription, JoinedViewDescription};
 use crate::expression::ValueType;
 use crate::plan::{
     FieldPlan, PathStep, Plan, RecordPart, ResultType, ServicePlan, ServiceResult, SourcePlan, ViewPlan,
 };
+use crate::plan::{JoinPlan, JoinedViewPlan, ReadableView, RequestValue};
 
 impl From<&Plan> for Description {
     fn from(plan: &Plan) -> Self {
@@ -17,6 +19,7 @@ impl From<&Plan> for Description {
             project: plan.project.clone(),
             sources: (0..).zip(&plan.sources).map(|(id, source)| describe_source(id, source)).collect(),
             views: plan.views.iter().map(|view| describe_view(plan, view)).collect(),
+            joined_views: plan.joined_views.iter().map(|view| describe_joined_view(plan, view)).collect(),
             services: plan.services.iter().map(|service| describe_service(plan, service)).collect(),
         }
     }
@@ -46,21 +49,47 @@ fn describe_field(field: &FieldPlan) -> SourceField {
 }
 
 fn describe_view(plan: &Plan, view: &ViewPlan) -> ViewDescription {
-    let typed = |name: &str, of: ResultType| TypedName { name: name.to_owned(), r#type: Some(of.into()) };
     ViewDescription {
         name: view.name.clone(),
         source: plan.source_of(view).name.clone(),
         entity: view.entity.clone(),
         join_keys: view.keys.iter().map(|(name, _)| name.clone()).collect(),
-        features: view.results().enumerate().map(|(result, name)| typed(name, view.result_type(result))).collect(),
-        request: view.request.iter().map(|value| typed(&value.name, ResultType::Scalar(value.kind.into()))).collect(),
+        features: describe_results(ReadableView::Stored(view)),
+        request: describe_request(&view.request),
     }
+}
+
+fn describe_joined_view(plan: &Plan, view: &JoinedViewPlan) -> JoinedViewDescription {
+    let describe = |join: &JoinPlan| JoinDescription {
+        name: join.name.clone(),
+        view: plan.views[join.view].name.clone(),
+        read: plan.read_name(join.read),
+    };
+    JoinedViewDescription {
+        name: view.name.clone(),
+        joins: view.joins.iter().map(describe).collect(),
+        join_keys: view.keys.clone(),
+        features: describe_results(ReadableView::Joined(view)),
+        request: describe_request(&view.request),
+    }
+}
+
+fn describe_results(view: ReadableView<'_>) -> Vec<TypedName> {
+    view.results().enumerate().map(|(result, name)| typed(name, view.result_type(result))).collect()
+}
+
+fn describe_request(values: &[RequestValue]) -> Vec<TypedName> {
+    values.iter().map(|value| typed(&value.name, ResultType::Scalar(value.kind.into()))).collect()
+}
+
+fn typed(name: &str, of: ResultType) -> TypedName {
+    TypedName { name: name.to_owned(), r#type: Some(of.into()) }
 }
 
 fn describe_service(plan: &Plan, service: &ServicePlan) -> ServiceDescription {
     let features = service.results.iter().filter_map(|ServiceResult { view, result }| {
-        let view = &plan.views[*view];
-        Some(format!("{}:{}", view.name, view.results().nth(*result)?))
+        let view = plan.readable(*view);
+        Some(format!("{}:{}", view.name(), view.results().nth(*result)?))
     });
     ServiceDescription { name: service.name.clone(), features: features.collect() }
 }

@@ -69,6 +69,7 @@ fn result(reading: Option<&FeatureReading>) -> ReferenceValue {
         Some(value::Value::Decimal { unscaled, .. }) => ReferenceValue::Number(*unscaled),
         Some(value::Value::Float(float)) => ReferenceValue::Float(*float),
         Some(value::Value::Text(text)) => ReferenceValue::Text(text.to_string()),
+        Some(value::Value::Timestamp(at)) => ReferenceValue::Timestamp(*at),
         Some(value::Value::List(_) | value::Value::Counts(_)) => unreachable!("an expression takes one value"),
     }
 }

@@ -55,6 +55,7 @@ pub(crate) fn default(operator: Operator, constant: &ConstantValue) -> Value {
 
     match (operator, constant) {
         (_, ConstantValue::Bool(truth)) => Value::Bool(*truth),
+        (_, ConstantValue::Timestamp(at)) => Value::Timestamp(*at),
         (_, ConstantValue::Text(text)) => Value::Text(text.as_str().into()),
         (
             Mean | Variance(_) | Stddev(_) | MeanGap | Rate | ModeShare | Entropy | DecayedCount | DecayedSum

@@ -102,6 +102,7 @@ pub fn draw(random: &mut RandomStream, extent: &CaseParameters) -> Vec<Arc<Plan>
         services: Vec::new(),
         coverage: Vec::new(),
         sinks: Vec::new(),
+        joined_views: Vec::new(),
         backfills: Default::default(),
     };
     let mut plans = Vec::new();

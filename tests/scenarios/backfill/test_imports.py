@@ -86,6 +86,16 @@ def test_files_and_topic_count_each_event_once(servers, kafka, s3, report):
         node.command("apply", file, *WAIT)
     assert trained(tips, payments.store) == trained(tips, all_events)
 
+    replies = [{"user": f"k{key}"} | node.json("get", "users", f"user=k{key}")[0] for key in range(20)]
+    rows = [{"user": it["user"], "as_of": it["effective_instant"], "tokens": it["tokens"]} for it in replies]
+    served = [
+        "--spine",
+        servers.write_lines("served.jsonl", rows),
+        "--compare",
+        servers.write_lines("all.jsonl", replies),
+    ]
+    featuregrid("training-set", file, "--events", payments.store, *served, "-o", output)
+
 
 @pytest.mark.quick
 def test_node_without_kafka_and_store_imports_and_backfills(servers):

@@ -47,7 +47,8 @@ def test_applied_definitions_survive_a_restart_and_an_edited_file_replaces_them(
     push(node, 10)
     restart(FIRST)
     for user in USERS:
-        assert features(node, user).items() >= {"large": 70 + user, "total_1h": 140 + 3 * user, "count_1h": 3}.items()
+        expected = {"large": 130 + 2 * user, "total_1h": 140 + 3 * user, "count_1h": 3}
+        assert features(node, user).items() >= expected.items()
     assert restart(EDITED) == EDITED and "small" in features(node)
     assert restart(FIRST) == FIRST and "small" not in features(node)
     assert len([line for line in node.log().splitlines() if "WARN" in line and "definitions" in line]) == 1

@@ -110,7 +110,7 @@ class PastPayments:
         return json_lines(featuregrid("eval", file, "--events", f"{source}={events}", "--spine", spine).stdout)
 
     def served(self, node, views):
-        package = import_package(self.servers.path("site"))
+        package = import_package()
         keys = [{"user": f"k{key}", "merchant": f"k{key}"} for key in range(KEYS)]
         with package.Client(node.address, timeout=60) as client:
             return list(client.get(list(views), keys, as_of=datetime.fromtimestamp(self.as_of, UTC)))
@@ -139,7 +139,7 @@ class PastPayments:
 
 def write_history(cluster):
     cluster[0].command("snapshot", "wait", *WAIT)
-    package = import_package(cluster[0].data.with_name("site"))
+    package = import_package()
     with package.Client(cluster[0].address, timeout=PATIENCE_SECONDS) as client:
         client._write_history(PATIENCE_SECONDS)
 

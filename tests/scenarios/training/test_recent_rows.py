@@ -11,7 +11,7 @@ ROWS = 240
 
 
 def test_rows_newer_than_the_history_are_refused_and_exact_after_waiting(servers):
-    package = import_package(servers.path("site"))
+    package = import_package()
     payments = ServedPayments(servers, 100, history_every="1h")
     client = servers.enter_context(package.Client(payments.address, timeout=60))
     served = []

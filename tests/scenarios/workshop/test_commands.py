@@ -31,7 +31,8 @@ class Copy:
         shutil.copytree(ROOT / ".ci", self.root / ".ci")
         shutil.copy(ROOT / "rust-toolchain.toml", self.root)
         topics = [script.relative_to(ROOT) for script in ROOT.glob("tests/accept/*.sh")]
-        for script in [".ci/rules", ".ci/scripts", ".ci/purity", "tests/peers/run", "protocol/python/test", *topics]:
+        checks = [f".ci/{name}" for name in ("rules", "pages", "scripts", "purity")]
+        for script in [*checks, "tests/peers/run", "protocol/python/test", *topics]:
             self.stub(script)
         self.stub(".ci/setup", 'echo "$*" > "$COPY/setup.log"')
         self.stub("bin/featuregrid")

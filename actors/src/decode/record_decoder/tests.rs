@@ -80,6 +80,7 @@ fn plan() -> Arc<Plan> {
         services: vec![],
         coverage: Vec::new(),
         sinks: Vec::new(),
+        joined_views: Vec::new(),
         backfills: Default::default(),
     })
 }

@@ -52,6 +52,7 @@ fn write_value(of: ValueType, value: &Value, out: &mut Vec<u8>) -> Result<(), Si
             write_bytes(&unscaled.to_be_bytes()[redundant as usize..], out);
         }
         Value::Int(int) | Value::Decimal { unscaled: int, .. } => write_long(to_i64(*int)?, out),
+        Value::Timestamp(at) => write_long(at.0, out),
         Value::Float(float) => out.extend(float.to_le_bytes()),
         Value::Text(text) => write_bytes(text.as_bytes(), out),
         Value::List(items) => {

@@ -74,6 +74,7 @@ fn write_field(number: u64, of: ValueType, value: &Value, out: &mut Vec<u8>) -> 
             varint::put(out, u128::from(number << 3 | 1));
             out.extend(float.to_le_bytes());
         }
+        Value::Timestamp(at) => write_bytes(number, &timestamp(at.0), out),
         Value::Text(text) => write_bytes(number, text.as_bytes(), out),
         Value::List(items) => items.iter().try_for_each(|item| write_field(number, of, item, out))?,
         Value::Counts(counts) => {

@@ -117,7 +117,7 @@ fn column_events_equal_payload_events() {
         Spine::read(&files.write("columns.jsonl", &columns.join("\n")), &plan, usize::MAX, &TableNotation::default())
             .unwrap();
     let mut answers = TrainingResults::new(&plan, &columns);
-    answers.arrange();
+    answers.arrange(0..plan.views.len());
     let counters = PartitionCounters::default();
     let table =
         TrainingSet { spine: columns, answers, counters, applied: 0, duplicate: 0, parts: 1, warnings: Vec::new() };

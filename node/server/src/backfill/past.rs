@@ -1,6 +1,7 @@
 //! Finds out what the event history and the log still have of a source.
 
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use featuregrid_base::log::backoff::OutagePolicy;
 use featuregrid_object_store::read::StoreTimeoutError;
 use featuregrid_protocol::control::ActivationPoint;
 use featuregrid_protocol::history::HistoryFileMetadata;
+use featuregrid_protocol::ids::ViewId;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::position::OffsetVector;
@@ -32,6 +34,8 @@ pub(super) struct PastEvents<'c> {
     /// How far the node's replicas have read.
     pub(super) reached: ActivationPoint,
     pub(super) files: HistoryListing,
+    /// The views that have rejected a row.
+    pub(super) rejecting: BTreeSet<ViewId>,
 }
 
 impl<'c> PastEvents<'c> {
@@ -43,7 +47,10 @@ impl<'c> PastEvents<'c> {
             return Err(ChangeError::NoReplica);
         }
         let reached = ActivationPoint::furthest(positions.values().flatten());
-        Ok(Self { context, reached, files: list_history(&*context.objects, served).await? })
+        let counters =
+            positions.values().flat_map(|range| range.values()).flat_map(|position| &position.counters.views);
+        let rejecting = counters.filter(|(_, counters)| counters.rejected > 0).map(|(view, _)| *view).collect();
+        Ok(Self { context, reached, rejecting, files: list_history(&*context.objects, served).await? })
     }
 
     fn max(&self, partition: PartitionId) -> Timestamp {

@@ -12,6 +12,7 @@ use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
 use featuregrid_protocol::import::{ImportIndex, SourceImport};
 use featuregrid_protocol::limits::BACKFILLS_MAX;
+use featuregrid_protocol::plan::LadderPlan;
 use featuregrid_protocol::plan::sink::SinkDestination;
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::position::OffsetVector;
@@ -64,6 +65,29 @@ struct BackfillDraft<'a> {
 impl BackfillContext {
     /// Changes nothing. The entry is a backfill only if the state lacks something.
     pub async fn plan(&self, served: Arc<Plan>, change: &ChangeRequest) -> Result<PlannedChange, ChangeError> {
+        let (mut planned, corrected) = self.plan_as_requested(Arc::clone(&served), change).await?;
+        if corrected.is_empty() {
+            return Ok(planned);
+        }
+        // A replayed dead letter counts in all features of a view or in none, so all must have the original (trace G12).
+        let whole = ChangeRequest { rebuild: &change.rebuild | &corrected, allow_gap: false, ..change.clone() };
+        match self.plan_as_requested(served, &whole).await {
+            Ok((whole, _)) => return Ok(whole),
+            Err(ChangeError::Refused(_)) => {}
+            Err(error) => return Err(error),
+        }
+        planned.warnings.extend(corrected.iter().map(|view| format!(
+            "`{view}` may now accept events that it rejected; only its new features get them, also after `dlq replay`, because the past is too short to compute the others again; `--rebuild {view} --allow-gap` does that anyway"
+        )));
+        Ok(planned)
+    }
+
+    /// Also returns the views that keep features, although the backfill may accept rows that these have rejected.
+    async fn plan_as_requested(
+        &self,
+        served: Arc<Plan>,
+        change: &ChangeRequest,
+    ) -> Result<(PlannedChange, BTreeSet<String>), ChangeError> {
         let level = self.ingest.plans.format_level().require(FormatLevel::THREE, "a backfill");
         level.map_err(|too_low| ChangeError::Refused(too_low.to_string()))?;
         let request = BackfillRequest {
@@ -94,13 +118,19 @@ impl BackfillContext {
                 let BackfillDraft { request, warnings, .. } = draft;
                 let definitions = self.ingest.plans.text(served.index).to_string();
                 let change = ControlChange::Backfill { definitions, start_offsets, request: Box::new(request) };
-                return Ok(PlannedChange { served, target, change, warnings });
+                let corrected = target.views.iter().filter(|view| {
+                    let is_new = |ladder: &LadderPlan| ladder.columns.iter().all(|column| column.since == target.index);
+                    let is_mixed = view.is_backfilled_at(target.index) && !view.ladders.iter().all(is_new);
+                    is_mixed && past.rejecting.contains(&view.id) && definition::may_accept_more(&served, &target, view)
+                });
+                let corrected = corrected.map(|view| view.name.clone()).collect();
+                return Ok((PlannedChange { served, target, change, warnings }, corrected));
             }
         }
         let target = definition::compile(&change.text, &change.file, Some(&served), target.index)?;
         let change =
             ControlChange::Definitions { definitions: change.text.clone(), start_offsets: OffsetVector::default() };
-        Ok(PlannedChange { served, target, change, warnings: Vec::new() })
+        Ok((PlannedChange { served, target, change, warnings: Vec::new() }, BTreeSet::new()))
     }
 }
 

@@ -8,7 +8,8 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use bincode::config;
+use featuregrid_protocol::codec;
+
 use featuregrid_actors::decode::DecodedField;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::import::ImportTable;
@@ -21,6 +22,8 @@ use super::log_record::{FileRecord, HeaderList};
 use super::visitor::{RecordVisitor, RowOfBlock};
 use crate::input::RowLocation;
 use crate::input::cell::TableCell;
+
+const ROW: &str = "row of an import";
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum ImportedRow<'a> {
@@ -51,7 +54,7 @@ impl<'a> ImportedRow<'a> {
     }
 
     pub(crate) fn encode(&self) -> anyhow::Result<Vec<u8>> {
-        Ok(bincode::serde::encode_to_vec(self, config::standard())?)
+        Ok(codec::encode_body(self, ROW)?)
     }
 }
 
@@ -95,7 +98,7 @@ impl<'p> ImportReader<'p> {
             admit: true,
             ..FileRecord::default()
         };
-        match bincode::serde::borrow_decode_from_slice(encoded, config::standard())?.0 {
+        match codec::decode_body(encoded, ROW)? {
             ImportedRow::Record { payload, is_json, key, headers, log_timestamp } => {
                 let [payload, key] = [payload, key].map(|bytes| bytes.map(Into::into));
                 visitor.record(self.source, &FileRecord { payload, is_json, key, headers, log_timestamp, ..place }, row)
@@ -186,7 +189,7 @@ mod tests {
             ),
         ] {
             assert_eq!(row.encode().unwrap(), stored);
-            let read: ImportedRow<'_> = bincode::serde::borrow_decode_from_slice(stored, config::standard()).unwrap().0;
+            let read: ImportedRow<'_> = codec::decode_body(stored, ROW).unwrap();
             assert_eq!(read, row);
         }
     }

@@ -1,13 +1,18 @@
-//! Splits a read of several entity types into groups of views with the same join keys.
+//! Splits a read of several entity types into groups of views with the same join keys, and reads a group.
 
 use std::sync::Arc;
 
 use featuregrid_actors::shard::ResultSelection;
+use featuregrid_base::clock;
 use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::request::TypedRequestColumns;
+use featuregrid_protocol::time::Span;
 
+use crate::node::Node;
 use crate::routing::ReadAnswers;
+use crate::routing::{ReadError, RoutedRead};
 use crate::sinks::ServedViews;
+use crate::telemetry::PipelineStage;
 
 /// Views with the same join keys: they are read together.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,4 +59,19 @@ pub(super) fn group_by_join_keys<'p, E>(
         }
     }
     Ok(groups.into_iter().map(|(_, group)| group).collect())
+}
+
+/// Reads entities of one type from their replicas.
+pub(super) async fn route(
+    node: &Node,
+    read: RoutedRead,
+    max_staleness: Option<Span>,
+) -> Result<ReadAnswers, ReadError> {
+    let started = clock::monotonic();
+    let answers = match max_staleness {
+        Some(max) => node.router.read_fresh(read, max).await?,
+        None => node.router.read(read).await?,
+    };
+    node.metrics.record_stage(PipelineStage::Read, clock::monotonic() - started);
+    Ok(answers)
 }

@@ -1,24 +1,25 @@
-//! Reads whose join keys are columns by name. Their views may have different entity types.
+//! Reads whose join keys are columns by name. Their views may have different entity types, or be joined views.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Instant;
 
+use featuregrid_actors::joins::JoinedRead;
 use featuregrid_actors::window::AsOf;
 use featuregrid_base::clock;
 use featuregrid_protocol::limits::{KEY_PART_BYTES_MAX, READ_ENTITIES_MAX};
-use featuregrid_protocol::plan::{Plan, ServiceResult, ViewPlan};
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::plan::{JoinedViewPlan, Plan, ViewPlan};
+use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1;
-use futures_util::future::try_join_all;
 use tonic::Status;
 
-use super::groups::{ViewGroup, group_by_join_keys};
+use super::groups::group_by_join_keys;
+use super::joins::ReadConditions;
 use super::requested::RequestedResults;
-use super::response::response;
-use super::service::{route, sent};
+use super::response::{response, with_types};
+use super::service::{read_status_with_halt, sent};
 use crate::convert::encode;
 use crate::node::Node;
-use crate::routing::{EntityLookup, ReadAnswers, RoutedRead};
 
 pub(super) async fn read(
     node: &Node,
@@ -28,40 +29,56 @@ pub(super) async fn read(
     deadline: Instant,
 ) -> Result<v1::GetFeaturesResponse, Status> {
     let rows = count_rows(request)?;
-    let selections = requested.selections();
-    let sent = sent(plan, &selections, rows, &request.request)?;
-    let views = selections.into_iter().enumerate().map(|(at, it)| (it, sent.get(at).cloned().unwrap_or_default()));
-    let groups = group_by_join_keys(plan, views, |view, names| encode_keys(plan, view, names, &request.keys, rows))?;
-    let selections: Vec<_> = groups.iter().flat_map(|group| group.selections.iter().cloned()).collect();
+    let keys = key_columns(plan, request, requested)?;
+    let read = JoinedRead::new(plan, requested.selections());
+    let sent = sent(plan, &read.views(), rows, &request.request)?;
+    let views = read.direct.iter().cloned().zip(sent.iter().cloned());
+    let groups = group_by_join_keys(plan, views, |view, names| encode_keys(plan, view, names, &keys, rows))?;
+    let clock = clock::wall();
+    let time = |row: usize| {
+        let at = request.entities.get(row).and_then(|entity| entity.as_of_micros).or(request.as_of_micros);
+        at.map_or(AsOf::Now { clock }, |micros| AsOf::At(Timestamp(micros)))
+    };
+    let conditions = ReadConditions {
+        node,
+        plan,
+        times: &(0..rows).map(time).collect::<Vec<_>>(),
+        at_least: &encode::offsets(request.at_least.clone()),
+        max_staleness: request.max_staleness_micros.map(Span),
+        deadline,
+    };
+    let answers = conditions.read(&read, &groups, &sent).await.map_err(|error| read_status_with_halt(node, error))?;
+    node.sinks.log_read(plan, super::groups::served(&groups, &answers.direct));
+    let (selections, answers) = answers.columns();
+    Ok(with_types(plan, response(node, plan, requested, &selections, &answers)))
+}
 
-    let as_of = request.as_of_micros.map_or(AsOf::Now { clock: clock::wall() }, |micros| AsOf::At(Timestamp(micros)));
-    let logged = if plan.logs_reads() { groups.clone() } else { Vec::new() };
-    let reads = groups.into_iter().map(|ViewGroup { selections, sent, keys }| {
-        let read = RoutedRead {
-            index: plan.index,
-            selections: selections.into(),
-            sent: sent.into(),
-            entities: keys.into_iter().map(|key| EntityLookup { key, as_of }).collect(),
-            at_least: encode::offsets(request.at_least.clone()),
-            deadline,
-        };
-        route(node, read, request.max_staleness_micros)
-    });
-    let groups = try_join_all(reads).await?;
-    node.sinks.log_read(plan, super::groups::served(&logged, &groups));
-    let answers: Vec<_> = groups.iter().flat_map(ReadAnswers::columns).collect();
-
-    let mut reply = response(node, plan, requested, &selections, &answers);
-    for (column, ServiceResult { view, result }) in reply.features.iter_mut().zip(&requested.results) {
-        column.r#type = Some(plan.views[*view].result_type(*result).into());
+/// The join keys by name. The parts of `entities` are those of the first joined view.
+fn key_columns<'r>(
+    plan: &Plan,
+    request: &'r v1::GetFeaturesRequest,
+    requested: &RequestedResults,
+) -> Result<Cow<'r, [v1::KeyColumn]>, Status> {
+    let joined = requested.results.iter().find_map(|result| plan.joined_view(result.view));
+    let Some(JoinedViewPlan { keys: names, .. }) = joined.filter(|_| request.keys.is_empty()) else {
+        return Ok(request.keys.as_slice().into());
+    };
+    if request.entities.iter().any(|entity| entity.parts.len() != names.len()) {
+        return Err(Status::invalid_argument(format!(
+            "an entity needs a value for each join key ({})",
+            names.join(", ")
+        )));
     }
-    reply.sources = plan.sources.iter().map(|source| source.name.clone()).collect();
-    Ok(reply)
+    let column = |(part, name): (usize, &String)| v1::KeyColumn {
+        name: name.clone(),
+        values: request.entities.iter().map(|entity| entity.parts[part].clone()).collect(),
+    };
+    Ok(names.iter().enumerate().map(column).collect())
 }
 
 fn count_rows(request: &v1::GetFeaturesRequest) -> Result<usize, Status> {
-    let rows = request.keys.first().map_or(0, |column| column.values.len());
-    let problem = if !request.entities.is_empty() {
+    let rows = request.keys.first().map_or(request.entities.len(), |column| column.values.len());
+    let problem = if !request.entities.is_empty() && !request.keys.is_empty() {
         "send `keys` or `entities`, not both".to_owned()
     } else if rows > READ_ENTITIES_MAX {
         format!("the request has {rows} entities; the limit is {READ_ENTITIES_MAX}: split it")

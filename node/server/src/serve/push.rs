@@ -4,10 +4,12 @@
 
 mod lateness;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use featuregrid_actors::decode::{DeadReason, RawRecord, RecordDecoder, RecordHeaders, RecordOutcome};
+use featuregrid_actors::decode::{DeadReason, DecodedField, RawRecord, RecordDecoder, RecordHeaders, RecordOutcome};
+use featuregrid_actors::joins::JoinedRead;
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
 use featuregrid_base::clock;
@@ -16,7 +18,7 @@ use featuregrid_kafka::ADMIT_HEADER;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::key;
-use featuregrid_protocol::plan::{Plan, RecordPart};
+use featuregrid_protocol::plan::{FieldPlan, Plan, RecordPart};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -25,18 +27,14 @@ use tonic::Status;
 
 use self::lateness::PushLateness;
 use super::append::append;
+use super::groups::ViewGroup;
+use super::joins::ReadConditions;
 use super::requested::RequestedResults;
-use super::response::response;
+use super::response::{response, with_types};
 use super::service::{read_status, sent};
 use crate::convert::encode;
 use crate::node::Node;
-use crate::routing::{EntityLookup, ReadError, RoutedRead};
-
-/// The selected results and the request values of a view.
-struct SelectedView {
-    selection: ResultSelection,
-    sent: TypedRequestColumns,
-}
+use crate::routing::ReadError;
 
 struct DecodedEvent {
     /// The event time; with `explode`, that of the newest row.
@@ -44,6 +42,8 @@ struct DecodedEvent {
     oldest: Timestamp,
     /// The canonical key bytes for each view that accepts the event.
     keys: Vec<(usize, Arc<[u8]>)>,
+    /// The values that can be join keys, by name: those of the views that accept the event, and the declared fields.
+    named_keys: BTreeMap<String, String>,
     warning: Option<String>,
 }
 
@@ -58,14 +58,11 @@ pub(super) async fn push(
         (true, true) => RequestedResults::default(),
         _ => RequestedResults::of(&plan, &request.views, &request.service)?,
     };
-    let selections = requested.selections();
-    let sent = sent(&plan, &selections, 1, &request.request)?;
-    let selected = selections.into_iter().enumerate().map(|(at, selection)| SelectedView {
-        selection,
-        // Two rows: the read before the event and the read after it.
-        sent: sent.get(at).map(|sent| sent.repeated(2)).unwrap_or_default(),
-    });
-    let selected: Vec<SelectedView> = selected.collect();
+    let views = JoinedRead::new(&plan, requested.selections()).views();
+    // Two rows: the read before the event and the read after it.
+    let sent =
+        views.iter().zip(sent(&plan, &views, 1, &request.request)?).map(|(view, sent)| (*view, sent.repeated(2)));
+    let sent: BTreeMap<usize, TypedRequestColumns> = sent.collect();
     if !request.headers.is_empty() {
         let level = node.plans.format_level().require(FormatLevel::TWO, "a record with headers");
         level.map_err(|too_low| Status::failed_precondition(too_low.to_string()))?;
@@ -97,7 +94,7 @@ pub(super) async fn push(
     }
 
     let token = OffsetVector([(at.partition, at.offset + 1)].into());
-    let (before, after) = read(node, &plan, &requested, selected, &decoded, &token, deadline).await?;
+    let (before, after) = read(node, &plan, &requested, &sent, &decoded, &token, deadline).await?;
     let positions_after = lateness::positions(node, &token, deadline).await;
     let source = &plan.sources[usize::from(source.0)];
     let lateness = times.map_or(PushLateness::InTime, |times| {
@@ -158,7 +155,14 @@ async fn decoder_for(
 /// the time of the append.
 fn decode_event(mut reader: RecordDecoder, new: &NewRecord) -> Result<DecodedEvent, Status> {
     let record = as_raw(new);
-    let outcome = reader.record(&record);
+    let declared = reader.source_plan().fields.clone();
+    let mut fields = None;
+    let outcome = reader.record_and_inspect(&record, |event| {
+        let key = |(field, value): (&FieldPlan, &DecodedField<'_>)| {
+            Some((field.name.clone(), value.key(field)?.into_owned()))
+        };
+        fields.get_or_insert_with(|| declared.iter().zip(event.fields).filter_map(key).collect());
+    });
     let warning = outcome.and_then(|outcome| reader.explain(&record, outcome));
     if let Some(RecordOutcome::Dead(reason)) = outcome {
         return Err(dead_letter_status(reason, &warning.unwrap_or_default()));
@@ -168,11 +172,16 @@ fn decode_event(mut reader: RecordDecoder, new: &NewRecord) -> Result<DecodedEve
     }
     let rows = reader.cut().map(|chunk| (chunk.max_after, chunk.rows));
     let Some((ts, rows)) = rows else { return Err(Status::internal("the event has no offsets")) };
-    let keys = rows.iter().map(|row| (usize::from(row.head.view), Arc::from(row.key))).collect();
+    let keys: Vec<(usize, Arc<[u8]>)> =
+        rows.iter().map(|row| (usize::from(row.head.view), Arc::from(row.key))).collect();
+    let mut named_keys: BTreeMap<String, String> = fields.unwrap_or_default();
+    for (view, key) in keys.iter().rev().filter_map(|(view, key)| Some((reader.plan().views.get(*view)?, key))) {
+        named_keys.extend(view.keys.iter().map(|(name, _)| name.clone()).zip(key::parts(key)));
+    }
     // A record with an empty list has no event time.
     let ts = if ts == Timestamp::MIN { new.timestamp } else { ts };
     let oldest = rows.heads().iter().map(|head| head.ts).min().unwrap_or(ts);
-    Ok(DecodedEvent { ts, oldest, keys, warning })
+    Ok(DecodedEvent { ts, oldest, keys, named_keys, warning })
 }
 
 fn dead_letter_status(reason: DeadReason, why: &str) -> Status {
@@ -209,38 +218,37 @@ async fn read(
     node: &Arc<Node>,
     plan: &Plan,
     requested: &RequestedResults,
-    selected: Vec<SelectedView>,
+    sent: &BTreeMap<usize, TypedRequestColumns>,
     decoded: &DecodedEvent,
     token: &OffsetVector,
     deadline: Instant,
 ) -> Result<(v1::GetFeaturesResponse, v1::GetFeaturesResponse), Status> {
+    let own_key = |view: usize| decoded.keys.iter().find(|(of, _)| *of == view).map(|(_, key)| Arc::clone(key));
+    // A view that does not accept the event has no entity to read, nor has a joined view if the event lacks its keys.
+    let has_entity = |selection: &ResultSelection| match plan.joined_view(selection.view) {
+        Some(joined) => joined.keys.iter().all(|name| decoded.named_keys.contains_key(name)),
+        None => own_key(selection.view).is_some(),
+    };
+    let read = JoinedRead::new(plan, requested.selections().into_iter().filter(has_entity).collect());
+    let sent: Vec<TypedRequestColumns> = read.views().iter().map(|view| sent[view].clone()).collect();
     // Views with the same key are read together, so that their values are consistent.
-    let mut groups: Vec<(&Arc<[u8]>, Vec<SelectedView>)> = Vec::new();
-    for selected in selected {
-        // A view that does not accept the event has no entity to read.
-        let Some((_, key)) = decoded.keys.iter().find(|(of, _)| *of == selected.selection.view) else { continue };
-        match groups.iter_mut().find(|(known, _)| *known == key) {
-            Some((_, group)) => group.push(selected),
-            None => groups.push((key, vec![selected])),
+    let mut groups: Vec<ViewGroup> = Vec::new();
+    for (selection, sent) in read.direct.iter().cloned().zip(sent.iter().cloned()) {
+        let view = &plan.views[selection.view];
+        let named = view.keys.iter().filter_map(|(name, _)| decoded.named_keys.get(name).map(String::as_str));
+        let key = own_key(selection.view).unwrap_or_else(|| plan.encode_read_key(view, named).into());
+        match groups.iter_mut().find(|group| group.keys[0] == key) {
+            Some(group) => {
+                group.selections.push(selection);
+                group.sent.push(sent);
+            }
+            None => groups.push(ViewGroup { selections: vec![selection], sent: vec![sent], keys: vec![key; 2] }),
         }
     }
-    let mut selections = Vec::new();
-    let mut answers = Vec::new();
-    for (key, group) in groups {
-        let entity_at = |at| EntityLookup { key: Arc::clone(key), as_of: AsOf::At(at) };
-        let (group, sent): (Vec<ResultSelection>, Vec<TypedRequestColumns>) =
-            group.into_iter().map(|SelectedView { selection, sent }| (selection, sent)).unzip();
-        let read = RoutedRead {
-            index: plan.index,
-            selections: group.as_slice().into(),
-            sent: sent.into(),
-            entities: [entity_at(decoded.oldest), entity_at(decoded.ts + Span::TICK)].into(),
-            at_least: token.clone(),
-            deadline,
-        };
-        answers.push(node.router.read(read).await.map_err(read_failure_status)?);
-        selections.extend(group);
-    }
+    let times = &[decoded.oldest, decoded.ts + Span::TICK].map(AsOf::At);
+    let conditions = ReadConditions { node, plan, times, at_least: token, max_staleness: None, deadline };
+    let answers = conditions.read(&read, &groups, &sent).await.map_err(read_failure_status)?;
+    let (selections, answers) = answers.columns();
     if selections.is_empty() {
         // There is nothing to read, but the event must still be visible before the reply is sent.
         if !node.reaches(token, deadline).await {
@@ -248,8 +256,9 @@ async fn read(
         }
     }
     let [before, after] = [0, 1].map(|entity| {
-        let answers = answers.iter().flat_map(|group| group.of_entity(entity)).map(|answer| vec![answer]);
-        response(node, plan, requested, &selections, &answers.collect::<Vec<_>>())
+        let answers: Vec<_> = answers.iter().map(|column| vec![column[entity]]).collect();
+        let reply = response(node, plan, requested, &selections, &answers);
+        if read.joined.is_empty() { reply } else { with_types(plan, reply) }
     });
     Ok((before, after))
 }

@@ -2,6 +2,7 @@
 
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_protocol::limits::SERVICE_ENTRIES_MAX;
+use featuregrid_protocol::plan::ReadableView;
 use featuregrid_protocol::plan::{Plan, ServiceResult};
 use featuregrid_protocol::wire::v1;
 use thiserror::Error;
@@ -24,7 +25,7 @@ impl From<UnknownName> for Status {
     }
 }
 
-/// The requested results, as view and result indices.
+/// The requested results, as read and result indices.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct RequestedResults {
     pub(super) results: Vec<ServiceResult>,
@@ -63,8 +64,8 @@ impl RequestedResults {
             (false, true) => {
                 let mut results = Vec::new();
                 for name in views {
-                    let view = find_view(plan, name)?;
-                    let all = 0..plan.views[view].results().count();
+                    let view = find_readable(plan, name)?;
+                    let all = 0..plan.readable(view).results().count();
                     results.extend(all.map(|result| ServiceResult { view, result }));
                 }
                 Ok(Self { results })
@@ -82,16 +83,20 @@ impl RequestedResults {
     /// Single results, each by view and name.
     pub(super) fn of_features(plan: &Plan, features: &[(&str, &str)]) -> Result<Self, UnknownName> {
         let find = |&(view, name): &(&str, &str)| {
-            let view = find_view(plan, view)?;
-            let results = || plan.views[view].results();
+            let view = find_readable(plan, view)?;
+            let results = || plan.readable(view).results();
             let result = results().position(|result| result == name).ok_or_else(|| UnknownName::Feature {
-                view: plan.views[view].name.clone(),
+                view: plan.readable(view).name().to_owned(),
                 name: name.to_owned(),
                 known: results().collect::<Vec<_>>().join(", "),
             })?;
             Ok(ServiceResult { view, result })
         };
         Ok(Self { results: features.iter().map(find).collect::<Result<_, _>>()? })
+    }
+
+    pub(super) fn has_joined_view(&self, plan: &Plan) -> bool {
+        self.results.iter().any(|result| result.view >= plan.views.len())
     }
 
     /// Groups the results by view, in request order and without duplicates.
@@ -108,7 +113,13 @@ impl RequestedResults {
     }
 }
 
-/// The index of the view of this name.
+/// The read index of the feature view or joined view of this name.
+fn find_readable(plan: &Plan, name: &str) -> Result<usize, UnknownName> {
+    let known = || plan.readable_views().map(ReadableView::name).collect::<Vec<_>>().join(", ");
+    plan.readable_index(name).ok_or_else(|| UnknownName::View { name: name.to_owned(), known: known() })
+}
+
+/// The index of the feature view of this name.
 pub(super) fn find_view(plan: &Plan, name: &str) -> Result<usize, UnknownName> {
     let known = || plan.views.iter().map(|view| view.name.as_str()).collect::<Vec<_>>().join(", ");
     plan.view_index(name).ok_or_else(|| UnknownName::View { name: name.to_owned(), known: known() })

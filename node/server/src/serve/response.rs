@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::shard::{ResultSelection, ViewAnswer};
+use featuregrid_protocol::plan::{JoinPlan, ReadableView};
 use featuregrid_protocol::plan::{Plan, ServiceResult};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
@@ -16,8 +17,8 @@ use crate::convert::encode;
 use crate::node::Node;
 use crate::telemetry::feature_status;
 
-/// Builds the response. `answers` has a list for each of the `selections`, by entity. All view and result indices refer
-/// to `plan`.
+/// Builds the response. `answers` has a list for each of the `selections`, by entity. Joined views come
+/// after their joins.
 pub(super) fn response(
     node: &Node,
     plan: &Plan,
@@ -27,7 +28,7 @@ pub(super) fn response(
 ) -> v1::GetFeaturesResponse {
     let places = requested.results.iter().filter_map(|ServiceResult { view, result }| {
         let selection = selections.iter().position(|selection| selection.view == *view)?;
-        Some((selection, selections[selection].index_of(*result)?, plan.views[*view].results().nth(*result)?))
+        Some((selection, selections[selection].index_of(*result)?, plan.readable(*view).results().nth(*result)?))
     });
     let counters = node.metrics.feature_status(plan);
     // The contexts are scattered in memory, so the pointers to them are followed once and not for every feature.
@@ -46,7 +47,7 @@ pub(super) fn response(
             .unzip();
         feature_status::add(&counters, view, counts);
         v1::FeatureColumn {
-            view: plan.views[view].name.clone(),
+            view: plan.readable(view).name().to_owned(),
             feature: feature.to_owned(),
             values: Values::of(readings().map(|reading| reading.value)),
             statuses: collapse_if_uniform(statuses),
@@ -59,15 +60,32 @@ pub(super) fn response(
     for (ResultSelection { view, .. }, answers) in selections.iter().zip(answers) {
         let contexts = || answers.iter().map(|answer| answer.context);
         let places: Vec<u32> = answers.iter().map(|answer| tokens.index_of(answer.token)).collect();
-        // Staleness depends only on the token, and entities share a few tokens: compute it once per token.
-        let mut known = vec![None; tokens.distinct.len()];
-        let staleness = places.iter().zip(answers).map(|(place, answer)| {
-            let compute = || node.progress.staleness(plan.views[*view].source, answer.token);
-            *known[*place as usize].get_or_insert_with(|| compute().map_or(i64::MAX, |staleness| staleness.0))
-        });
-        let staleness = collapse_if_uniform(staleness.collect());
+        let staleness = match plan.readable(*view) {
+            ReadableView::Joined(joined) => {
+                let of_join = |join: &JoinPlan| columns.get(selections.iter().position(|it| it.view == join.read)?);
+                let joins: Vec<&v1::ViewColumn> = joined.joins.iter().filter_map(of_join).collect();
+                let of_row = |row: usize| {
+                    joins.iter().filter_map(|it| it.staleness_micros.get(row).or(it.staleness_micros.first())).max()
+                };
+                (0..answers.len()).map(|row| of_row(row).copied().unwrap_or_default()).collect()
+            }
+            ReadableView::Stored(stored) => {
+                // Staleness depends only on the token, and entities share a few tokens: compute it once per token.
+                let mut known = vec![None; tokens.distinct.len()];
+                let staleness = places.iter().zip(answers).map(|(place, answer)| {
+                    // A join whose key is null has read nothing.
+                    if *view >= plan.views.len() && answer.readings.iter().len() == 0 {
+                        return 0;
+                    }
+                    let compute = || node.progress.staleness(stored.source, answer.token);
+                    *known[*place as usize].get_or_insert_with(|| compute().map_or(i64::MAX, |staleness| staleness.0))
+                });
+                staleness.collect()
+            }
+        };
+        let staleness = collapse_if_uniform(staleness);
         columns.push(v1::ViewColumn {
-            view: plan.views[*view].name.clone(),
+            view: plan.read_name(*view),
             effective_instants_micros: contexts().map(|context| context.evaluation_time.0).collect(),
             newest_events_micros: contexts().map(|context| context.newest_event.unwrap_or(Timestamp::MIN).0).collect(),
             epochs: node.epochs(contexts().map(|context| context.range)),
@@ -82,6 +100,19 @@ pub(super) fn response(
         tokens: tokens.wire(),
         sources: Vec::new(),
     }
+}
+
+/// Adds the types of the features and the names of the sources, so that a client needs no description.
+pub(super) fn with_types(plan: &Plan, mut reply: v1::GetFeaturesResponse) -> v1::GetFeaturesResponse {
+    let mut results: BTreeMap<usize, BTreeMap<&str, usize>> = BTreeMap::new();
+    for column in &mut reply.features {
+        let Some(index) = plan.readable_index(&column.view) else { continue };
+        let view = plan.readable(index);
+        let results = results.entry(index).or_insert_with(|| view.results().zip(0..).collect());
+        column.r#type = results.get(column.feature.as_str()).map(|result| view.result_type(*result).into());
+    }
+    reply.sources = plan.sources.iter().map(|source| source.name.clone()).collect();
+    reply
 }
 
 /// Collapses a list of equal items to one item.

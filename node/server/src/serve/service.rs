@@ -16,14 +16,15 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Request, Response, Status};
 use tracing::{Instrument as _, field};
 
+use super::groups::route;
 use super::requested::RequestedResults;
 use super::response::response;
 use super::{members, named_keys, push};
 use crate::convert::encode;
 use crate::node::Node;
-use crate::routing::{EntityLookup, RETRY_INTERVAL, ReadAnswers, ReadError, RoutedRead};
+use crate::routing::{EntityLookup, RETRY_INTERVAL, ReadError, RoutedRead};
 use crate::sinks::ServedViews;
-use crate::telemetry::{ClientLibrary, PipelineStage, RequestOutcome, traceparent, traces};
+use crate::telemetry::{ClientLibrary, RequestOutcome, traceparent, traces};
 
 /// A call without a deadline ends after this long.
 const DEFAULT_DEADLINE: Duration = Duration::from_secs(5);
@@ -110,13 +111,14 @@ impl FeatureGridService {
         deadline: Instant,
     ) -> Result<v1::GetFeaturesResponse, Status> {
         let requested = RequestedResults::of_read(plan, request)?;
-        if !request.keys.is_empty() {
+        if !request.keys.is_empty() || requested.has_joined_view(plan) {
             return named_keys::read(&self.node, plan, request, &requested, deadline).await;
         }
         let selections: Arc<[ResultSelection]> = requested.selections().into();
         let clock = clock::wall();
         let keys = keys(plan, &selections, &request.entities)?;
-        let sent = sent(plan, &selections, request.entities.len(), &request.request)?;
+        let views: Vec<usize> = selections.iter().map(|selection| selection.view).collect();
+        let sent = sent(plan, &views, request.entities.len(), &request.request)?.into();
         let logged_keys = plan.logs_reads().then(|| keys.clone());
         let entities = keys.into_iter().zip(&request.entities).map(|(key, entity)| {
             let at = entity.as_of_micros.or(request.as_of_micros);
@@ -126,29 +128,14 @@ impl FeatureGridService {
         let at_least = encode::offsets(request.at_least.clone());
         let selected = Arc::clone(&selections);
         let read = RoutedRead { index: plan.index, selections: selected, sent, entities, at_least, deadline };
-        let answers = route(&self.node, read, request.max_staleness_micros).await?;
+        let answers = route(&self.node, read, request.max_staleness_micros.map(Span)).await;
+        let answers = answers.map_err(|error| read_status_with_halt(&self.node, error))?;
         self.node.sinks.log_read(
             plan,
             logged_keys.as_ref().map(|keys| ServedViews { selections: &selections, keys, answers: &answers }),
         );
         Ok(response(&self.node, plan, &requested, &selections, &answers.columns().collect::<Vec<_>>()))
     }
-}
-
-/// Reads entities of one type from their replicas.
-pub(super) async fn route(
-    node: &Node,
-    read: RoutedRead,
-    max_staleness_micros: Option<i64>,
-) -> Result<ReadAnswers, Status> {
-    let started = clock::monotonic();
-    let answers = match max_staleness_micros {
-        Some(max) => node.router.read_fresh(read, Span(max)).await,
-        None => node.router.read(read).await,
-    };
-    let answers = answers.map_err(|error| read_status_with_halt(node, error))?;
-    node.metrics.record_stage(PipelineStage::Read, clock::monotonic() - started);
-    Ok(answers)
 }
 
 fn client(metadata: &MetadataMap) -> ClientLibrary {
@@ -215,23 +202,22 @@ fn keys(plan: &Plan, selections: &[ResultSelection], entities: &[v1::EntityKey])
     entities.iter().map(encode).collect()
 }
 
-/// The request values of a call, for each selection.
+/// The request values of a call, for each of `views`.
 pub(super) fn sent(
     plan: &Plan,
-    selections: &[ResultSelection],
+    views: &[usize],
     entities: usize,
     columns: &[v1::RequestColumn],
-) -> Result<Arc<[TypedRequestColumns]>, Status> {
+) -> Result<Vec<TypedRequestColumns>, Status> {
     if columns.is_empty() {
-        return Ok(Arc::default());
+        return Ok(vec![TypedRequestColumns::default(); views.len()]);
     }
-    let views: Vec<usize> = selections.iter().map(|selection| selection.view).collect();
     let values = || {
         request::check_count(columns.len(), entities)?;
         let columns = columns.iter().map(|column| column.to_raw(entities)).collect::<Result<Vec<_>, _>>()?;
-        request::values(plan, &views, entities, &columns)
+        request::values(plan, views, entities, &columns)
     };
-    Ok(values().map_err(|error| Status::invalid_argument(error.to_string()))?.into())
+    values().map_err(|error| Status::invalid_argument(error.to_string()))
 }
 
 pub(super) fn read_status(error: ReadError) -> Status {
@@ -243,7 +229,7 @@ pub(super) fn read_status(error: ReadError) -> Status {
 }
 
 /// Like [`read_status`], and adds the reason if a partition is halted.
-fn read_status_with_halt(node: &Node, error: ReadError) -> Status {
+pub(super) fn read_status_with_halt(node: &Node, error: ReadError) -> Status {
     let status = read_status(error);
     match node.progress.any_halted() {
         Some(why) => Status::new(status.code(), format!("{}: {why}", status.message())),

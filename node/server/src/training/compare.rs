@@ -50,6 +50,10 @@ pub fn compare(set: &TrainingSet, path: &Path) -> anyhow::Result<TrainingCompari
         for column in &set.answers.columns {
             let mark = column.mark(row);
             let (Some(status), name) = (mark.status(), &column.name) else { continue };
+            // The reply of a joined view has the tokens of its joins, but not their features.
+            if column.is_joined && !want.features.contains_key(name) {
+                continue;
+            }
             let value = want.features.get(name).with_context(|| format!("{}: feature `{name}` is missing", place()))?;
             let wanted_status =
                 want.status.get(name).with_context(|| format!("{}: the status of `{name}` is missing", place()))?;

@@ -102,13 +102,14 @@ impl<'a> CompletenessCheck<'a> {
     }
 
     fn compare(&self) -> anyhow::Result<IncompleteRows> {
-        let views = self.spine.views(self.plan)?;
+        self.spine.views(self.plan)?;
+        let reads = self.spine.reads(self.plan);
         let nothing = SourceCoverage::default();
         let mut incomplete = IncompleteRows::default();
         for (number, row) in self.spine.rows.iter().enumerate() {
             let mut worst = None;
-            for (view, _) in &views {
-                let Some((as_of, cutoff)) = row.query(*view) else { continue };
+            for (read, view) in &reads {
+                let Some((as_of, cutoff)) = row.query(*read) else { continue };
                 let view = &self.plan.views[*view];
                 let source = &self.plan.source_of(view).name;
                 let coverage = self.coverage.sources.get(source).unwrap_or(&nothing);

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use anyhow::bail;
-use featuregrid_actors::shard::ViewReading;
 use featuregrid_protocol::expression::ValueType;
-use featuregrid_protocol::plan::{self, Plan, ViewPlan};
+use featuregrid_protocol::plan::{self, Plan};
+use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 use featuregrid_protocol::wire::v1::FeatureColumn;
 
@@ -27,6 +27,8 @@ const HEAP_VALUE_BYTES: usize = 64;
 pub struct TrainingColumn {
     /// Prefixed with the view's name if another view has a result of the same name.
     pub name: String,
+    /// Whether a joined view of the training set reads its view.
+    pub(super) is_joined: bool,
     /// One per row; zero if null or not requested.
     pub values: TrainingValues,
     marks: Vec<StatusAndFlags>,
@@ -48,6 +50,8 @@ pub enum TrainingValues {
     },
     Float(Vec<f64>),
     Bool(Vec<bool>),
+    /// Microseconds since 1970.
+    Timestamp(Vec<i64>),
     /// Texts, lists and counts.
     Heap(Vec<Value>),
 }
@@ -95,18 +99,20 @@ impl StatusAndFlags {
 /// Every result, view by view.
 #[derive(Debug)]
 pub struct TrainingResults {
-    /// In the order of the plan.
+    /// In the order of the plan. Until [`Self::drop_joins`], the columns that only joined views need follow.
     pub columns: Vec<TrainingColumn>,
-    /// By view of the plan; `None` if the spine lacks the view's join keys.
-    views: Vec<Option<RequestedView>>,
+    /// By read index.
+    views: BTreeMap<usize, RequestedView>,
+    /// The number of columns of the output.
+    outputs: usize,
     rows: usize,
 }
 
 #[derive(Debug)]
 struct RequestedView {
     columns: Range<usize>,
-    /// The rows in evaluation order, which is the order within the columns until they are arranged.
-    rows: Vec<u32>,
+    /// The rows in evaluation order, which is the order within the columns; `None` once they are arranged.
+    rows: Option<Vec<u32>>,
 }
 
 impl TrainingResults {
@@ -119,14 +125,14 @@ impl TrainingResults {
     /// The names of the results that a spine asks for.
     #[must_use]
     pub fn names(plan: &Plan, spine: &Spine) -> Vec<String> {
-        Self::of_rows(plan, spine, 0).columns.into_iter().map(|column| column.name).collect()
+        plan.result_names(&spine.outputs(plan)).concat()
     }
 
     /// Bytes that the answers to a spine will take.
     #[must_use]
     pub fn bytes(plan: &Plan, spine: &Spine) -> usize {
         let value = |column: &TrainingColumn| match column.values {
-            TrainingValues::Int(_) | TrainingValues::Float(_) => size_of::<i64>(),
+            TrainingValues::Int(_) | TrainingValues::Float(_) | TrainingValues::Timestamp(_) => size_of::<i64>(),
             TrainingValues::Decimal { .. } => size_of::<i128>(),
             TrainingValues::Bool(_) => size_of::<bool>(),
             TrainingValues::Heap(_) => size_of::<Value>() + HEAP_VALUE_BYTES,
@@ -134,26 +140,33 @@ impl TrainingResults {
         let none = Self::of_rows(plan, spine, 0);
         let row: usize = none.columns.iter().map(|column| value(column) + size_of::<StatusAndFlags>()).sum();
         // Add the evaluation order and a copy of the column that is being arranged.
-        let order = none.views.iter().flatten().count() * size_of::<u32>();
+        let order = none.views.len() * size_of::<u32>();
         let arranged = none.columns.iter().map(value).max().unwrap_or_default() + size_of::<StatusAndFlags>();
         spine.rows.len().saturating_mul(row + order + arranged)
     }
 
     fn of_rows(plan: &Plan, spine: &Spine, rows: usize) -> Self {
-        let requested: Vec<usize> =
-            spine.views(plan).map_or(Vec::new(), |views| views.into_iter().map(|(view, _)| view).collect());
+        let shown = spine.outputs(plan);
+        let names = plan.result_names(&shown);
+        let outputs = names.iter().map(Vec::len).sum();
+        let hidden = spine.reads(plan).into_keys().filter(|read| !shown.contains(read));
+        let hidden = hidden.map(|read| (read, plan.readable(read).results().map(str::to_owned).collect()));
+        let joins: Vec<usize> =
+            spine.joined_views(plan).iter().flat_map(|(_, view)| &view.joins).map(|join| join.read).collect();
         let mut columns = Vec::new();
-        let mut views = Vec::new();
-        views.resize_with(plan.views.len(), || None);
-        for (view, names) in requested.iter().zip(plan.result_names(&requested)) {
+        let mut views = BTreeMap::new();
+        for (read, names) in shown.iter().copied().zip(names).chain(hidden) {
             let first = columns.len();
-            for (at, name) in names.into_iter().enumerate() {
-                let values = empty(&plan.views[*view], at, rows);
-                columns.push(TrainingColumn { name, values, marks: Vec::with_capacity(rows), unfit: BTreeMap::new() });
-            }
-            views[*view] = Some(RequestedView { columns: first..columns.len(), rows: Vec::with_capacity(rows) });
+            columns.extend(names.into_iter().enumerate().map(|(at, name)| TrainingColumn {
+                name,
+                is_joined: joins.contains(&read),
+                values: empty(plan.readable(read).result_type(at), rows),
+                marks: Vec::with_capacity(rows),
+                unfit: BTreeMap::new(),
+            }));
+            views.insert(read, RequestedView { columns: first..columns.len(), rows: Some(Vec::with_capacity(rows)) });
         }
-        Self { columns, views, rows }
+        Self { columns, views, outputs, rows }
     }
 
     #[must_use]
@@ -163,32 +176,51 @@ impl TrainingResults {
 
     /// Empty if the spine lacks the join keys of the view.
     pub(super) fn of_view(&self, view: usize) -> &[TrainingColumn] {
-        self.views[view].as_ref().map_or(&[], |requested| &self.columns[requested.columns.clone()])
+        self.views.get(&view).map_or(&[], |requested| &self.columns[requested.columns.clone()])
     }
 
-    /// Stores the results of a view for a row. Call once per row and view.
-    pub fn put(&mut self, row: usize, view: usize, reading: &ViewReading) {
-        let Some(requested) = &mut self.views[view] else { return };
-        requested.rows.push(row as u32);
-        let ViewReading { readings, edge, .. } = reading;
+    /// `None` if the row has no such read, or the read is not arranged yet.
+    pub(super) fn reading(&self, row: usize, read: usize, result: usize) -> Option<FeatureReading> {
+        let requested = self.views.get(&read).filter(|requested| requested.rows.is_none())?;
+        let column = &self.columns[requested.columns.start + result];
+        let mark = column.mark(row);
+        Some(FeatureReading {
+            value: column.value(row),
+            status: mark.status()?,
+            inexact_input: mark.bits() & FeatureColumn::INEXACT_INPUT != 0,
+            partial_coverage: mark.bits() & FeatureColumn::PARTIAL_COVERAGE != 0,
+            rounded: mark.bits() & FeatureColumn::ROUNDED != 0,
+        })
+    }
+
+    /// Stores the results of a read index for a row. Call once per row and read.
+    pub fn put(&mut self, row: usize, read: usize, readings: &[FeatureReading], edge: EdgePrecision) {
+        let Some(requested) = self.views.get_mut(&read) else { return };
+        requested.rows.get_or_insert_default().push(row as u32);
         let columns = self.columns.get_mut(requested.columns.clone()).unwrap_or_default();
         for (column, reading) in columns.iter_mut().zip(readings) {
-            column.marks.push(StatusAndFlags::of(reading, *edge));
+            column.marks.push(StatusAndFlags::of(reading, edge));
             if !column.values.push(&reading.value) {
                 column.unfit.insert(row, reading.value.clone());
             }
         }
     }
 
-    /// Reorders all columns to spine order. Must be called after the last result is stored and before any is read.
-    pub fn arrange(&mut self) {
-        for requested in self.views.iter_mut().flatten() {
-            let order = std::mem::take(&mut requested.rows);
+    /// Reorders the columns of these reads to spine order, after their last result is stored and before any is read.
+    pub fn arrange(&mut self, reads: impl IntoIterator<Item = usize>) {
+        for read in reads {
+            let Some(requested) = self.views.get_mut(&read) else { continue };
+            let Some(order) = requested.rows.take() else { continue };
             for column in self.columns.get_mut(requested.columns.clone()).unwrap_or_default() {
                 arrange(&mut column.marks, &order, vec![StatusAndFlags::ABSENT; self.rows]);
                 column.values.arrange(&order, self.rows);
             }
         }
+    }
+
+    pub(super) fn drop_joins(&mut self) {
+        self.columns.truncate(self.outputs);
+        self.views.retain(|_, requested| requested.columns.end <= self.outputs);
     }
 
     /// Fails with the first value that does not fit its column.
@@ -225,6 +257,7 @@ impl TrainingColumn {
             TrainingValues::Decimal { scale, unscaled } => Value::Decimal { unscaled: unscaled[row], scale: *scale },
             TrainingValues::Float(values) => Value::Float(values[row]),
             TrainingValues::Bool(values) => Value::Bool(values[row]),
+            TrainingValues::Timestamp(values) => Value::Timestamp(Timestamp(values[row])),
             TrainingValues::Heap(values) => values[row].clone(),
         }
     }
@@ -241,7 +274,7 @@ fn arrange<T>(answers: &mut Vec<T>, order: &[u32], mut none: Vec<T>) {
 impl TrainingValues {
     fn arrange(&mut self, order: &[u32], rows: usize) {
         match self {
-            Self::Int(values) => arrange(values, order, vec![0; rows]),
+            Self::Int(values) | Self::Timestamp(values) => arrange(values, order, vec![0; rows]),
             Self::Decimal { unscaled, .. } => arrange(unscaled, order, vec![0; rows]),
             Self::Float(values) => arrange(values, order, vec![0.0; rows]),
             Self::Bool(values) => arrange(values, order, vec![false; rows]),
@@ -278,6 +311,11 @@ impl TrainingValues {
                 values.push(truth.unwrap_or_default());
                 truth.is_some()
             }
+            Self::Timestamp(values) => {
+                let micros = if let Value::Timestamp(at) = value { Some(at.0) } else { None };
+                values.push(micros.unwrap_or_default());
+                micros.is_some()
+            }
             Self::Heap(values) => {
                 let is_whole = matches!(value, Value::Text(_) | Value::List(_) | Value::Counts(_));
                 values.push(if is_whole { value.clone() } else { Value::Null });
@@ -289,16 +327,17 @@ impl TrainingValues {
 }
 
 /// An empty column of the result's type, with capacity for `rows`.
-fn empty(view: &ViewPlan, result: usize, rows: usize) -> TrainingValues {
-    match view.result_type(result) {
+fn empty(of: plan::ResultType, rows: usize) -> TrainingValues {
+    match of {
         plan::ResultType::Scalar(ValueType::Int) => TrainingValues::Int(Vec::with_capacity(rows)),
         plan::ResultType::Scalar(ValueType::Decimal(scale)) => {
             TrainingValues::Decimal { scale, unscaled: Vec::with_capacity(rows) }
         }
         plan::ResultType::Scalar(ValueType::Float) => TrainingValues::Float(Vec::with_capacity(rows)),
         plan::ResultType::Scalar(ValueType::Bool) => TrainingValues::Bool(Vec::with_capacity(rows)),
-        plan::ResultType::Scalar(ValueType::Text | ValueType::Timestamp)
-        | plan::ResultType::List(_)
-        | plan::ResultType::Counts(_) => TrainingValues::Heap(Vec::with_capacity(rows)),
+        plan::ResultType::Scalar(ValueType::Timestamp) => TrainingValues::Timestamp(Vec::with_capacity(rows)),
+        plan::ResultType::Scalar(ValueType::Text) | plan::ResultType::List(_) | plan::ResultType::Counts(_) => {
+            TrainingValues::Heap(Vec::with_capacity(rows))
+        }
     }
 }

@@ -8,12 +8,14 @@ mod tokens;
 pub use cells::{SpineCells, SpineColumn};
 pub use tokens::ServedView;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use featuregrid_actors::training::VisibilityCutoff;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::sink::SinkPlan;
+use featuregrid_protocol::plan::{JoinedViewPlan, ReadableView};
 use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::{self, TypedRequestColumns};
@@ -72,7 +74,7 @@ pub struct Spine {
     /// The approximate memory use.
     bytes: usize,
     origin: SpineOrigin,
-    /// The views to compute; if empty, all whose join keys are columns.
+    /// The read indexes of the views to compute; if empty, all whose join keys are columns.
     selected: Vec<usize>,
     /// In file order.
     pub columns: Vec<SpineColumn>,
@@ -160,11 +162,11 @@ impl Spine {
     /// A view does not exist, or the spine lacks one of its join keys.
     pub fn with_views(mut self, plan: &Plan, views: &[String]) -> anyhow::Result<Self> {
         for name in views {
-            let Some(view) = plan.view_index(name) else {
-                let known: Vec<&str> = plan.views.iter().map(|view| view.name.as_str()).collect();
+            let Some(view) = plan.readable_index(name) else {
+                let known: Vec<&str> = plan.readable_views().map(ReadableView::name).collect();
                 bail!("there is no feature view `{name}`; available: {}", known.join(", "));
             };
-            if let Some((key, _)) = plan.views[view].keys.iter().find(|(key, _)| self.column(key).is_none()) {
+            if let Some(key) = plan.readable(view).join_keys().into_iter().find(|key| self.column(key).is_none()) {
                 bail!("{}: add the column `{key}`, a join key of `{name}`", self.path.display());
             }
             self.selected.push(view);
@@ -215,15 +217,32 @@ impl Spine {
         })
     }
 
-    /// The selected views whose join keys are columns, with these columns.
-    pub(super) fn views(&self, plan: &Plan) -> anyhow::Result<Vec<(usize, Vec<usize>)>> {
+    /// The read indexes of the selected views whose join keys are columns. The output has their results.
+    pub(super) fn outputs(&self, plan: &Plan) -> Vec<usize> {
         let own =
-            plan.views.iter().enumerate().filter(|(at, _)| self.selected.is_empty() || self.selected.contains(at));
-        let keyed = own.filter_map(|(at, view)| {
-            let columns: Option<Vec<usize>> = view.keys.iter().map(|(name, _)| self.column(name)).collect();
-            Some((at, columns?))
-        });
-        let keyed: Vec<(usize, Vec<usize>)> = keyed.collect();
+            plan.readable_views().enumerate().filter(|(at, _)| self.selected.is_empty() || self.selected.contains(at));
+        own.filter(|(_, view)| view.join_keys().iter().all(|name| self.column(name).is_some()))
+            .map(|(at, _)| at)
+            .collect()
+    }
+
+    /// The joined views among the outputs, with their read indexes.
+    pub(super) fn joined_views<'p>(&self, plan: &'p Plan) -> Vec<(usize, &'p JoinedViewPlan)> {
+        self.outputs(plan).into_iter().filter_map(|read| Some((read, plan.joined_view(read)?))).collect()
+    }
+
+    /// The read index and the view of everything that is computed from events: feature views and joins.
+    pub(super) fn reads(&self, plan: &Plan) -> BTreeMap<usize, usize> {
+        let stored = self.outputs(plan).into_iter().filter(|read| *read < plan.views.len()).map(|view| (view, view));
+        let joins = self.joined_views(plan).into_iter().flat_map(|(_, view)| &view.joins);
+        stored.chain(joins.map(|join| (join.read, join.view))).collect()
+    }
+
+    /// The views that are read with the join keys of the spine, with their columns.
+    pub(super) fn views(&self, plan: &Plan) -> anyhow::Result<Vec<(usize, Vec<usize>)>> {
+        let direct = self.reads(plan).into_keys().filter_map(|at| Some((at, plan.views.get(at)?)));
+        let columns = |view: &ViewPlan| view.keys.iter().filter_map(|(name, _)| self.column(name)).collect();
+        let keyed: Vec<(usize, Vec<usize>)> = direct.map(|(at, view)| (at, columns(view))).collect();
         if keyed.is_empty() && !self.rows.is_empty() {
             let wanted = plan
                 .views
@@ -239,7 +258,7 @@ impl Spine {
         Ok(keyed)
     }
 
-    /// The request values of a row for a view, from the columns with the declared names.
+    /// The request values of a row for a read index, from the columns with the declared names.
     pub(super) fn request_values(&self, plan: &Plan, view: usize, row: usize) -> anyhow::Result<TypedRequestColumns> {
         request::of_row(plan, view, |name| Some(self.columns[self.column(name)?].cells.written(row)))
             .with_context(|| self.location(row))

@@ -33,7 +33,9 @@ pub fn rows_of_other_definitions(
         // Entries are numbered without gaps, so no later one exists.
         let Some(entry) = reader.control_entry(ControlIndex(index))? else { break };
         let served = definition::compile(entry.change.definitions(), "the control log", None, plan.index);
-        if !served.is_ok_and(|served| served.sources == plan.sources && served.views == plan.views) {
+        if !served.is_ok_and(|served| {
+            (&served.sources, &served.views, &served.joined_views) == (&plan.sources, &plan.views, &plan.joined_views)
+        }) {
             other.insert(index, count);
         }
     }

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any, TypeAlias
 
-from ._catalog import Selection, View
+from ._catalog import Selection, Source
 from ._columns import Column
 from ._times import from_micros
 from ._values import Status
@@ -80,18 +80,23 @@ class Batch:
 
     def spine_row(self, row: int) -> dict[str, Any]:
         # Each view has its own entry, because the entities of a row are read at different offsets and times.
-        tokens = {view.name: self._position(view, row) for view in self.selection.views}
+        tokens = {view.name: self._position(view.name, None, row) for view in self.selection.views}
+        for view in self.selection.views:
+            tokens |= {read: self._position(read, source, row) for read, source in view.sources.items()}
         return {name: values[row] for name, values in self.inputs.items()} | {
             "as_of": from_micros(self.as_of(row)).isoformat(),
             "control_index": self.control_index,
             "tokens": json.dumps(tokens, sort_keys=True),
         }
 
-    def _position(self, view: View, row: int) -> dict[str, Any]:
-        served = self.views[view.name]
-        offsets = {
-            partition % _PARTITIONS_PER_SOURCE: offset
-            for partition, offset in served.tokens[row].items()
-            if partition // _PARTITIONS_PER_SOURCE == view.source.number
-        }
-        return {"as_of": from_micros(served.times[row]).isoformat(), "offsets": {view.source.name: offsets}}
+    def _position(self, read: str, source: Source | None, row: int) -> dict[str, Any]:
+        """A joined view has no source."""
+        served = self.views[read]
+        offsets = {}
+        if source:
+            offsets[source.name] = {
+                partition % _PARTITIONS_PER_SOURCE: offset
+                for partition, offset in served.tokens[row].items()
+                if partition // _PARTITIONS_PER_SOURCE == source.number
+            }
+        return {"as_of": from_micros(served.times[row]).isoformat(), "offsets": offsets}

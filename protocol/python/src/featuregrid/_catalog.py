@@ -33,8 +33,8 @@ class Source:
 @dataclass(frozen=True, eq=False)
 class View:
     name: str
-    source: Source
-    entity: str
+    sources: dict[str, Source]
+    """By the name of their reads in a reply: the view itself, or the joins of a joined view."""
     keys: list[str]
     request: dict[str, ResultType]
     results: dict[str, ResultType]
@@ -64,6 +64,7 @@ class Catalog:
         self.project: str = description.project
         self.sources: dict[str, Source] = {source.name: _source(source) for source in description.sources}
         self.views: dict[str, View] = {view.name: self._view(view) for view in description.views}
+        self.views |= {view.name: self._joined_view(view) for view in description.joined_views}
         self.services: dict[str, list[str]] = {it.name: list(it.features) for it in description.services}
         self._select_cached = lru_cache(self._select)
 
@@ -96,9 +97,14 @@ class Catalog:
         return [(view, result)]
 
     def _view(self, view: Message) -> View:
-        request = types_by_name(view.request)
-        results = types_by_name(view.features)
-        return View(view.name, self.sources[view.source], view.entity, list(view.join_keys), request, results)
+        return _view(view, {view.name: self.sources[view.source]})
+
+    def _joined_view(self, view: Message) -> View:
+        return _view(view, {join.read: self.views[join.view].sources[join.view] for join in view.joins})
+
+
+def _view(view: Message, sources: dict[str, Source]) -> View:
+    return View(view.name, sources, list(view.join_keys), types_by_name(view.request), types_by_name(view.features))
 
 
 def _source(source: Message) -> Source:

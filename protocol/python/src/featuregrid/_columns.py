@@ -7,7 +7,7 @@ from ._diagnostics import optional_import
 from ._schema import ResultType
 from .errors import InvalidRequest, LimitExceeded
 
-_PANDAS_TYPES = {"int": "Int64", "float": "float64", "bool": "boolean", "text": "string"}
+_PANDAS_TYPES = {"int": "Int64", "float": "float64", "bool": "boolean", "text": "string", "timestamp": "datetime64[us, UTC]"}
 _ARROW_TYPES = {"int": "int64", "float": "float64", "bool": "bool", "text": "string"}
 _DECIMAL_DIGITS = 38
 
@@ -32,6 +32,8 @@ class Column:
         item, values = self._typed()
         if self.type.shape == "counts":
             return pa.array(values, pa.map_(pa.string(), pa.int64()))
+        if item == "timestamp":
+            return pa.array(values, pa.timestamp("us", "UTC"))
         kind = (
             pa.decimal128(_DECIMAL_DIGITS, self.type.scale)
             if item == "decimal"
@@ -40,7 +42,7 @@ class Column:
         return pa.array(values, pa.list_(kind) if self.type.shape == "list" else kind)
 
     def to_floats(self) -> list[float]:
-        if self.type.item == "text" or self.type.shape != "scalar":
+        if self.type.item in ("text", "timestamp") or self.type.shape != "scalar":
             raise InvalidRequest(f"feature `{self.name}` is not a number; select other features, or use `to_pandas()`")
         return [float("nan") if value is None else float(value) for value in self.values]
 

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from ._batch import Batch, ServedColumn, ServedView
+from ._times import from_micros
 from ._values import Status, number, scaled
 from ._wire import Message
 from .errors import UnsupportedNode
@@ -61,6 +62,8 @@ def _values(column: ServedColumn, feature: Message, rows: int) -> list[Any]:
             raise _unsupported(f"an unknown type of `{column.name}`")
         case "decimals":
             return scaled(feature.decimals.unscaled[:], feature.decimals.scale, column.type, column.exact)
+        case "ints" if column.type.item == "timestamp":
+            return [from_micros(micros) for micros in feature.ints.values]
         case "ints" if column.type.item != "int":
             return scaled(feature.ints.values[:], 0, column.type, column.exact)
         case "mixed":

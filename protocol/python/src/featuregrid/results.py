@@ -119,7 +119,7 @@ class Rows(_BatchSlice):
         return rows
 
     def to_pandas(self) -> Any:
-        """A frame of Int64, float64, boolean, string and object columns, with the index of the request's frame."""
+        """A frame of Int64, float64, boolean, string, time and object columns, with the index of the request's frame."""
         columns = {name: column.to_pandas() for name, column in self._batch.columns.items()}
         frame = optional_import("pandas").DataFrame(columns)
         return frame if self._pandas_index is None else frame.set_axis(self._pandas_index)
@@ -132,7 +132,7 @@ class Rows(_BatchSlice):
         return optional_import("polars").from_arrow(self.to_arrow())
 
     def to_numpy(self, dtype: Any = "float64") -> Any:
-        """A matrix of rows by features, with NaN for null. Texts, lists and histograms are refused."""
+        """A matrix of rows by features, with NaN for null. Only numbers and booleans are accepted."""
         numpy = optional_import("numpy")
         if numpy.dtype(dtype).kind != "f":
             raise InvalidRequest(f"the dtype {dtype} cannot represent null; use float32 or float64")

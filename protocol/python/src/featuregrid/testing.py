@@ -72,7 +72,8 @@ class _FakeBackend:
                 column.statuses.append(status)
                 column.flags.append(0)
             times = [as_of] * batch.size
-            batch.views[view.name] = ServedView(times, times, [{0: len(self.pushed)}] * batch.size)
+            for read in (view.name, *view.sources):
+                batch.views[read] = ServedView(times, times, [{0: len(self.pushed)}] * batch.size)
         return batch
 
     def push(self, request: PushRequest, context: CallContext) -> Steps[PushResult]:

@@ -8,6 +8,7 @@ use crate::definition::shape::reject;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::LocatedText;
 use crate::expression::{self, Expression, NameResolver, TypeClass, ValueType, request_name};
+use crate::expression::{SyntaxKind, SyntaxTree};
 use crate::plan::{DerivedFeature, ResultType};
 
 /// Returns `None` after reporting an unknown name or a cycle. `result_types` has the type of each feature result, or
@@ -17,26 +18,25 @@ pub(super) fn resolve(
     result_types: Vec<Option<ResultType>>,
     errors: &mut ErrorCollector,
 ) -> Option<Vec<DerivedFeature>> {
-    let results = view.features.iter().flat_map(|feature| &feature.results);
-    let result_indexes: BTreeMap<&str, usize> =
-        results.zip(0..).map(|(result, at)| (result.name.value.as_str(), at)).collect();
-    let first: usize = view.features.iter().map(|feature| feature.results.len()).sum();
-    let values = (first + view.derived.len()..).zip(view.request.iter().flatten());
-    let mut resolver = DerivedResolver {
-        first,
-        request_values: values
-            .map(|(at, sent)| (sent.name.value.as_str(), (at, sent.kind.map(ValueType::from))))
-            .collect(),
-        drafts: view.derived.iter().zip(0..).map(|(draft, at)| (draft.name.value.as_str(), at)).collect(),
-        result_indexes,
-        result_types,
-        view,
-        state: vec![VisitState::Unvisited; view.derived.len()],
-        sorted: Vec::new(),
+    let results = view.features.iter().flat_map(|feature| &feature.results).map(|result| result.name.value.as_str());
+    let scope = FormulaScope {
+        derived: &view.derived,
+        request: view.request.as_deref(),
+        are_results_known: view.are_results_known,
+        is_joined: false,
     };
-    let found: Vec<Option<()>> =
-        (0..view.derived.len()).map(|at| resolver.visit(at, &mut Vec::new(), errors)).collect();
-    found.into_iter().all(|found| found.is_some()).then_some(resolver.sorted)
+    DerivedResolver::new(scope, results, result_types).resolve_all(errors).map(|(derived, _)| derived)
+}
+
+/// What the formulas of a view can name, apart from the results before them.
+#[derive(Clone, Copy)]
+pub(super) struct FormulaScope<'d> {
+    pub(super) derived: &'d [draft::DerivedDraft],
+    /// `None` where the section could not be read.
+    pub(super) request: Option<&'d [draft::RequestValueDraft]>,
+    pub(super) are_results_known: bool,
+    /// The formulas of a joined view may have any type, and use `as_of()`.
+    pub(super) is_joined: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,8 +49,8 @@ enum VisitState {
     Failed,
 }
 
-struct DerivedResolver<'d> {
-    view: &'d ViewDraft,
+pub(super) struct DerivedResolver<'d> {
+    view: FormulaScope<'d>,
     /// How many results come before the derived ones.
     first: usize,
     /// Result indexes by name: features first, then derived features in sorted order.
@@ -66,6 +66,42 @@ struct DerivedResolver<'d> {
 }
 
 impl<'d> DerivedResolver<'d> {
+    /// `results` and `result_types` are the names and types of the results before the derived ones.
+    pub(super) fn new(
+        view: FormulaScope<'d>,
+        results: impl Iterator<Item = &'d str>,
+        result_types: Vec<Option<ResultType>>,
+    ) -> Self {
+        let results: Vec<&str> = results.collect();
+        let first = results.len();
+        let values = (first + view.derived.len()..).zip(view.request.into_iter().flatten());
+        Self {
+            first,
+            request_values: values
+                .map(|(at, sent)| (sent.name.value.as_str(), (at, sent.kind.map(ValueType::from))))
+                .collect(),
+            drafts: view.derived.iter().zip(0..).map(|(draft, at)| (draft.name.value.as_str(), at)).collect(),
+            result_indexes: results.into_iter().zip(0..).collect(),
+            result_types,
+            view,
+            state: vec![VisitState::Unvisited; view.derived.len()],
+            sorted: Vec::new(),
+        }
+    }
+
+    /// The derived features in order of dependency, and their types.
+    pub(super) fn resolve_all(mut self, errors: &mut ErrorCollector) -> Option<(Vec<DerivedFeature>, Vec<ResultType>)> {
+        let found: Vec<Option<()>> = (0..self.state.len()).map(|at| self.visit(at, &mut Vec::new(), errors)).collect();
+        found.into_iter().collect::<Option<()>>()?;
+        Some((self.sorted, self.result_types.into_iter().skip(self.first).flatten().collect()))
+    }
+
+    /// Checks a formula whose names are only request values and results before the derived ones.
+    pub(super) fn check(&mut self, formula: &SyntaxTree, errors: &mut ErrorCollector) -> Option<Expression> {
+        self.resolve_dependencies(formula, &mut Vec::new(), errors)?;
+        expression::check(formula, None, self, errors)
+    }
+
     /// Appends a derived feature after its dependencies. `path` is the chain of its dependents being visited.
     fn visit(&mut self, at: usize, path: &mut Vec<usize>, errors: &mut ErrorCollector) -> Option<()> {
         match self.state[at] {
@@ -90,23 +126,43 @@ impl<'d> DerivedResolver<'d> {
         let view = self.view;
         let draft::DerivedDraft { name, formula, default: written } = &view.derived[at];
         let formula = formula.as_ref()?;
-        let names = formula.names();
-        if names.is_empty() {
+        if formula.names().is_empty() && !view.is_joined {
             let message = "the expression must use a result or a request value";
             return reject(errors, name.at, format!("derived {}: {message}", quoted(&name.value)));
         }
-        // Collect first, so that all errors are reported.
-        let known: Vec<Option<()>> = names.iter().map(|used| self.resolve_dependency(used, path, errors)).collect();
-        known.into_iter().collect::<Option<Vec<()>>>()?;
-        let formula = expression::check(formula, Some(TypeClass::Number), self, errors)?;
+        self.resolve_dependencies(formula, path, errors)?;
+        let (formula, of) = match &formula.shape {
+            SyntaxKind::Name(name) if view.is_joined => {
+                let (input, of @ (ResultType::Scalar(item) | ResultType::List(item) | ResultType::Counts(item))) =
+                    self.find(name)?;
+                (Expression::input(input, item), of)
+            }
+            _ => {
+                let formula = expression::check(formula, (!view.is_joined).then_some(TypeClass::Number), self, errors)?;
+                let of = ResultType::Scalar(formula.of);
+                (formula, of)
+            }
+        };
         let default = match written {
             None => None,
-            Some(word) => Some(default(word, ResultType::Scalar(formula.of), errors)?),
+            Some(word) => Some(default(word, of, errors)?),
         };
-        self.result_types.push(Some(ResultType::Scalar(formula.of)));
+        self.result_types.push(Some(of));
         self.result_indexes.insert(&name.value, self.first + self.sorted.len());
         self.sorted.push(DerivedFeature { name: name.value.clone(), formula, default });
         Some(())
+    }
+
+    fn resolve_dependencies(
+        &mut self,
+        formula: &SyntaxTree,
+        path: &mut Vec<usize>,
+        errors: &mut ErrorCollector,
+    ) -> Option<()> {
+        // Collect first, so that all errors are reported.
+        let known: Vec<Option<()>> =
+            formula.names().iter().map(|used| self.resolve_dependency(used, path, errors)).collect();
+        known.into_iter().collect()
     }
 
     fn resolve_dependency(
@@ -138,7 +194,7 @@ impl<'d> DerivedResolver<'d> {
         if let Some((_, of)) = self.request_values.get(name) {
             return of.map(|_| ());
         }
-        let list = self.view.request.as_ref()?;
+        let list = self.view.request?;
         let message = format!("this view has no request value {}", quoted(name));
         if list.is_empty() {
             let advice = format!("declare it, for example `request: {{ {name}: decimal(2) }}`");
@@ -189,5 +245,9 @@ impl NameResolver for DerivedResolver<'_> {
 
     fn has_event(&self) -> bool {
         false
+    }
+
+    fn has_as_of(&self) -> bool {
+        self.view.is_joined
     }
 }

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use crate::definition::draft::{DefinitionsDraft, ServiceDraft};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::LocatedText;
-use crate::plan::{ServicePlan, ServiceResult, ViewPlan};
+use crate::plan::{Plan, ServicePlan, ServiceResult};
 
 /// Reports entries that name an unknown view.
 pub(super) fn check_views(draft: &DefinitionsDraft, errors: &mut ErrorCollector) {
     let Some(views) = &draft.views else { return };
-    let names: Vec<&str> = views.iter().map(|view| view.name.value.as_str()).collect();
+    let names = views.iter().map(|view| &view.name).chain(draft.joined_views.iter().map(|view| &view.name));
+    let names: Vec<&str> = names.map(|name| name.value.as_str()).collect();
     for entry in draft.services.iter().flat_map(|service| &service.entries) {
         let (view, _) = split(entry);
         if !names.contains(&view) {
@@ -25,13 +26,13 @@ pub(super) fn check_views(draft: &DefinitionsDraft, errors: &mut ErrorCollector)
 }
 
 /// Resolves a service. Unknown views are reported by [`check_views`].
-pub(super) fn resolve(service: &ServiceDraft, views: &[ViewPlan], errors: &mut ErrorCollector) -> ServicePlan {
+pub(super) fn resolve(service: &ServiceDraft, plan: &Plan, errors: &mut ErrorCollector) -> ServicePlan {
     let mut results: Vec<ServiceResult> = Vec::new();
     let mut seen: BTreeMap<&str, usize> = BTreeMap::new();
     for entry in &service.entries {
         let (name, wanted) = split(entry);
-        let Some(at) = views.iter().position(|view| view.name == name) else { continue };
-        let view = &views[at];
+        let Some(at) = plan.readable_index(name) else { continue };
+        let view = plan.readable(at);
         let mut all = view.results().enumerate().filter(|(_, result)| wanted.is_none_or(|wanted| wanted == *result));
         let first = all.next();
         if let (None, Some(wanted)) = (first, wanted) {
@@ -43,7 +44,7 @@ pub(super) fn resolve(service: &ServiceDraft, views: &[ViewPlan], errors: &mut E
             let is_new = before == at && !results.contains(&ServiceResult { view: at, result });
             if !is_new {
                 // Report one duplicate per entry; its other results often have the same error.
-                report_duplicate(service, entry, name, &views[before].name, &view.name, errors);
+                report_duplicate(service, entry, name, plan.readable(before).name(), view.name(), errors);
                 break;
             }
             results.push(ServiceResult { view: at, result });

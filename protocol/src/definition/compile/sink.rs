@@ -80,6 +80,10 @@ fn resolve(
     for entry in &record.features {
         features.extend(results(entry, plan, errors).into_iter().map(|result| (entry.at, result)));
     }
+    if let Some((at, joined)) = features.iter().find_map(|(at, result)| Some((*at, plan.joined_view(result.view)?))) {
+        let message = format!("a sink cannot use the joined view {}; list features of its joins", quoted(&joined.name));
+        return reject(errors, at, message);
+    }
     let first = &plan.views[features.first()?.1.view];
     let source = plan.source_of(first);
     let wait_max = if enabled(Mutation::S18WaitWholeSlack) { source.slack } else { Span(source.slack.0 / 2) };
@@ -120,11 +124,11 @@ fn results(entry: &LocatedText, plan: &Plan, errors: &mut ErrorCollector) -> Vec
         return service.results.clone();
     }
     let name = entry.value.split(':').next().unwrap_or_default();
-    if plan.view(name).is_none() {
+    if plan.readable_index(name).is_none() {
         let known = plan.services.iter().map(|it| &it.name).chain(plan.views.iter().map(|it| &it.name));
         let message = format!("there is no feature service or view {}", quoted(name));
         errors.add_unknown(entry.at, message, name, known.map(String::as_str));
     }
     let single = crate::definition::draft::ServiceDraft { entries: vec![entry.clone()], name: entry.clone() };
-    super::service::resolve(&single, &plan.views, errors).results
+    super::service::resolve(&single, plan, errors).results
 }

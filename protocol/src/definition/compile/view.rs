@@ -18,6 +18,7 @@ use crate::plan::{
     ResultType,
 };
 use crate::time::Span;
+use crate::time::Timestamp;
 
 /// Maximum scale of a computed number that is aggregated; leaves nine integer digits.
 const COMPUTED_SCALE_MAX: u8 = 9;
@@ -248,7 +249,11 @@ pub(super) fn default(word: &LocatedText, answers: ResultType, errors: &mut Erro
             Some(truth) => Some(ConstantValue::Bool(truth)),
             None => reject(errors, word.at, format!("`default`: {} is not `true` or `false`", quoted(text))),
         },
-        (ValueType::Text | ValueType::Timestamp, text) if text.len() > limits::TEXT_BYTES_MAX => {
+        (ValueType::Timestamp, text) => match Timestamp::parse(text) {
+            Ok(at) => Some(ConstantValue::Timestamp(at)),
+            Err(error) => reject(errors, word.at, format!("`default`: {error}")),
+        },
+        (ValueType::Text, text) if text.len() > limits::TEXT_BYTES_MAX => {
             let most = limits::TEXT_BYTES_MAX;
             reject(
                 errors,
@@ -256,7 +261,7 @@ pub(super) fn default(word: &LocatedText, answers: ResultType, errors: &mut Erro
                 format!("`default`: the text is longer than {most} bytes, the limit for texts of events"),
             )
         }
-        (ValueType::Text | ValueType::Timestamp, text) => Some(ConstantValue::Text(text.to_owned())),
+        (ValueType::Text, text) => Some(ConstantValue::Text(text.to_owned())),
         (ValueType::Int, _) => number(word, Some(NumericDomain::Int), errors),
         (ValueType::Decimal(scale), _) => number(word, Some(NumericDomain::Decimal(scale)), errors),
         (ValueType::Float, _) => number(word, None, errors),

@@ -1,5 +1,6 @@
 //! Parses a feature view: entity, source, filter, features, request values and derived features.
 
+use super::ExpressionParser;
 use super::source::kind;
 use super::window::{self, HopSetting, WindowOptions};
 use super::{DerivedDraft, FeatureDraft, RequestValueDraft, ViewDraft, expression};
@@ -113,7 +114,7 @@ pub(super) fn read(
     let features =
         features.filter_map(|(name, node)| feature(name, node, ttl.map(|ttl| ttl.value), text, errors)).collect();
     let are_results_known = errors.len() == errors_before;
-    let derived = section.get("derived").map(|node| derived(node, &section.label("derived"), text, errors));
+    let derived = section.get("derived").map(|node| derived(node, &section.label("derived"), expression, text, errors));
     let derived = derived.unwrap_or_default();
     let request = match section.get("request") {
         None => Some(Vec::new()),
@@ -123,7 +124,7 @@ pub(super) fn read(
 }
 
 /// Parses the declarations of request values.
-fn request(node: &YamlNode, what: &str, errors: &mut ErrorCollector) -> Option<Vec<RequestValueDraft>> {
+pub(super) fn request(node: &YamlNode, what: &str, errors: &mut ErrorCollector) -> Option<Vec<RequestValueDraft>> {
     let section = YamlSection::open(node, node.at, what, errors)?;
     if let Some((extra, _)) = section.entries.get(limits::REQUEST_VALUES_PER_VIEW_MAX) {
         let most = limits::REQUEST_VALUES_PER_VIEW_MAX;
@@ -141,15 +142,21 @@ fn request(node: &YamlNode, what: &str, errors: &mut ErrorCollector) -> Option<V
     Some(values.collect())
 }
 
-fn derived(node: &YamlNode, what: &str, text: &SourceText<'_>, errors: &mut ErrorCollector) -> Vec<DerivedDraft> {
+pub(super) fn derived(
+    node: &YamlNode,
+    what: &str,
+    parse: ExpressionParser,
+    text: &SourceText<'_>,
+    errors: &mut ErrorCollector,
+) -> Vec<DerivedDraft> {
     let section = YamlSection::open(node, node.at, what, errors);
     let entries = section.iter().flat_map(|section| section.entries).take(limits::FEATURES_PER_VIEW_MAX + 1);
     let read = entries.map(|(name, node)| {
         check_name(name, "a derived feature", errors);
         let owner = format!("derived {}", quoted(&name.value));
         let (formula, default) = match &node.value {
-            YamlValue::Map(_) => with_default(node, name, &owner, text, errors),
-            _ => (expression(node, &owner, text, errors), None),
+            YamlValue::Map(_) => with_default(node, name, &owner, parse, text, errors),
+            _ => (parse(node, &owner, text, errors), None),
         };
         DerivedDraft { name: name.clone(), formula, default }
     });
@@ -161,12 +168,13 @@ fn with_default(
     node: &YamlNode,
     name: &LocatedText,
     owner: &str,
+    parse: ExpressionParser,
     text: &SourceText<'_>,
     errors: &mut ErrorCollector,
 ) -> (Option<SyntaxTree>, Option<LocatedText>) {
     let Some(section) = YamlSection::with_keys(node, name.at, owner, &DERIVED, errors) else { return (None, None) };
     let formula = section.require("expr", "expr: spend_1h / purchases_1h", errors);
-    let formula = formula.and_then(|node| expression(node, &section.label("expr"), text, errors));
+    let formula = formula.and_then(|node| parse(node, &section.label("expr"), text, errors));
     (formula, section.text("default", errors))
 }
 

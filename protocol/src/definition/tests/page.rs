@@ -10,7 +10,7 @@ use super::*;
 const PAGE: &str = include_str!("../../../../docs/reference/definitions.md");
 
 /// A table of the page and, in the schema, the section that it describes.
-const TABLES: [(&str, &str); 7] = [
+const TABLES: [(&str, &str); 9] = [
     ("File", "file"),
     ("Entities", "entity"),
     ("Sources", "source"),
@@ -18,6 +18,8 @@ const TABLES: [(&str, &str); 7] = [
     ("Feature views", "view"),
     ("Derived features", "derived"),
     ("Features", "feature"),
+    ("Joined views", "joined_view"),
+    ("Joins", "join"),
 ];
 
 /// Where examples are inserted.
@@ -34,7 +36,8 @@ sources:
       type: { path: type, type: text }
       country: country
       amount: { path: amount, type: decimal(2) }
-    event_timestamp: created_at
+        event_timestamp: created_at
+    event_id: id
 feature_views:
   spend:
     entity: user
@@ -127,6 +130,19 @@ fn each_example_compiles_and_defaults_are_as_described() {
                 assert_eq!(plan(&with(parent, &format!("{key}: {value}"))), plan(TEMPLATE), "default of {key}");
             }
         }
+    }
+    let joined = format!("{TEMPLATE}joined_views:\n  both:\n");
+    for row in rows("Joined views") {
+        let mut keys = vec![codes(row[4])[0], "joins: { paid: spend }", "derived: { n: paid.total_1h }"];
+        keys.retain(|key| *key == codes(row[4])[0] || !key.starts_with(codes(row[0])[0]));
+        keys.dedup();
+        plan(&format!("{joined}    {}", keys.join("\n    ")));
+    }
+    for row in rows("Joins") {
+        plan(&format!(
+            "{joined}    joins: {{ paid: spend, other: {} }}\n    derived: {{ n: other.total_1h }}",
+            codes(row[4])[0]
+        ));
     }
     for row in rows("Fields") {
         plan(&with("    fields:", &format!("example: {}", codes(row[4])[0])));

@@ -33,6 +33,9 @@ impl TypeChecker<'_> {
         if entry.lowering == CallLowering::EventTime && !self.names.has_event() {
             return self.reject(at, "there is no event here, because derived features are computed at read time");
         }
+        if entry.lowering == CallLowering::AsOf && !self.names.has_as_of() {
+            return self.reject(at, "`as_of()` is available only in joined views; move the expression to one");
+        }
         let arguments = self.arguments(entry, trees, wanted)?;
         self.build(at, entry, arguments, trees)
     }
@@ -98,7 +101,7 @@ impl TypeChecker<'_> {
             CallLowering::Plain(function) => function.clone(),
             CallLowering::OfFloats(function) => return floats(function.clone(), arguments),
             CallLowering::Calendar(part) => ExpressionFunction::Calendar(part, self.zone(trees)?),
-            CallLowering::EventTime => {
+            CallLowering::EventTime | CallLowering::AsOf => {
                 return Some(Expression { kind: ExpressionKind::EventTime, of: ValueType::Timestamp });
             }
             CallLowering::Convert => return Some(convert(arguments.pop()?, fixed)),

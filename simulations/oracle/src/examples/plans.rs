@@ -71,6 +71,7 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
         services: Vec::new(),
         coverage: Vec::new(),
         sinks: Vec::new(),
+        joined_views: Vec::new(),
         backfills: Default::default(),
     }
 }

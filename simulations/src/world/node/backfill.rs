@@ -67,9 +67,12 @@ impl SimNode {
         stretch: BackfillStretch,
     ) {
         let mut decoder = stretch.decoder(history, backfill, 0);
-        // A frame for several replicas may reach beyond the live offset of one. The backfill's entry changes no rules.
+        // A frame for several replicas may reach beyond the live offset of one, unless the rules change on the way.
+        let rules = &history.plan_at(stretch.partition, decoder.next_offset()).sources;
         let switch = history.next_switch(stretch.partition, decoder.next_offset());
-        let overshoots = switch.is_none_or(|(_, index)| index == backfill.index) && self.random.chance(30);
+        let is_last =
+            switch.is_none_or(|(_, index)| index == backfill.index) && *rules == history.latest().plan.sources;
+        let overshoots = is_last && self.random.chance(30);
         // Nodes differ in speed.
         let usual = (stretch.until, self.random.between(1, 30 >> (self.me.node.0 % 2)) as usize);
         let (until, most) = if overshoots { (Offset::MAX, 200) } else { usual };

@@ -56,7 +56,15 @@ impl SimWorld<'_, '_> {
         let mut missing = Vec::new();
         for sink in &plan.sinks {
             let dead = self.sink_dead_letters.get(&sink.name).cloned().unwrap_or_default();
-            let lacking = first_missing(sink, &events, self.destination.of(&sink.name), &dead);
+            // An interval that closes after a rebuild with a gap has no entity for the events that the view has lost.
+            let lost = plan
+                .coverage
+                .iter()
+                .map(|it| it.newest_missing)
+                .max()
+                .filter(|_| plan.backfills.count > 0 && sink.interval.is_some());
+            let due: Vec<_> = events.iter().filter(|event| Some(event.ts) > lost).cloned().collect();
+            let lacking = first_missing(sink, &due, self.destination.of(&sink.name), &dead);
             missing.extend(lacking.map(|event| format!("sink {} lacks {event:?}", sink.name)));
             let fault = self.excess(sink, &events, &dead);
             self.observer.observe(self.heap.now(), &ObservedFact::Sink { name: &sink.name, fault: fault.as_deref() });

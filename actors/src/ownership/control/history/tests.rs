@@ -34,6 +34,7 @@ fn plan(index: u64) -> Arc<Plan> {
         services: Vec::new(),
         coverage: Vec::new(),
         sinks: Vec::new(),
+        joined_views: Vec::new(),
         backfills: Default::default(),
     })
 }

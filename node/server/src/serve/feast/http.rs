@@ -13,10 +13,11 @@ use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use axum::{Router, http};
+use featuregrid_actors::shard::{ResultSelection, ViewAnswer};
 use featuregrid_actors::window::AsOf;
 use featuregrid_base::clock;
-use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::limits::{FEAST_BODY_BYTES_MAX, FEAST_REQUEST_TIME_MAX, FEAST_REQUESTS_MAX};
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::ValueStatus;
@@ -27,8 +28,9 @@ use super::error::FeastError;
 use super::reply;
 use super::request::{FeastQuery, parse_query};
 use crate::node::Node;
-use crate::routing::{EntityLookup, RETRY_INTERVAL, ReadAnswers, ReadError, RoutedRead};
-use crate::telemetry::{ClientLibrary, PipelineStage, RequestOutcome, feature_status, traceparent, traces};
+use crate::routing::{RETRY_INTERVAL, ReadError};
+use crate::serve::joins::{ReadConditions, RequestAnswers};
+use crate::telemetry::{ClientLibrary, RequestOutcome, feature_status, traceparent, traces};
 
 const EVALUATION_TIME_HEADER: HeaderName = HeaderName::from_static("featuregrid-instant");
 pub(super) const JSON: [(HeaderName, HeaderValue); 1] =
@@ -134,7 +136,7 @@ async fn answer(state: &HandlerState, request: Request, deadline: Instant) -> Re
         let query = parse_query(&plan, &body)?;
         let entities = query.groups.iter().map(|group| group.keys.len()).max().unwrap_or(0);
         tracing::Span::current().record("entities", entities);
-        let (evaluation_time, answers) = match read_at_common_time(&state.node, plan.index, &query, deadline).await {
+        let (evaluation_time, answers) = match read_at_common_time(&state.node, &plan, &query, deadline).await {
             // The definitions changed during the read: resolve the names again.
             Err(ReadError::Redefined) if Instant::now() + RETRY_INTERVAL < deadline => {
                 tokio::time::sleep(RETRY_INTERVAL).await;
@@ -142,58 +144,56 @@ async fn answer(state: &HandlerState, request: Request, deadline: Instant) -> Re
             }
             answered => answered?,
         };
-        state.node.sinks.log_read(&plan, crate::serve::groups::served(&query.groups, &answers));
-        count(&state.node.metrics.feature_status(&plan), &query, &answers);
-        return Ok((evaluation_time, reply::encode(&query, &answers)));
+        state.node.sinks.log_read(&plan, crate::serve::groups::served(&query.groups, &answers.direct));
+        let (selections, answers) = answers.columns();
+        count(&state.node.metrics.feature_status(&plan), &query, &selections, &answers);
+        return Ok((evaluation_time, reply::encode(&query, &selections, &answers)));
     }
 }
 
 /// Counts the statuses that the reply has.
-fn count(counters: &feature_status::FeatureStatusCounters, query: &FeastQuery<'_>, answers: &[ReadAnswers]) {
-    for (group, rows) in query.groups.iter().zip(answers) {
-        for (column, selection) in group.selections.iter().enumerate() {
-            let mut counts = [0; ValueStatus::ALL.len()];
-            for reading in rows.of_selection(column).flat_map(|answer| answer.readings.iter()) {
-                counts[reading.status as usize] += 1;
-            }
-            feature_status::add(counters, selection.view, counts);
+fn count(
+    counters: &feature_status::FeatureStatusCounters,
+    query: &FeastQuery<'_>,
+    selections: &[ResultSelection],
+    answers: &[Vec<ViewAnswer<'_>>],
+) {
+    for (selection, answers) in selections.iter().zip(answers) {
+        let requested = query.requested.results.iter().filter(|wanted| wanted.view == selection.view);
+        let mut counts = [0; ValueStatus::ALL.len()];
+        for place in requested.filter_map(|wanted| selection.index_of(wanted.result)) {
+            answers.iter().for_each(|answer| counts[answer.readings.at(place).status as usize] += 1);
         }
+        feature_status::add(counters, selection.view, counts);
     }
 }
 
 /// Reads all groups at one evaluation time: the wall clock or, if a read at "now" counts events ahead of the clock, one
 /// microsecond after the latest of them.
-async fn read_at_common_time(
+async fn read_at_common_time<'q>(
     node: &Node,
-    index: ControlIndex,
-    query: &FeastQuery<'_>,
+    plan: &Plan,
+    query: &'q FeastQuery<'_>,
     deadline: Instant,
-) -> Result<(Timestamp, Vec<ReadAnswers>), ReadError> {
+) -> Result<(Timestamp, RequestAnswers<'q>), ReadError> {
     let clock = clock::wall();
-    let answers = read(node, index, query, AsOf::Now { clock }, deadline).await?;
-    let evaluation_times = answers.iter().flat_map(ReadAnswers::iter).map(|answer| answer.context.evaluation_time);
-    match evaluation_times.max().filter(|furthest| *furthest > clock) {
+    let answers = read(node, plan, query, AsOf::Now { clock }, deadline).await?;
+    let furthest = answers.columns().1.iter().flatten().map(|answer| answer.context.evaluation_time).max();
+    match furthest.filter(|furthest| *furthest > clock) {
         None => Ok((clock, answers)),
-        Some(furthest) => Ok((furthest, read(node, index, query, AsOf::At(furthest), deadline).await?)),
+        Some(furthest) => Ok((furthest, read(node, plan, query, AsOf::At(furthest), deadline).await?)),
     }
 }
 
-async fn read(
+async fn read<'q>(
     node: &Node,
-    index: ControlIndex,
-    query: &FeastQuery<'_>,
+    plan: &Plan,
+    query: &'q FeastQuery<'_>,
     as_of: AsOf,
     deadline: Instant,
-) -> Result<Vec<ReadAnswers>, ReadError> {
-    let mut answers = Vec::with_capacity(query.groups.len());
-    for group in &query.groups {
-        let entities = group.keys.iter().map(|key| EntityLookup { key: Arc::clone(key), as_of }).collect();
-        let selections = group.selections.as_slice().into();
-        let sent = group.sent.as_slice().into();
-        let started = clock::monotonic();
-        let at_least = OffsetVector::default();
-        answers.push(node.router.read(RoutedRead { index, selections, sent, entities, at_least, deadline }).await?);
-        node.metrics.record_stage(PipelineStage::Read, clock::monotonic() - started);
-    }
-    Ok(answers)
+) -> Result<RequestAnswers<'q>, ReadError> {
+    let times = &vec![as_of; query.groups.first().map_or(0, |group| group.keys.len())];
+    let conditions =
+        ReadConditions { node, plan, times, at_least: &OffsetVector::default(), max_staleness: None, deadline };
+    conditions.read(&query.read, &query.groups, &query.sent).await
 }

@@ -5,17 +5,21 @@
 
 use std::fmt::Write as _;
 
+use featuregrid_actors::shard::{ResultSelection, ViewAnswer};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
 use super::request::FeastQuery;
-use crate::routing::ReadAnswers;
 
 /// How Feast writes that there is no event.
 const NO_EVENT: &str = "1970-01-01T00:00:00Z";
 
-/// Encodes a reply. `answers` has one entry per group of the query, in order.
-pub(super) fn encode(query: &FeastQuery<'_>, answers: &[ReadAnswers]) -> String {
+/// Encodes a reply. `answers` has a list for each of the `selections`, by row.
+pub(super) fn encode(
+    query: &FeastQuery<'_>,
+    selections: &[ResultSelection],
+    answers: &[Vec<ViewAnswer<'_>>],
+) -> String {
     let mut text = String::from("{\"metadata\":{\"feature_names\":");
     let names = query.entities.iter().map(|(name, _)| *name).chain(query.names.iter().map(String::as_str));
     list(&mut text, names, quote);
@@ -30,13 +34,9 @@ pub(super) fn encode(query: &FeastQuery<'_>, answers: &[ReadAnswers]) -> String 
         text.push('}');
     }
     for wanted in &query.requested.results {
-        let place = |group: usize| {
-            let selections = &query.groups[group].selections;
-            let column = selections.iter().position(|selection| selection.view == wanted.view)?;
-            Some((group, column, selections[column].index_of(wanted.result)?))
-        };
-        let Some((group, column, place)) = (0..query.groups.len()).find_map(place) else { continue };
-        let rows = || answers[group].of_selection(column);
+        let Some(column) = selections.iter().position(|selection| selection.view == wanted.view) else { continue };
+        let Some(place) = selections[column].index_of(wanted.result) else { continue };
+        let rows = || answers[column].iter();
         let readings: Vec<_> = rows().map(|row| row.readings.at(place).to_reading()).collect();
         open(&mut text);
         list(&mut text, readings.iter(), |text, reading| value(text, &reading.value));
@@ -84,6 +84,7 @@ fn value(text: &mut String, value: &Value) {
         // Beyond 64 bits, Feast only has doubles.
         Value::Int(int) if i64::try_from(*int).is_err() => return number(text, *int as f64),
         Value::Float(float) => return number(text, *float),
+        Value::Timestamp(at) => return quote(text, &format_timestamp(*at)),
         Value::List(values) => return list(text, values.iter(), self::value),
         Value::Bool(_) | Value::Int(_) | Value::Decimal { .. } | Value::Text(_) | Value::Counts(_) => {}
     }

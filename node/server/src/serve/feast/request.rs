@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
+use featuregrid_actors::joins::JoinedRead;
 use featuregrid_protocol::limits::{FEAST_VALUES_MAX, KEY_PART_BYTES_MAX, READ_ENTITIES_MAX, SERVICE_ENTRIES_MAX};
+use featuregrid_protocol::plan::ReadableView;
 use featuregrid_protocol::plan::{Plan, ReadingVersion, ServiceResult, ViewPlan};
 use featuregrid_protocol::request::{self, RawRequestColumn, TypedRequestColumns};
 use serde::Deserialize;
@@ -41,6 +43,9 @@ pub(super) struct FeastQuery<'a> {
     /// The result names of the reply, in order.
     pub(super) names: Vec<String>,
     pub(super) groups: Vec<ViewGroup>,
+    pub(super) read: JoinedRead<'a>,
+    /// The request values of [`JoinedRead::views`].
+    pub(super) sent: Vec<TypedRequestColumns>,
 }
 
 pub(super) fn parse_query<'a>(plan: &'a Plan, body: &'a [u8]) -> Result<FeastQuery<'a>, FeastError> {
@@ -51,17 +56,16 @@ pub(super) fn parse_query<'a>(plan: &'a Plan, body: &'a [u8]) -> Result<FeastQue
     let requested = requested(plan, service, body.features.as_deref().unwrap_or_default())?;
     let names = names(plan, &requested, body.full_feature_names)?;
     let rows = rows(&body.entities, requested.results.len())?;
-    let selections = requested.selections();
-    let views: Vec<usize> = selections.iter().map(|selection| selection.view).collect();
-    let sent = request_values(plan, &views, rows, &body.entities)?;
+    let read = JoinedRead::new(plan, requested.selections());
+    let sent = request_values(plan, &read.views(), rows, &body.entities)?;
     let mut used: Vec<&str> = Vec::new();
-    let groups = group_by_join_keys(plan, selections.into_iter().zip(sent), |view, keys| {
+    let groups = group_by_join_keys(plan, read.direct.iter().cloned().zip(sent.iter().cloned()), |view, keys| {
         used.extend(keys.iter().filter(|key| !used.contains(key)).copied().collect::<Vec<_>>());
         encode(plan, view, keys, &body.entities, rows)
     })?;
     let written = |name: &str| body.entities.get(name).map(|column| column.iter().map(|value| value.get()).collect());
     let entities = used.into_iter().filter_map(|name| Some((name, written(name)?))).collect();
-    Ok(FeastQuery { entities, requested, names, groups })
+    Ok(FeastQuery { entities, requested, names, groups, read, sent })
 }
 
 fn requested(plan: &Plan, service: Option<&str>, features: &[String]) -> Result<RequestedResults, FeastError> {
@@ -88,9 +92,9 @@ fn requested(plan: &Plan, service: Option<&str>, features: &[String]) -> Result<
 /// The result names. They must be unique, since clients identify columns by name.
 fn names(plan: &Plan, requested: &RequestedResults, full: bool) -> Result<Vec<String>, FeastError> {
     let name = |ServiceResult { view, result }: &ServiceResult| {
-        let view = &plan.views[*view];
+        let view = plan.readable(*view);
         let result = view.results().nth(*result).unwrap_or_default();
-        if full { format!("{}__{result}", view.name) } else { result.to_owned() }
+        if full { format!("{}__{result}", view.name()) } else { result.to_owned() }
     };
     let names: Vec<String> = requested.results.iter().map(name).collect();
     let mut sorted: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -137,9 +141,9 @@ fn request_values(
     rows: usize,
     entities: &BTreeMap<String, Vec<&RawValue>>,
 ) -> Result<Vec<TypedRequestColumns>, FeastError> {
-    let declares = |view: &ViewPlan, name: &str| view.request.iter().any(|value| value.name == name);
-    let is_keyed = |view: &ViewPlan, name: &str| view.keys.iter().any(|(key, _)| key == name);
-    let requested_views = || views.iter().map(|view| &plan.views[*view]);
+    let declares = |view: ReadableView<'_>, name: &str| view.request().iter().any(|value| value.name == name);
+    let is_keyed = |view: ReadableView<'_>, name: &str| view.join_keys().contains(&name);
+    let requested_views = || views.iter().map(|view| plan.readable(*view));
     let mut columns = Vec::new();
     for (name, values) in entities {
         if requested_views().any(|view| declares(view, name)) {
@@ -147,11 +151,11 @@ fn request_values(
                 .map_err(|refused| FeastError::bad_request(refused.to_string()))?;
             let values = values.iter().map(|value| json::written(value)).collect();
             columns.push(RawRequestColumn { name, values });
-        } else if requested_views().any(|view| !view.request.is_empty())
-            && !plan.views.iter().any(|view| declares(view, name) || is_keyed(view, name))
+        } else if requested_views().any(|view| !view.request().is_empty())
+            && !plan.readable_views().any(|view| declares(view, name) || is_keyed(view, name))
         {
             let known: Vec<&str> =
-                requested_views().flat_map(|view| &view.request).map(|value| value.name.as_str()).collect();
+                requested_views().flat_map(ReadableView::request).map(|value| value.name.as_str()).collect();
             let message = format!("entities: `{name}` is not a join key or request value; available");
             return Err(FeastError::bad_request(format!("{message}: {}", known.join(", "))));
         }

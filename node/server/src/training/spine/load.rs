@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use arrow_schema::DataType;
 use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::plan::ReadableView;
 use featuregrid_protocol::plan::{FieldKind, Plan};
 use serde_json::Value as Json;
 
@@ -55,7 +56,7 @@ pub(super) fn load(
     notation: &TableNotation,
 ) -> anyhow::Result<(SpineOrigin, Vec<SpineColumn>)> {
     let keys = plan.views.iter().flat_map(|view| &view.keys).map(|(name, _)| name.clone());
-    let texts = plan.views.iter().flat_map(|view| &view.request).filter(|value| value.kind == FieldKind::Text);
+    let texts = plan.readable_views().flat_map(ReadableView::request).filter(|value| value.kind == FieldKind::Text);
     let texts: Vec<String> = keys.chain(texts.map(|value| value.name.clone())).collect();
     let known = [texts.as_slice(), &[AS_OF.to_owned()]].concat();
     let expected = ExpectedRows { columns: &known, types: ParquetTypes::Original, plain_lines: false };
@@ -195,7 +196,7 @@ impl SpineLoader<'_, '_> {
 
 /// The columns of numbers and times that are used. All others are copied as they are written.
 fn notations(plan: &Plan, columns: &[String], texts: &[String]) -> BTreeMap<usize, ColumnKind> {
-    let request = plan.views.iter().flat_map(|view| &view.request).filter(|value| !texts.contains(&value.name));
+    let request = plan.readable_views().flat_map(ReadableView::request).filter(|value| !texts.contains(&value.name));
     let request = request.filter_map(|value| match ValueType::from(value.kind) {
         ValueType::Timestamp => Some((value.name.as_str(), ColumnKind::TimeWithoutZone { is_required: false })),
         of => of.is_number().then_some((value.name.as_str(), ColumnKind::Number)),

@@ -21,7 +21,7 @@ pub struct ServedView {
 }
 
 impl SpineRow {
-    /// The evaluation time and the visible events of a view; `None` if the row's `tokens` lack the view.
+    /// The evaluation time and the visible events of a read index; `None` if the row's `tokens` lack it.
     #[must_use]
     pub fn query(&self, view: usize) -> Option<(Timestamp, &VisibilityCutoff)> {
         if self.served.is_empty() {
@@ -44,7 +44,7 @@ pub(super) fn parse(plan: &Plan, cell: Option<Json>) -> anyhow::Result<(Box<[Ser
     let mut served = Vec::new();
     let mut bytes = 0;
     for (name, position) in &views {
-        let Some(view) = plan.view_index(name) else { continue };
+        let Some(view) = plan.read_index(name) else { continue };
         let as_of = files::parse_timestamp(position.get("as_of").context(FORM)?)?;
         let token = parse_token(plan, position.get("offsets").context(FORM)?)?;
         bytes += size_of::<ServedView>() + token.0.len() * OFFSET_BYTES;

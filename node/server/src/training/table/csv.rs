@@ -18,6 +18,7 @@ pub(super) fn write(set: &TrainingSet, file: &File, separator: u8) -> anyhow::Re
             out.write_field(match column.value(row) {
                 Value::Null => String::new(),
                 Value::Text(text) => text.to_string(),
+                Value::Timestamp(at) => at.to_string(),
                 value => value.to_string(),
             })?;
             out.write_field(column.mark(row).status().map_or("", ValueStatus::name))?;

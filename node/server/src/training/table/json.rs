@@ -79,7 +79,7 @@ pub fn print(plan: &Plan, set: &TrainingSet, out: impl Write) -> anyhow::Result<
     labels.sort_by_key(|column| &column.name);
     for row in 0..set.answers.rows() {
         let is_requested = |view: &usize| set.answers.of_view(*view).iter().any(|it| it.mark(row).status().is_some());
-        let views: Vec<usize> = (0..plan.views.len()).filter(is_requested).collect();
+        let views: Vec<usize> = (0..plan.readable_views().count()).filter(is_requested).collect();
         let names = plan.result_names(&views);
         let results = names.iter().flatten().zip(views.iter().flat_map(|view| set.answers.of_view(*view)));
         let own = labels.iter().copied().filter(|column| !column.cells.is_absent(row));

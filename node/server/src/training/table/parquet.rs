@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use arrow_array::{
     Array as _, ArrayRef, BooleanArray, Decimal128Array, DictionaryArray, Float64Array, Int8Array, Int64Array,
-    StringArray, new_empty_array,
+    StringArray, TimestampMicrosecondArray, new_empty_array,
 };
 use arrow_buffer::{BooleanBuffer, NullBuffer};
 use arrow_schema::{DataType, Field, Schema};
@@ -133,6 +133,9 @@ fn values(column: &TrainingColumn, rows: Range<usize>) -> anyhow::Result<ArrayRe
         TrainingValues::Decimal { scale, unscaled } => {
             let decimals = Decimal128Array::new(unscaled[rows].to_vec().into(), valid);
             Arc::new(decimals.with_precision_and_scale(DIGITS, *scale as i8)?)
+        }
+        TrainingValues::Timestamp(values) => {
+            Arc::new(TimestampMicrosecondArray::new(values[rows].to_vec().into(), valid).with_timezone("UTC"))
         }
         TrainingValues::Bool(values) => Arc::new(BooleanArray::new(values[rows].to_vec().into(), valid)),
         // Lists and counts are JSON: tables have no column for numbers that keep all their digits in a list.

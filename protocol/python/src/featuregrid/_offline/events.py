@@ -47,7 +47,7 @@ def _paths(events: Any) -> list[str]:
 
 
 def _by_source(events: Any, catalog: Catalog, spine: Spine) -> dict[str, Any]:
-    needed = sorted({view.source.name for view in spine.selection.views})
+    needed = sorted({source.name for view in spine.selection.views for source in view.sources.values()})
     if not isinstance(events, Mapping):
         if len(needed) > 1:
             raise InvalidRequest(
@@ -78,7 +78,7 @@ def _records(table: InputTable) -> Any:
 
 def _fields(table: InputTable, source: Source, catalog: Catalog, as_known: bool) -> Any:
     """The columns that the source reads. Plain keys and times are converted as in reads; the program reads the rest."""
-    keys = {key for view in catalog.views.values() if view.source is source for key in view.keys}
+    keys = {key for view in catalog.views.values() if view.sources.get(view.name) is source for key in view.keys}
     fields = [*source.fields.values(), *filter(None, [source.event_id]), source.event_timestamp]
     is_by_name = all(field.name in table.names for field in fields)
     columns = {}

@@ -5,19 +5,20 @@ from typing import Any
 
 import pyarrow as pa
 from feast import Field
-from feast.types import Array, Bool, FeastType, Float64, Int64, String
+from feast.types import Array, Bool, FeastType, Float64, Int64, String, UnixTimestamp
 
 from .._schema import ResultType
+from .._times import to_micros
 from ..errors import InvalidRequest, LimitExceeded
 
-_ALLOWED_ITEMS = {"int": ("int64", "int32", "double", "float"), "bool": ("bool",), "text": ("string",)}
+_ALLOWED_ITEMS = {"int": ("int64", "int32", "double", "float"), "bool": ("bool",), "text": ("string",), "timestamp": ("unix_timestamp",)}
 _BITS = {"int32": 32, "int64": 64}
 
 
 def feast_type(result: ResultType) -> FeastType:
     if result.shape == "counts":
         return String
-    item = {"int": Int64, "bool": Bool, "text": String}.get(result.item, Float64)
+    item = {"int": Int64, "bool": Bool, "text": String, "timestamp": UnixTimestamp}.get(result.item, Float64)
     return Array(item) if result.shape == "list" else item
 
 
@@ -44,12 +45,17 @@ class DeclaredType:
         return [value and self._items(value) for value in values] if self.is_list else self._items(values)
 
     def to_arrow(self, values: list[Any]) -> Any:
+        if self._item == "unix_timestamp":
+            return pa.array(self.convert(values), pa.timestamp("s", "UTC")).cast(pa.timestamp("us", "UTC"))
         item = pa.type_for_alias(self._item)
         return pa.array(self.convert(values), pa.list_(item) if self.is_list else item)
 
     def _items(self, values: list[Any]) -> list[Any]:
         if self._item in ("double", "float"):
             return [None if value is None else float(value) for value in values]
+        if self._item == "unix_timestamp":
+            # Feast has whole seconds.
+            return [None if value is None else to_micros(value, self._feature) // 1_000_000 for value in values]
         if bits := _BITS.get(self._item):
             limit = 1 << (bits - 1)
             if large := [value for value in values if value and not -limit <= value < limit]:

@@ -1,0 +1,66 @@
+//! Joined views (protocol J). [`JoinedRead`] decides which views a request reads, and [`JoinedEvaluator`] computes keys
+//! and results from their readings. Serving and training sets use both.
+
+mod evaluator;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use featuregrid_protocol::plan::Plan;
+
+pub use self::evaluator::{JoinedEvaluator, JoinedRow};
+use crate::shard::ResultSelection;
+
+/// The reads of one request. A view has the same results in all of them, so that reads of one key are one read.
+#[derive(Debug)]
+pub struct JoinedRead<'p> {
+    /// The views that are read with the join keys of the request: the first round.
+    pub direct: Vec<ResultSelection>,
+    /// The views of joins with a `key`, each listed once: the second round.
+    pub keyed: Vec<ResultSelection>,
+    /// The requested joined views.
+    pub joined: Vec<(ResultSelection, JoinedEvaluator<'p>)>,
+}
+
+impl<'p> JoinedRead<'p> {
+    /// `requested` has each view once, by read index. All joins of a joined view are read, whichever results are
+    /// requested, so that the tokens of a reply reproduce all of them.
+    #[must_use]
+    pub fn new(plan: &'p Plan, mut requested: Vec<ResultSelection>) -> Self {
+        let joined = requested.extract_if(.., |selection| selection.view >= plan.views.len());
+        let evaluator =
+            |it: ResultSelection| plan.joined_view(it.view).map(|view| (it, JoinedEvaluator::new(plan, view)));
+        let joined: Vec<_> = joined.filter_map(evaluator).collect();
+        if joined.is_empty() {
+            return Self { direct: requested, keyed: Vec::new(), joined };
+        }
+        let mut results: BTreeMap<usize, BTreeSet<usize>> =
+            requested.iter().map(|it| (it.view, it.results.iter().copied().collect())).collect();
+        let mut direct: BTreeSet<usize> = results.keys().copied().collect();
+        let mut keyed = BTreeSet::new();
+        for view in joined.iter().map(|(_, evaluator)| evaluator.view) {
+            for (at, join) in view.joins.iter().enumerate() {
+                let used = view.inputs.iter().filter(|input| input.join == at).map(|input| input.result);
+                results.entry(join.view).or_default().extend(used);
+                if join.key.is_some() { &mut keyed } else { &mut direct }.insert(join.view);
+            }
+        }
+        let select =
+            |view: usize| ResultSelection { view, results: results[&view].iter().copied().collect::<Arc<[_]>>() };
+        Self {
+            direct: direct.into_iter().map(select).collect(),
+            keyed: keyed.into_iter().map(select).collect(),
+            joined,
+        }
+    }
+
+    /// The views that take request values, by read index: those of `direct`, `keyed` and `joined`, in this order.
+    #[must_use]
+    pub fn views(&self) -> Vec<usize> {
+        let joined = self.joined.iter().map(|(selection, _)| selection);
+        self.direct.iter().chain(&self.keyed).chain(joined).map(|selection| selection.view).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests;

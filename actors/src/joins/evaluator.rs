@@ -1,0 +1,124 @@
+//! Computes the keys and the results of one joined view from the readings of its joins.
+
+use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
+use featuregrid_protocol::plan::{DerivedFeature, JoinInput, JoinedViewPlan, Plan};
+use featuregrid_protocol::request::TypedRequestRow;
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
+
+use crate::aggregate::AnswerSpec;
+use crate::expression::{DerivedEvaluator, DerivedEvaluators};
+
+const NULL: FeatureReading = FeatureReading {
+    value: Value::Null,
+    status: ValueStatus::NullValue,
+    inexact_input: false,
+    partial_coverage: false,
+    rounded: false,
+};
+
+/// One row of a request or of a spine.
+#[derive(Clone, Copy)]
+pub struct JoinedRow<'r> {
+    pub as_of: Timestamp,
+    /// The request values of the joined view.
+    pub sent: TypedRequestRow<'r>,
+    /// A result by read index and result index; `None` if that read was not made. It is `rounded` if its time was.
+    pub reading: &'r dyn Fn(usize, usize) -> Option<FeatureReading>,
+}
+
+#[derive(Debug)]
+pub struct JoinedEvaluator<'p> {
+    pub view: &'p JoinedViewPlan,
+    plan: &'p Plan,
+    /// By input, what it is for an entity that is not found.
+    without_events: Vec<FeatureReading>,
+    /// By join; empty if it has no `key`.
+    keys: Vec<DerivedEvaluators>,
+    results: DerivedEvaluators,
+}
+
+impl<'p> JoinedEvaluator<'p> {
+    #[must_use]
+    pub fn new(plan: &'p Plan, view: &'p JoinedViewPlan) -> Self {
+        let compile =
+            |formulas: &[DerivedFeature]| DerivedEvaluators::of_formulas(formulas, |at| view.formula_input(at));
+        let without_events = view.inputs.iter().map(|input| {
+            let joined = &plan.views[view.joins[input.join].view];
+            joined.features.get(input.result).map_or(NULL, |feature| AnswerSpec::of(joined, feature).without_events())
+        });
+        Self {
+            view,
+            plan,
+            without_events: without_events.collect(),
+            keys: view.joins.iter().map(|join| compile(join.key.as_deref().unwrap_or_default())).collect(),
+            results: compile(&view.derived),
+        }
+    }
+
+    /// The canonical key of a join that has a `key`. `None` if a part is null, or longer than any key.
+    #[must_use]
+    pub fn key(&self, join: usize, row: JoinedRow<'_>) -> Option<Vec<u8>> {
+        let inputs = self.inputs(row);
+        let parts = self.keys[join].iter().map(|part| match evaluate(part, &inputs, row).value {
+            Value::Null => None,
+            Value::Text(text) => Some(text.into_string()).filter(|text| text.len() <= KEY_PART_BYTES_MAX),
+            number => Some(number.to_string()),
+        });
+        let parts: Vec<String> = parts.collect::<Option<_>>()?;
+        let view = &self.plan.views[self.view.joins[join].view];
+        Some(self.plan.encode_read_key(view, parts.iter().map(String::as_str)))
+    }
+
+    /// All results, after all joins have been read.
+    #[must_use]
+    pub fn results(&self, row: JoinedRow<'_>) -> Vec<FeatureReading> {
+        let mut known = self.inputs(row);
+        // A value is no more certain than the key under which it was read.
+        for (at, JoinInput { join, .. }) in self.view.inputs.iter().enumerate() {
+            for part in self.keys[*join].iter() {
+                let part = evaluate(part, &known, row);
+                inherit(&mut known[at], &part);
+            }
+        }
+        for result in self.results.iter() {
+            known.push(evaluate(result, &known, row));
+        }
+        known.split_off(self.view.inputs.len())
+    }
+
+    fn inputs(&self, row: JoinedRow<'_>) -> Vec<FeatureReading> {
+        let input = |(input, empty): (&JoinInput, &FeatureReading)| {
+            let reading = (row.reading)(self.view.joins[input.join].read, input.result).unwrap_or(NULL);
+            match reading.status {
+                ValueStatus::NotFound => FeatureReading { value: empty.value.clone(), status: empty.status, ..reading },
+                _ => reading,
+            }
+        };
+        self.view.inputs.iter().zip(&self.without_events).map(input).collect()
+    }
+}
+
+fn evaluate(formula: &DerivedEvaluator, known: &[FeatureReading], row: JoinedRow<'_>) -> FeatureReading {
+    let mut reading = formula.evaluate(known, row.sent, row.as_of);
+    formula.results().for_each(|used| inherit(&mut reading, &known[used]));
+    reading
+}
+
+/// Passes the flags of a value, and a status that limits its meaning, to a value that depends on it.
+fn inherit(reading: &mut FeatureReading, used: &FeatureReading) {
+    let rank = |status| match status {
+        ValueStatus::Present | ValueStatus::NullValue | ValueStatus::NotFound => 0,
+        ValueStatus::OutsideMaxAge => 1,
+        ValueStatus::Defaulted => 2,
+        ValueStatus::Overflow => 3,
+        ValueStatus::OutOfRange => 4,
+    };
+    let has_no_default = used.status == ValueStatus::Defaulted && reading.value == Value::Null;
+    if rank(used.status) > rank(reading.status) && !has_no_default {
+        reading.status = used.status;
+    }
+    reading.inexact_input |= used.inexact_input;
+    reading.partial_coverage |= used.partial_coverage;
+    reading.rounded |= used.rounded;
+}

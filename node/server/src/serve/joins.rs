@@ -1,0 +1,229 @@
+//! Completes a read of joined views: reads the joins that have a `key`, and computes the results.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Instant;
+
+use featuregrid_actors::joins::{JoinedEvaluator, JoinedRead, JoinedRow};
+use featuregrid_actors::shard::{AnswerTable, ResultSelection, ViewAnswer, ViewReading};
+use featuregrid_actors::window::AsOf;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::request::TypedRequestColumns;
+use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::value::EdgePrecision;
+use futures_util::future::try_join_all;
+
+use super::groups::ViewGroup;
+use crate::node::Node;
+use crate::routing::{EntityLookup, ReadAnswers, ReadError, RoutedRead};
+
+/// What all reads of a request have in common.
+pub(super) struct ReadConditions<'a> {
+    pub(super) node: &'a Node,
+    pub(super) plan: &'a Plan,
+    /// By row.
+    pub(super) times: &'a [AsOf],
+    pub(super) at_least: &'a OffsetVector,
+    pub(super) max_staleness: Option<Span>,
+    pub(super) deadline: Instant,
+}
+
+/// The answers of both rounds, and the results of the joined views.
+pub(super) struct RequestAnswers<'a> {
+    pub(super) groups: &'a [ViewGroup],
+    /// By group.
+    pub(super) direct: Vec<ReadAnswers>,
+    /// The joins with a `key` and the joined views, by read index, with a row for each row of the request.
+    computed: Vec<(ResultSelection, AnswerTable)>,
+    rows: usize,
+}
+
+/// The key of a join in each row; `None` if it is null.
+struct JoinKeys {
+    read: usize,
+    keys: Vec<Option<Arc<[u8]>>>,
+}
+
+impl ReadConditions<'_> {
+    /// Reads the `groups` of the first round and then whatever else `read` needs. `sent` has the request values of
+    /// [`JoinedRead::views`].
+    pub(super) async fn read<'g>(
+        &self,
+        read: &JoinedRead<'_>,
+        groups: &'g [ViewGroup],
+        sent: &[TypedRequestColumns],
+    ) -> Result<RequestAnswers<'g>, ReadError> {
+        let direct = groups
+            .iter()
+            .map(|ViewGroup { selections, sent, keys }| self.route(selections, sent, keys.iter().cloned().enumerate()));
+        let direct = try_join_all(direct).await?;
+        let mut answers = RequestAnswers { groups, direct, computed: Vec::new(), rows: self.times.len() };
+        if read.joined.is_empty() {
+            return Ok(answers);
+        }
+        let (keyed_sent, joined_sent) = sent[read.direct.len()..].split_at(read.keyed.len());
+        let keyed = read.keyed.iter().zip(keyed_sent).map(|(selection, sent)| {
+            let joins = self.keys_of_view(selection.view, read, joined_sent, &answers);
+            self.read_keyed(selection, sent, joins, &answers)
+        });
+        answers.computed = try_join_all(keyed).await?.into_iter().flatten().collect();
+        for ((selection, evaluator), sent) in read.joined.iter().zip(joined_sent) {
+            let table = self.evaluate(selection, evaluator, sent, &answers);
+            answers.computed.push((selection.clone(), table));
+        }
+        Ok(answers)
+    }
+
+    /// `keys` has the row of each key.
+    async fn route(
+        &self,
+        selections: &[ResultSelection],
+        sent: &[TypedRequestColumns],
+        keys: impl Iterator<Item = (usize, Arc<[u8]>)>,
+    ) -> Result<ReadAnswers, ReadError> {
+        let read = RoutedRead {
+            index: self.plan.index,
+            selections: selections.into(),
+            sent: sent.into(),
+            entities: keys.map(|(row, key)| EntityLookup { key, as_of: self.times[row] }).collect(),
+            at_least: self.at_least.clone(),
+            deadline: self.deadline,
+        };
+        super::groups::route(self.node, read, self.max_staleness).await
+    }
+
+    /// The keys of all joins with a `key` that read this view.
+    fn keys_of_view(
+        &self,
+        view: usize,
+        read: &JoinedRead<'_>,
+        sent: &[TypedRequestColumns],
+        answers: &RequestAnswers<'_>,
+    ) -> Vec<JoinKeys> {
+        let mut joins = Vec::new();
+        for ((_, evaluator), sent) in read.joined.iter().zip(sent) {
+            for (at, join) in evaluator.view.keyed_joins().filter(|(_, join)| join.view == view) {
+                let key = |row| self.with_row(row, sent, answers, |row| evaluator.key(at, row).map(Arc::from));
+                joins.push(JoinKeys { read: join.read, keys: (0..answers.rows).map(key).collect() });
+            }
+        }
+        joins
+    }
+
+    /// Reads one view for its joins. A key that a row has read already is not read again (trace J1).
+    async fn read_keyed(
+        &self,
+        selection: &ResultSelection,
+        sent: &TypedRequestColumns,
+        joins: Vec<JoinKeys>,
+        answers: &RequestAnswers<'_>,
+    ) -> Result<Vec<(ResultSelection, AnswerTable)>, ReadError> {
+        let known = |row: usize, key: &Arc<[u8]>| {
+            let (group, column) = answers.place(selection.view)?;
+            (answers.groups[group].keys[row] == *key).then(|| answers.direct[group].at(row, column))
+        };
+        let keys = joins.iter().flat_map(|join| join.keys.iter().enumerate());
+        let missing = keys.filter_map(|(row, key)| Some((row, key.clone().filter(|key| known(row, key).is_none())?)));
+        let mut entities: BTreeMap<(usize, Arc<[u8]>), usize> = missing.map(|entity| (entity, 0)).collect();
+        entities.values_mut().enumerate().for_each(|(at, entity)| *entity = at);
+        let rows: Vec<usize> = entities.keys().map(|(row, _)| *row).collect();
+        let read = self.route(std::slice::from_ref(selection), &[sent.rows(&rows)], entities.keys().cloned()).await?;
+
+        let table = |JoinKeys { read: view, keys }: JoinKeys| {
+            let mut table = AnswerTable::default();
+            for (row, key) in keys.into_iter().enumerate() {
+                match key.map(|key| known(row, &key).unwrap_or_else(|| read.at(entities[&(row, key)], 0))) {
+                    Some(answer) => table.push(answer.to_reading(), answer.token),
+                    None => table.push(self.nothing_read(row, answers), &Arc::default()),
+                }
+            }
+            (ResultSelection { view, ..selection.clone() }, table)
+        };
+        Ok(joins.into_iter().map(table).collect())
+    }
+
+    fn evaluate(
+        &self,
+        selection: &ResultSelection,
+        evaluator: &JoinedEvaluator<'_>,
+        sent: &TypedRequestColumns,
+        answers: &RequestAnswers<'_>,
+    ) -> AnswerTable {
+        let mut table = AnswerTable::default();
+        let token = Arc::default();
+        for row in 0..answers.rows {
+            let results = self.with_row(row, sent, answers, |row| evaluator.results(row));
+            let joins = evaluator.view.joins.iter().filter_map(|join| answers.at(join.read, row));
+            let reading = ViewReading {
+                readings: selection.results.iter().map(|result| results[*result].clone()).collect(),
+                newest_event: joins.filter_map(|(_, answer)| answer.context.newest_event).max(),
+                ..self.nothing_read(row, answers)
+            };
+            table.push(reading, &token);
+        }
+        table
+    }
+
+    fn with_row<T>(
+        &self,
+        row: usize,
+        sent: &TypedRequestColumns,
+        answers: &RequestAnswers<'_>,
+        compute: impl FnOnce(JoinedRow<'_>) -> T,
+    ) -> T {
+        let reading = |read: usize, result: usize| {
+            let (selection, answer) = answers.at(read, row)?;
+            let mut reading = answer.readings.iter().nth(selection.index_of(result)?)?.to_reading();
+            reading.rounded |= answer.context.edge == EdgePrecision::Rounded;
+            Some(reading)
+        };
+        compute(JoinedRow { as_of: self.time(row), sent: sent.row(row), reading: &reading })
+    }
+
+    fn time(&self, row: usize) -> Timestamp {
+        let (AsOf::At(time) | AsOf::Now { clock: time }) = self.times[row];
+        time
+    }
+
+    /// An answer without readings, in the range of the row's first read.
+    fn nothing_read(&self, row: usize, answers: &RequestAnswers<'_>) -> ViewReading {
+        ViewReading {
+            evaluation_time: self.time(row),
+            edge: EdgePrecision::Exact,
+            readings: Vec::new(),
+            index: self.plan.index,
+            newest_event: None,
+            range: answers.direct[0].at(row, 0).context.range,
+        }
+    }
+}
+
+impl RequestAnswers<'_> {
+    /// Each read with its answers by row: the first round, the joins with a `key`, and the joined views.
+    pub(super) fn columns(&self) -> (Vec<ResultSelection>, Vec<Vec<ViewAnswer<'_>>>) {
+        let selections = self.groups.iter().flat_map(|group| &group.selections).cloned();
+        let direct = selections.zip(self.direct.iter().flat_map(ReadAnswers::columns));
+        let computed = self
+            .computed
+            .iter()
+            .map(|(selection, table)| (selection.clone(), (0..self.rows).map(|row| table.row(row)).collect()));
+        direct.chain(computed).unzip()
+    }
+
+    /// The group and the column of a view of the first round.
+    fn place(&self, view: usize) -> Option<(usize, usize)> {
+        let column = |group: &ViewGroup| group.selections.iter().position(|selection| selection.view == view);
+        self.groups.iter().enumerate().find_map(|(at, group)| Some((at, column(group)?)))
+    }
+
+    fn at(&self, read: usize, row: usize) -> Option<(&ResultSelection, ViewAnswer<'_>)> {
+        if let Some((group, column)) = self.place(read) {
+            return Some((&self.groups[group].selections[column], self.direct[group].at(row, column)));
+        }
+        self.computed
+            .iter()
+            .find(|(selection, _)| selection.view == read)
+            .map(|(selection, table)| (selection, table.row(row)))
+    }
+}

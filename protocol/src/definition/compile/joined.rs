@@ -1,0 +1,194 @@
+//! Resolves the joins, keys and results of joined views.
+
+use super::derived::{DerivedResolver, FormulaScope};
+use crate::definition::draft::DefinitionsDraft;
+use crate::definition::draft::joined::{JoinDraft, JoinedViewDraft};
+use crate::definition::shape::reject;
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::diagnostics::location::LocatedText;
+use crate::expression::{SyntaxTree, ValueType, request_name};
+use crate::limits::{FEATURES_PER_VIEW_MAX, REQUEST_VALUES_PER_VIEW_MAX};
+use crate::plan::{DerivedFeature, JoinInput, JoinPlan, JoinedViewPlan, RequestValue, ViewPlan};
+
+/// Returns them in order of name, without those that have an error.
+pub(super) fn resolve_all(
+    file: &DefinitionsDraft,
+    views: &[ViewPlan],
+    errors: &mut ErrorCollector,
+) -> Vec<JoinedViewPlan> {
+    let mut all: Vec<_> = file.joined_views.iter().filter_map(|draft| resolve(draft, file, views, errors)).collect();
+    all.sort_by(|left, right| left.name.cmp(&right.name));
+    let first = views.len() + all.len();
+    let keyed = all.iter_mut().flat_map(|view| &mut view.joins).filter(|join| join.key.is_some());
+    keyed.zip(first..).for_each(|(join, read)| join.read = read);
+    all
+}
+
+fn resolve(
+    draft: &JoinedViewDraft,
+    file: &DefinitionsDraft,
+    views: &[ViewPlan],
+    errors: &mut ErrorCollector,
+) -> Option<JoinedViewPlan> {
+    check_shape(draft, file, errors)?;
+    let found: Vec<_> = draft.joins.iter().map(|join| find_view(join, file, views, errors)).collect();
+    let found: Vec<usize> = found.into_iter().collect::<Option<_>>()?;
+    let joined: Vec<&ViewPlan> = found.iter().map(|view| &views[*view]).collect();
+    let inputs = find_inputs(draft, &joined, errors)?;
+
+    let scope = FormulaScope {
+        derived: &draft.derived,
+        request: Some(&draft.request),
+        are_results_known: true,
+        is_joined: true,
+    };
+    let types = inputs.iter().map(|(_, input)| Some(joined[input.join].result_type(input.result)));
+    let mut resolver = DerivedResolver::new(scope, inputs.iter().map(|(name, _)| name.as_str()), types.collect());
+    let joins = draft.joins.iter().zip(found).map(|(join, view)| {
+        let key = match &join.key {
+            None => None,
+            Some(parts) => Some(resolve_key(draft, join, parts, &views[view], &mut resolver, errors)?),
+        };
+        Some(JoinPlan { name: join.name.value.clone(), view, key, read: view })
+    });
+    let joins: Vec<Option<JoinPlan>> = joins.collect();
+    let (derived, types) = resolver.resolve_all(errors)?;
+    let joins: Vec<JoinPlan> = joins.into_iter().collect::<Option<_>>()?;
+
+    let mut keys: Vec<String> = Vec::new();
+    for (key, _) in joins.iter().filter(|join| join.key.is_none()).flat_map(|join| &views[join.view].keys) {
+        if !keys.contains(key) {
+            keys.push(key.clone());
+        }
+    }
+    let request = request_values(draft, &joined, errors)?;
+    let inputs = inputs.into_iter().map(|(_, input)| input).collect();
+    Some(JoinedViewPlan { name: draft.name.value.clone(), joins, keys, request, inputs, derived, types })
+}
+
+fn check_shape(draft: &JoinedViewDraft, file: &DefinitionsDraft, errors: &mut ErrorCollector) -> Option<()> {
+    let problem = if file.views.iter().flatten().any(|view| view.name.value == draft.name.value) {
+        "has the name of a feature view; rename one of them".to_owned()
+    } else if draft.joins.iter().all(|join| join.key.is_some()) {
+        "needs a join without `key`, whose join keys a read sends; add one".to_owned()
+    } else if draft.derived.is_empty() || draft.derived.len() > FEATURES_PER_VIEW_MAX {
+        format!("needs 1 to {FEATURES_PER_VIEW_MAX} results under `derived`")
+    } else {
+        return Some(());
+    };
+    reject(errors, draft.name.at, format!("joined view {} {problem}", quoted(&draft.name.value)))
+}
+
+/// A view that is declared, but has an error, is not reported again.
+fn find_view(
+    join: &JoinDraft,
+    file: &DefinitionsDraft,
+    views: &[ViewPlan],
+    errors: &mut ErrorCollector,
+) -> Option<usize> {
+    let LocatedText { at, value: name } = &join.view;
+    let declared = || file.views.iter().flatten().map(|view| view.name.value.as_str());
+    let owner = format!("join {}", quoted(&join.name.value));
+    if declared().any(|known| known == name) || file.views.is_none() {
+        return views.iter().position(|view| view.name == *name);
+    }
+    if file.joined_views.iter().any(|view| view.name.value == *name) {
+        return reject(errors, *at, format!("{owner}: {} is a joined view; join its feature views", quoted(name)));
+    }
+    errors.add_unknown(*at, format!("{owner}: there is no feature view {}", quoted(name)), name, declared());
+    None
+}
+
+/// The distinct names `JOIN.RESULT` of all formulas.
+fn find_inputs(
+    draft: &JoinedViewDraft,
+    joined: &[&ViewPlan],
+    errors: &mut ErrorCollector,
+) -> Option<Vec<(String, JoinInput)>> {
+    let keys = draft.joins.iter().flat_map(|join| join.key.iter().flatten()).map(|(_, formula)| formula);
+    let formulas = keys.chain(draft.derived.iter().filter_map(|derived| derived.formula.as_ref()));
+    let errors_before = errors.len();
+    let mut inputs: Vec<(String, JoinInput)> = Vec::new();
+    for LocatedText { at, value } in formulas.flat_map(SyntaxTree::names) {
+        let Some((name, result)) = value.split_once('.').filter(|_| request_name(&value).is_none()) else { continue };
+        let Some(join) = draft.joins.iter().position(|join| join.name.value == name) else {
+            let known = draft.joins.iter().map(|join| join.name.value.as_str());
+            errors.add_unknown(at, format!("this view has no join {}", quoted(name)), name, known);
+            continue;
+        };
+        let view = joined[join];
+        let Some(result) = view.result_index(result) else {
+            let message = format!("there is no result {} in feature view {}", quoted(result), quoted(&view.name));
+            errors.add_unknown(at, message, result, view.results());
+            continue;
+        };
+        if inputs.iter().all(|(known, _)| *known != value) {
+            inputs.push((value, JoinInput { join, result }));
+        }
+    }
+    (errors.len() == errors_before).then_some(inputs)
+}
+
+/// Returns the formulas in the order of the view's join keys.
+fn resolve_key(
+    draft: &JoinedViewDraft,
+    join: &JoinDraft,
+    parts: &[(LocatedText, SyntaxTree)],
+    view: &ViewPlan,
+    resolver: &mut DerivedResolver<'_>,
+    errors: &mut ErrorCollector,
+) -> Option<Vec<DerivedFeature>> {
+    let owner = format!("join {}, `key`", quoted(&join.name.value));
+    let names = || view.keys.iter().map(|(name, _)| name.as_str());
+    if let Some((stray, _)) = parts.iter().find(|(part, _)| names().all(|name| name != part.value)) {
+        let message = format!("{owner}: {} has no join key {}", quoted(&view.name), quoted(&stray.value));
+        errors.add_unknown(stray.at, message, &stray.value, names());
+        return None;
+    }
+    let is_early = |name: &str| {
+        let is_of = |join: &JoinDraft| name.split_once('.').is_some_and(|(prefix, _)| prefix == join.name.value);
+        request_name(name).is_some() || draft.joins.iter().any(|join| join.key.is_none() && is_of(join))
+    };
+    let part = |name: &str| {
+        let Some((_, formula)) = parts.iter().find(|(part, _)| part.value == name) else {
+            let message = format!("{owner}: {} is missing, a join key of {}; add it", quoted(name), quoted(&view.name));
+            return reject(errors, join.name.at, message);
+        };
+        if let Some(used) = formula.names().iter().find(|used| !is_early(&used.value)) {
+            let advice = "use only request values and results of joins without `key`";
+            return reject(errors, used.at, format!("{owner}: {} is not known yet; {advice}", quoted(&used.value)));
+        }
+        let checked = resolver.check(formula, errors)?;
+        if checked.of != ValueType::Text && checked.of.scale() != Some(0) {
+            let advice = "a key is a text or a whole number, so convert it with string(...) or int(...)";
+            return reject(errors, formula.at, format!("{owner}: this is {}; {advice}", checked.of));
+        }
+        Some(DerivedFeature { name: name.to_owned(), formula: checked, default: None })
+    };
+    let key: Vec<_> = names().map(part).collect();
+    key.into_iter().collect()
+}
+
+fn request_values(
+    draft: &JoinedViewDraft,
+    joined: &[&ViewPlan],
+    errors: &mut ErrorCollector,
+) -> Option<Vec<RequestValue>> {
+    let own =
+        draft.request.iter().map(|value| Some(RequestValue { name: value.name.value.clone(), kind: value.kind? }));
+    let mut values: Vec<RequestValue> = own.collect::<Option<_>>()?;
+    for value in joined.iter().flat_map(|view| &view.request) {
+        if values.iter().all(|known| known.name != value.name) {
+            values.push(value.clone());
+        }
+    }
+    if values.len() > REQUEST_VALUES_PER_VIEW_MAX {
+        let limit = format!("the limit is {REQUEST_VALUES_PER_VIEW_MAX}; split the joined view");
+        return reject(
+            errors,
+            draft.name.at,
+            format!("it has {} request values with its joins; {limit}", values.len()),
+        );
+    }
+    Some(values)
+}

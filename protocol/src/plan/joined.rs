@@ -1,0 +1,171 @@
+//! Joined views, which have no state and compute their results from other views at read time.
+//!
+//! Whatever a reply or a training set has a column for is numbered by its *read index*: first [`Plan::views`], then
+//! [`Plan::joined_views`], then the joins that have a `key`. A join without `key` shares the read of its view.
+
+use super::{DerivedFeature, FormulaInput, Plan, RequestValue, ResultType, ViewPlan};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JoinedViewPlan {
+    pub name: String,
+    pub joins: Vec<JoinPlan>,
+    /// The join keys of the joins without `key`, in order of first use.
+    pub keys: Vec<String>,
+    /// Its own request values, then those that only the views of its joins declare.
+    pub request: Vec<RequestValue>,
+    /// The results of joins that its formulas use.
+    pub inputs: Vec<JoinInput>,
+    /// Each after those it uses. A formula's inputs are numbered: first `inputs`, then these, then `request`.
+    pub derived: Vec<DerivedFeature>,
+    /// By index in `derived`. A list or a histogram has a formula that is only an input.
+    pub types: Vec<ResultType>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JoinPlan {
+    pub name: String,
+    /// Index into [`Plan::views`].
+    pub view: usize,
+    /// A formula for each join key of the view; `None` if the keys are those of the request.
+    pub key: Option<Vec<DerivedFeature>>,
+    /// Its read index.
+    pub read: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct JoinInput {
+    /// Index into [`JoinedViewPlan::joins`].
+    pub join: usize,
+    /// Index among the [`ViewPlan::results`] of its view.
+    pub result: usize,
+}
+
+impl JoinedViewPlan {
+    /// Resolves the input number of a formula. A result is one of `inputs`, or after them one of `derived`.
+    #[must_use]
+    pub fn formula_input(&self, input: usize) -> FormulaInput {
+        input
+            .checked_sub(self.inputs.len() + self.derived.len())
+            .map_or(FormulaInput::Result(input), FormulaInput::Request)
+    }
+
+    /// The joins that have a `key`, with their indexes.
+    pub fn keyed_joins(&self) -> impl Iterator<Item = (usize, &JoinPlan)> {
+        self.joins.iter().enumerate().filter(|(_, join)| join.key.is_some())
+    }
+
+    /// Whether the key of a join is known only after other joins are read.
+    #[must_use]
+    pub fn waits_for_joins(&self, join: &JoinPlan) -> bool {
+        let mut inputs = join.key.iter().flatten().flat_map(|part| part.formula.inputs());
+        inputs.any(|(input, _)| input < self.inputs.len())
+    }
+}
+
+/// What a request can name.
+#[derive(Clone, Copy, Debug)]
+pub enum ReadableView<'p> {
+    Stored(&'p ViewPlan),
+    Joined(&'p JoinedViewPlan),
+}
+
+impl<'p> ReadableView<'p> {
+    #[must_use]
+    pub fn name(self) -> &'p str {
+        match self {
+            Self::Stored(view) => &view.name,
+            Self::Joined(view) => &view.name,
+        }
+    }
+
+    #[must_use]
+    pub fn join_keys(self) -> Vec<&'p str> {
+        match self {
+            Self::Stored(view) => view.keys.iter().map(|(name, _)| name.as_str()).collect(),
+            Self::Joined(view) => view.keys.iter().map(String::as_str).collect(),
+        }
+    }
+
+    #[must_use]
+    pub fn request(self) -> &'p [RequestValue] {
+        match self {
+            Self::Stored(view) => &view.request,
+            Self::Joined(view) => &view.request,
+        }
+    }
+
+    /// The result names in reply order.
+    pub fn results(self) -> impl Iterator<Item = &'p str> {
+        let (features, derived) = match self {
+            Self::Stored(view) => (view.features.as_slice(), &view.derived),
+            Self::Joined(view) => (&[][..], &view.derived),
+        };
+        features.iter().map(|feature| feature.name.as_str()).chain(derived.iter().map(|derived| derived.name.as_str()))
+    }
+
+    /// # Panics
+    ///
+    /// If `result` is no index among [`Self::results`].
+    #[must_use]
+    pub fn result_type(self, result: usize) -> ResultType {
+        match self {
+            Self::Stored(view) => view.result_type(result),
+            Self::Joined(view) => view.types[result],
+        }
+    }
+}
+
+impl Plan {
+    /// The feature views and the joined views, by read index.
+    pub fn readable_views(&self) -> impl Iterator<Item = ReadableView<'_>> {
+        self.views.iter().map(ReadableView::Stored).chain(self.joined_views.iter().map(ReadableView::Joined))
+    }
+
+    /// The read index of a feature view or a joined view.
+    #[must_use]
+    pub fn readable_index(&self, name: &str) -> Option<usize> {
+        let joined = || self.joined_views.iter().position(|view| view.name == name);
+        self.view_index(name).or_else(|| Some(self.views.len() + joined()?))
+    }
+
+    /// The view of a read index; for a join, the view that it reads.
+    ///
+    /// # Panics
+    ///
+    /// If the plan has no such read.
+    #[must_use]
+    pub fn readable(&self, read: usize) -> ReadableView<'_> {
+        match self.joined_view(read) {
+            Some(joined) => ReadableView::Joined(joined),
+            None => ReadableView::Stored(&self.views[self.keyed_join(read).map_or(read, |(_, join)| join.view)]),
+        }
+    }
+
+    /// `None` if the read index is not that of a joined view.
+    #[must_use]
+    pub fn joined_view(&self, read: usize) -> Option<&JoinedViewPlan> {
+        self.joined_views.get(read.checked_sub(self.views.len())?)
+    }
+
+    /// The name of a read in replies and in the spine column `tokens`: that of its view, or `JOINED_VIEW.JOIN`.
+    #[must_use]
+    pub fn read_name(&self, read: usize) -> String {
+        match self.keyed_join(read) {
+            Some((joined, join)) => format!("{}.{}", joined.name, join.name),
+            None => self.readable(read).name().to_owned(),
+        }
+    }
+
+    /// The inverse of [`Self::read_name`].
+    #[must_use]
+    pub fn read_index(&self, name: &str) -> Option<usize> {
+        let Some((joined, join)) = name.split_once('.') else { return self.readable_index(name) };
+        let mut joins = self.joined_view(self.readable_index(joined)?)?.keyed_joins();
+        joins.find(|(_, keyed)| keyed.name == join).map(|(_, keyed)| keyed.read)
+    }
+
+    fn keyed_join(&self, read: usize) -> Option<(&JoinedViewPlan, &JoinPlan)> {
+        let nth = read.checked_sub(self.views.len() + self.joined_views.len())?;
+        self.joined_views.iter().flat_map(|view| view.keyed_joins().map(move |(_, join)| (view, join))).nth(nth)
+    }
+}

@@ -16,7 +16,7 @@ from google.protobuf.descriptor_pb2 import DescriptorProto, FieldDescriptorProto
 Schema = dict[str, Any]
 
 DEFINITIONS = "protocol/src/definition/schema.json"
-PROTO_FILES = [f"featuregrid/{name}.proto" for name in ("v1/featuregrid", "v1/admin", "v1/sinks", "peer/v1/peer")]
+PROTO_FILES = [f"featuregrid/{name}.proto" for name in ("v1/featuregrid", "v1/admin", "v1/sinks", "v1/tables", "peer/v1/peer")]
 # The maps of the schema in the order of the page, with their headings.
 HEADINGS = {
     "file": "File",
@@ -39,6 +39,10 @@ HEADINGS = {
     "calendar": "Calendar window",
     "session": "Session window",
     "last": "Last events",
+    "table": "Table",
+    "table_files": "Files of a table",
+    "joined_view": "Joined view",
+    "join": "Join",
     "sink": "Sink",
     "sink_model": "Model of a sink",
     "sink_kafka": "Kafka destination",
@@ -124,6 +128,8 @@ def referenced(schema: Schema) -> str:
 
 def values(schema: Schema, named: Schema) -> list[str]:
     """The forms that the value of a key can have."""
+    if shared := re.fullmatch(r"#/\$defs/(\w+)/properties/(\w+)", schema.get("$ref", "")):
+        return values(named[shared[1]]["properties"][shared[2]], named)
     if name := referenced(schema):
         if name in HEADINGS:
             return [link(HEADINGS[name])]

@@ -22,7 +22,7 @@ secrets:
   gossip: ""
   # Key `settings`: settings of librdkafka, one NAME=VALUE per line, such as sasl.password=...; added to config.kafka.settings.
   kafka: ""
-  # Keys NAME__KEY, such as CACHE__URL or PAGER__TOKEN: the connections of sinks; added to config.connections.
+  # Keys NAME__KEY, such as CACHE__URL or PAGER__TOKEN: the connections of sinks and tables; added to config.connections.
   connections: ""
   # Keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY: credentials for the bucket. If not set, the role of the service account is used.
   store: ""

@@ -233,7 +233,7 @@ sinks:
 # URLs, passwords, tokens and settings are never printed.
 # connections:
 #   NAME:
-#     url: ~       # http://, https://, redis://, rediss:// or kafka://HOST:PORT,HOST:PORT.
+#     url: ~       # http://, https://, redis://, rediss:// or kafka://HOST:PORT,HOST:PORT; for tables, s3:// or file://.
 #     user: ~      # For HTTP basic authentication, or for Redis.
 #     password: ~  # That of the user.
 #     token: ~     # For HTTP and gRPC: a bearer token.

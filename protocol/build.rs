@@ -19,6 +19,7 @@ fn wire() -> Result<(), Box<dyn std::error::Error>> {
         "featuregrid/v1/featuregrid.proto",
         "featuregrid/v1/admin.proto",
         "featuregrid/v1/sinks.proto",
+        "featuregrid/v1/tables.proto",
         "featuregrid/peer/v1/peer.proto",
     ])?;
     let out = std::path::PathBuf::from(std::env::var_os("OUT_DIR").ok_or("OUT_DIR is not set")?);
@@ -34,6 +35,7 @@ fn wire() -> Result<(), Box<dyn std::error::Error>> {
         "TypedName",
         "ServiceDescription",
         "SinkSummary",
+        "TableSummary",
     ] {
         builder = builder.type_attribute(format!(".featuregrid.v1.{name}"), "#[derive(serde::Serialize)]");
     }

@@ -9,6 +9,7 @@
 //! - `append`, `apply_row`, `fold`, `weight`: adding rows, coarsening tiles, preventing overflow.
 //! - `read`, `inspect`: window evaluation and diagnostics.
 //! - `canonical`, `cell`: the canonical encoding.
+//! - `versions`: the page of a table.
 //! - `remap`: conversion to a new plan.
 
 mod append;
@@ -24,6 +25,7 @@ mod remap;
 mod rows;
 mod tiles;
 mod apply_row;
+mod versions;
 mod weight;
 
 pub(crate) use append::append_row;

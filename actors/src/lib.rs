@@ -7,7 +7,7 @@
 //! computes past values from the events that [`history`] archives. [`ports`] defines the object store interface.
 //! [`replicas`] decides which ranges a node holds and serves, [`schemas`] what the schema id of a record means, and
 //! [`sinks`] which records leave the cluster. [`backfill`] decides what is read for new features, and when they answer.
-//! [`joins`] computes joined views from the results of other views.
+//! [`joins`] computes joined views from the results of other views, and [`tables`] copies topics and files to table logs.
 
 pub mod ports;
 pub mod schemas;
@@ -21,6 +21,7 @@ pub mod entity;
 pub mod window;
 pub mod aggregate;
 pub mod joins;
+pub mod tables;
 pub mod history;
 pub mod training;
 pub mod backfill;

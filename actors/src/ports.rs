@@ -114,7 +114,11 @@ impl StoreRequest {
             // These listings have thousands of entries, and no lease depends on them.
             Self::List {
                 prefix:
-                    ObjectPrefix::Parts | ObjectPrefix::History | ObjectPrefix::Imports | ObjectPrefix::SinkDeadLetters,
+                    ObjectPrefix::Parts
+                    | ObjectPrefix::History
+                    | ObjectPrefix::Imports
+                    | ObjectPrefix::Segments(_)
+                    | ObjectPrefix::SinkDeadLetters,
                 ..
             } => PART_DEADLINE,
             Self::List { .. } => STORE_DEADLINE,

@@ -6,7 +6,7 @@
 //! - `range`, `slab`, `router`, `frontier`, `layout`: data structures. `lookahead`: prefetching.
 //! - `assignment`, `frame_batch`: which rows go to a shard, and how they are collected for it.
 //! - `apply`, `read`: applying frames and reading features. `answers`: the results of a batch of reads.
-//! - `entities`: what sinks ask besides.
+//! - `entities`: what sinks ask besides. `table`: the rows of tables.
 //! - `switch`, `translate`: plan changes. `backfill`: past rows for the prepared views.
 //! - `scan`, `mark`, `snapshot`, `install`: taking and restoring snapshots.
 //! - `bounded`, `eviction`: the memory limit and eviction to disk.
@@ -34,6 +34,7 @@ mod router;
 mod slab;
 mod snapshot;
 mod switch;
+mod table;
 mod translate;
 mod scan;
 
@@ -60,6 +61,7 @@ pub use read::{ReadingContext, ResultSelection, ViewReading};
 pub use scan::{ScanProgress, ScannedRange};
 use smallvec::SmallVec;
 pub use snapshot::RangeSnapshot;
+pub use table::StoredKey;
 
 pub use self::apply::AppliedFrame;
 use self::eviction::EvictionState;

@@ -22,4 +22,4 @@ pub use evaluation_time::{AsOf, EvaluationTime, NewestEvents, requested_time, re
 pub(crate) use group::{WindowGroup, WindowTail};
 pub(crate) use pass::{PassInterval, WindowPass, WindowResults};
 pub(crate) use session::{SessionExtent, SessionPiece};
-pub(crate) use shape::{CollectionSpec, ColumnInput, LadderShape, WindowIndex};
+pub(crate) use shape::{CollectionSpec, ColumnInput, LadderShape, TableShape, WindowIndex};

@@ -152,3 +152,17 @@ groups:
         annotations:
           summary: "Sink {{ $labels.sink }} has not delivered some records"
           runbook_url: RUNBOOK.md#featuregridsinkhasdeadletters
+      - alert: FeaturegridTableIsRefused
+        expr: featuregrid_table_state{state="refused"} == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Table {{ $labels.table }} refuses its source and serves earlier rows"
+          runbook_url: RUNBOOK.md#featuregridtableisrefused
+      - alert: FeaturegridTableLags
+        expr: featuregrid_table_lag_seconds > 600
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Table {{ $labels.table }} is more than 10 minutes behind its source"
+          runbook_url: RUNBOOK.md#featuregridtablelags

@@ -51,7 +51,9 @@
 {{- end }}
 
 {{- define "featuregrid.environment" -}}
-{{- if eq .Values.mode "grid" -}}
+{{- /* The loaders of tables sort there, and no other folder is writable. */ -}}
+- { name: TMPDIR, value: /data }
+{{- if eq .Values.mode "grid" }}
 - name: FEATUREGRID_NODE__NAME
   valueFrom: { fieldRef: { fieldPath: metadata.name } }
 - name: FEATUREGRID_GOSSIP__ADVERTISE

@@ -33,6 +33,7 @@ mod serve;
 mod setting_flags;
 mod sim;
 mod sinks;
+mod tables;
 mod snapshot;
 mod state;
 mod status;
@@ -163,6 +164,10 @@ enum CliCommand {
     /// Without a command: state, lag, counts and last error of each sink, over all nodes. Counts begin with the process
     /// of each node. Exit code 1 if a sink is stopped.
     Sinks(sinks::SinksArguments),
+    /// Show the state of the tables, or wait until one has what its source has.
+    ///
+    /// Without a command: source, state and lag of each table, and why its loader waits or refuses.
+    Tables(tables::TablesArguments),
     /// List, show and replay dead-letter records.
     #[command(subcommand)]
     Dlq(dlq::DlqCommand),
@@ -270,6 +275,7 @@ fn run(command: CliCommand) -> anyhow::Result<ExitCode> {
         CliCommand::Drain(arguments) => block_on(members::drain(arguments)),
         CliCommand::Status(arguments) => block_on(status::run(arguments)),
         CliCommand::Sinks(arguments) => block_on(sinks::run(arguments)),
+        CliCommand::Tables(arguments) => block_on(tables::run(arguments)),
         CliCommand::Dlq(command) => block_on(dlq::run(command)),
     }
 }

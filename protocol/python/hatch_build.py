@@ -26,7 +26,8 @@ class WheelHook(BuildHookInterface[Any]):
 
 def compile_descriptors(protos: Path, output: Path) -> None:
     options = [f"-I{protos}", "--include_imports", f"--descriptor_set_out={output}"]
-    subprocess.run([sys.executable, "-m", "grpc_tools.protoc", *options, "featuregrid/v1/admin.proto"], check=True)
+    files = ["featuregrid/v1/admin.proto", "featuregrid/v1/tables.proto"]
+    subprocess.run([sys.executable, "-m", "grpc_tools.protoc", *options, *files], check=True)
 
 
 def check_release(program: Path, release: str) -> None:

@@ -18,6 +18,22 @@ pub const MEASURES_PER_VIEW_MAX: usize = 64;
 pub const VIEWS_MAX: usize = 1024;
 /// Joins of one joined view.
 pub const JOINS_MAX: usize = 16;
+/// The packed values of one row of a table.
+pub const TABLE_ROW_BYTES_MAX: usize = 64 << 10;
+/// One text in a row of a table.
+pub const TABLE_TEXT_BYTES_MAX: usize = 4 << 10;
+/// The numbers of a vector.
+pub const VECTOR_NUMBERS_MAX: u16 = 4096;
+/// The vectors of one reply, at four bytes for a number.
+pub const REPLY_VECTOR_BYTES_MAX: usize = 32 << 20;
+/// The files of one table. Each segment of its log lists them.
+pub const TABLE_FILES_MAX: usize = 10_000;
+/// The versions that a table has of one row.
+pub const ROW_VERSIONS_MAX: usize = 64;
+/// The records at which a segment of a table log ends.
+pub const SEGMENT_BYTES: usize = 8 << 20;
+/// The rows of a table at which a frame ends (trace T16).
+pub const FRAME_TABLE_BYTES: usize = 256 << 10;
 /// Sources of one project: each has its own log client and its own clock in every frontier.
 pub const SOURCES_MAX: usize = 64;
 /// Levels of one ladder: each is a pass boundary of every read.

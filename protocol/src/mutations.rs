@@ -179,6 +179,24 @@ mutations! {
     G7SwitchBeforeDurable => "g7_switch_before_durable",
     /// After the allowed lateness has grown, ids that had expired count again where they are still in memory.
     G15ExpiredIdsReturn => "g15_expired_ids_return",
+    /// A count of an entity without events is null in a joined view.
+    J3MissingIsNull => "j3_missing_is_null",
+    /// A read before the `keep` of a table is out of range, also for a row that has not changed.
+    J7LimitOfWholeTable => "j7_limit_of_whole_table",
+    /// A loader continues at its offsets, however long ago it has read the topic.
+    T2NeverCompares => "t2_never_compares",
+    /// A loader whose segment has a taken name appends it after the other one.
+    T3AppendsAfterSuccessor => "t3_appends_after_successor",
+    /// Every version has the timestamp of its record.
+    T5ProducerClock => "t5_producer_clock",
+    /// The version that was loaded last replaces those with later times.
+    T6LastLoadedWins => "t6_last_loaded_wins",
+    /// A delta follows a part that lacks a deletion which has been dropped.
+    T7DeltaLacksDeletion => "t7_delta_lacks_deletion",
+    /// A comparison also copies the earlier records of a key.
+    T8CopiesOldRecords => "t8_copies_old_records",
+    /// A comparison deletes the rows that retention has removed from the topic.
+    T17RetentionDeletes => "t17_retention_deletes",
     /// A fault, not a bug: a shard of a real node accepts no rows for some seconds, which the cluster must tolerate.
     StalledShard => "stalled_shard",
 }

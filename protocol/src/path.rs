@@ -37,3 +37,9 @@ impl PathStep {
 fn needs_no_quotes(name: &str) -> bool {
     !name.is_empty() && name.chars().all(|c| c.is_alphanumeric() || "_-$/ ".contains(c))
 }
+
+/// The characters of a column's name without what a warehouse or a spreadsheet may change: letter case, outer spaces,
+/// and spaces or hyphens for underscores.
+pub fn folded_name(name: &str) -> impl Iterator<Item = char> {
+    name.trim().chars().flat_map(char::to_lowercase).map(|c| if c.is_whitespace() || c == '-' { '_' } else { c })
+}

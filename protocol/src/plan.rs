@@ -1,5 +1,5 @@
 //! The plan: compiled definitions with fields by slot, measures by index and windows by ladder level. Its parts are
-//! `operator`, `calendar` and `session` windows, `derived` features, `joined` views, `coverage`, size bounds in `entity_size`, a
+//! `operator`, `calendar` and `session` windows, `derived` features, `joined` views, a `table`, `coverage`, size bounds in `entity_size`, a
 //! running `backfill`, and what a source carries over from its `past`.
 //!
 //! A plan depends only on the control log: `compile(definitions n, plan n - 1)`. A measure of plan n - 1 keeps its
@@ -19,6 +19,7 @@ mod operator;
 mod past;
 mod session;
 pub mod sink;
+mod table;
 mod undated;
 
 use std::collections::BTreeMap;
@@ -40,6 +41,7 @@ pub use operator::{
 pub use past::{EarlierTimeRules, IdAnchor, IdRules, SourcePast};
 use serde::{Deserialize, Serialize};
 pub use session::SessionWindow;
+pub use table::{DatedRows, TableField, TableFiles, TablePlan, TableRow, TableValue};
 pub use undated::UndatedPolicy;
 
 use crate::expression::{Expression, ValueType};
@@ -47,7 +49,7 @@ use crate::format_level::FormatLevel;
 use crate::ids::{ColumnId, ControlIndex, SourceId, ViewId};
 use crate::limits;
 use crate::number::NumericDomain;
-pub use crate::path::PathStep;
+pub use crate::path::{PathStep, folded_name};
 pub use crate::time::epoch::TimeUnit;
 use crate::time::{Span, Timestamp};
 
@@ -108,6 +110,9 @@ impl Plan {
     /// If the view is not one of this plan's.
     #[must_use]
     pub fn largest_entity(&self, view: &ViewPlan) -> LargestEntity {
+        if let Some(row) = &view.table {
+            return LargestEntity::of_table(row.bytes_max());
+        }
         LargestEntity::new(&view.ladders, &view.measures, self.source_of(view).slack)
     }
 
@@ -166,7 +171,7 @@ impl Plan {
 pub struct SourcePlan {
     /// Its name in the definitions.
     pub name: String,
-    /// Kafka topic.
+    /// Kafka topic; empty for a table of files.
     pub topic: String,
     pub format: RecordFormat,
     /// The declared fields with a path. Computed fields are inlined into the expressions that use them.
@@ -195,6 +200,8 @@ pub struct SourcePlan {
     pub dedup_window: Option<Span>,
     #[serde(skip)]
     pub past: SourcePast,
+    #[serde(skip)]
+    pub table: Option<TablePlan>,
 }
 
 /// The reference time against which lateness is measured.
@@ -274,6 +281,10 @@ pub enum FieldKind {
     /// `decimal(38, s)`, with this scale.
     WideDecimal(u8),
     Timestamp,
+    /// Only tables have this type and the next.
+    Float,
+    /// This many numbers of 32 bits.
+    Vector(u16),
 }
 
 /// Ordered features of one model version.
@@ -320,13 +331,15 @@ pub struct ViewPlan {
     /// `None` unless a backfill has built some of its ladders.
     #[serde(skip)]
     pub backfilled: Option<ViewBackfill>,
+    /// Set for the view of a table, which has neither features nor derived ones.
+    #[serde(skip)]
+    pub table: Option<TableRow>,
 }
 
 impl ViewPlan {
-    /// The result names in reply order: features, then derived features.
+    /// The result names in reply order: features, then derived features; or the fields of a table.
     pub fn results(&self) -> impl Iterator<Item = &str> {
-        let features = self.features.iter().map(|feature| feature.name.as_str());
-        features.chain(self.derived.iter().map(|derived| derived.name.as_str()))
+        ReadableView::Stored(self).results()
     }
 
     /// The type of a result in replies and training sets.
@@ -335,6 +348,9 @@ impl ViewPlan {
     /// If `result` is no index among [`ViewPlan::results`].
     #[must_use]
     pub fn result_type(&self, result: usize) -> ResultType {
+        if let Some(row) = &self.table {
+            return row.fields[result].value.result_type();
+        }
         let Some(feature) = self.features.get(result) else {
             return ResultType::Scalar(self.derived[result - self.features.len()].formula.of);
         };

@@ -3,11 +3,13 @@
 //! A batch consists of flat arrays, so that a frame needs few allocations and is read sequentially. Event ids and texts
 //! are stored separately and take no space in rows without them.
 
+mod packed;
 mod place;
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128, xxh3_128_with_seed};
 
+pub use self::packed::{pack_value, row_words, unpack_values};
 pub use self::place::RowPlace;
 use crate::ids::{Offset, PartitionId};
 use crate::key::KeyHash;
@@ -74,7 +76,8 @@ pub struct Row<'a> {
     pub head: &'a RowHead,
     /// Canonical key bytes.
     pub key: &'a [u8],
-    /// `number_len` words: unscaled numbers, booleans as 0 and 1, and hashes of texts.
+    /// `number_len` words: unscaled numbers, booleans as 0 and 1, and hashes of texts. For a table, see
+    /// [`row_words`].
     pub numbers: &'a [i64],
     /// The texts among them, in the same order.
     pub texts: PackedTexts<'a>,

@@ -33,8 +33,10 @@ pub enum Value {
     /// An ordered list of values of one type.
     List(Box<[Value]>),
     Counts(Box<ValueCounts>),
-    /// Only joined views have such results.
+    /// Only joined views and tables have such results.
     Timestamp(Timestamp),
+    /// Finite numbers.
+    Vector(Box<[f32]>),
 }
 
 /// A histogram: the number of rows per value.
@@ -131,6 +133,13 @@ impl fmt::Display for Value {
                 f.write_str("[")?;
                 for (at, value) in values.iter().enumerate() {
                     write!(f, "{}{value}", if at == 0 { "" } else { "," })?;
+                }
+                f.write_str("]")
+            }
+            Self::Vector(numbers) => {
+                f.write_str("[")?;
+                for (at, number) in numbers.iter().enumerate() {
+                    write!(f, "{}{number:?}", if at == 0 { "" } else { "," })?;
                 }
                 f.write_str("]")
             }

@@ -17,6 +17,7 @@ use thiserror::Error;
 use crate::plan::RunPlan;
 use crate::report::{InvariantViolation, RunReport, SimSummary, SimSummaryBuilder};
 use crate::scenarios::{self, Scenario};
+use crate::tables;
 use crate::windows::golden::{self, GoldenError};
 use crate::world;
 
@@ -183,7 +184,9 @@ pub fn execute(subcommand: &SimSubcommand) -> ExitCode {
 
 /// A panic anywhere in a run is a violation like any other.
 fn run_plan(plan: &RunPlan, trace: Option<&mut String>) -> RunReport {
-    let run = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| world::run(plan, trace)));
+    let run =
+        || if plan.scenario == tables::SCENARIO.name { tables::run(plan.seed, trace) } else { world::run(plan, trace) };
+    let run = std::panic::catch_unwind(std::panic::AssertUnwindSafe(run));
     run.unwrap_or_else(|cause| {
         let text = cause.downcast_ref::<String>().map(String::as_str);
         let found = text.or_else(|| cause.downcast_ref::<&str>().copied()).unwrap_or("no message").to_owned();
@@ -193,7 +196,7 @@ fn run_plan(plan: &RunPlan, trace: Option<&mut String>) -> RunReport {
 }
 
 fn list() -> Result<bool, CliError> {
-    for scenario in scenarios::all() {
+    for scenario in all_scenarios() {
         let mutations: Vec<&str> = scenario.mutations.iter().map(|mutation| mutation.name()).collect();
         let catches = if mutations.is_empty() { String::new() } else { format!(" [detects {}]", mutations.join(", ")) };
         println!("{:<28} {}{catches}", scenario.name, scenario.about);
@@ -261,7 +264,7 @@ fn read(path: &Path) -> Result<String, CliError> {
 fn replay(what: &str, seed: u64, trace: Option<&Path>, mutation: Option<&str>) -> Result<bool, CliError> {
     enable_mutation(mutation.map(find_mutation).transpose()?)?;
     let path = Path::new(what);
-    let plan = match scenarios::find(what) {
+    let plan = match find_scenario(what).ok() {
         Some(scenario) => (scenario.expand)(seed),
         None if path.exists() => {
             serde_json::from_str(&read(path)?).map_err(|error| CliError::Plan { path: path.to_owned(), error })?
@@ -274,7 +277,7 @@ fn replay(what: &str, seed: u64, trace: Option<&Path>, mutation: Option<&str>) -
     if let Some(path) = trace {
         write(path, lines.as_bytes())?;
     }
-    describe(if scenarios::find(what).is_some() { (what, seed) } else { (&plan.scenario, plan.seed) }, &run, mutation);
+    describe(if find_scenario(what).is_ok() { (what, seed) } else { (&plan.scenario, plan.seed) }, &run, mutation);
     let mut builder = SimSummaryBuilder::default();
     builder.add(&run);
     print_summary(&builder.finish(0.0), Format::Json)?;
@@ -301,7 +304,7 @@ fn mutations(options: &SeedArguments) -> Result<bool, CliError> {
     for mutation in &wrong {
         let mutation = *mutation;
         enable_mutation(Some(*mutation))?;
-        let caught = match scenarios::of_mutation(*mutation) {
+        let caught = match all_scenarios().find(|scenario| scenario.mutations.contains(mutation)) {
             Some(scenario) => first_caught(scenario, seeds),
             None => windows::caught(seeds.0),
         };
@@ -355,8 +358,12 @@ fn mutation_median(name: &str, options: &SeedArguments) -> Result<bool, CliError
     Ok(!caught.is_empty())
 }
 
+fn all_scenarios() -> impl Iterator<Item = Scenario> {
+    scenarios::all().into_iter().chain([tables::SCENARIO])
+}
+
 fn find_scenario(name: &str) -> Result<Scenario, CliError> {
-    scenarios::find(name).ok_or_else(|| CliError::Scenario(name.to_owned()))
+    all_scenarios().find(|scenario| scenario.name == name).ok_or_else(|| CliError::Scenario(name.to_owned()))
 }
 
 fn find_mutation(name: &str) -> Result<Mutation, CliError> {

@@ -7,7 +7,7 @@
 //! Reading order: [`plan`], [`scenarios`], [`world`], [`invariants`], [`report`], [`cli`]. [`workload`] generates
 //! records for the ingest benchmarks, [`served`] the served values that training sets are compared with. [`windows`]
 //! tests random definitions against the reference implementation. [`model`] is an exhaustive model checker for
-//! ownership.
+//! ownership. [`tables`] has a world of its own for the loaders of tables.
 
 pub mod cli;
 pub mod environment;
@@ -19,6 +19,7 @@ pub mod report;
 pub mod scenarios;
 pub mod served;
 pub mod sinks;
+pub mod tables;
 pub mod windows;
 pub mod workload;
 pub mod world;

@@ -57,12 +57,6 @@ pub fn find(name: &str) -> Option<Scenario> {
     all().into_iter().find(|scenario| scenario.name == name)
 }
 
-/// The scenario that must detect a mutation.
-#[must_use]
-pub fn of_mutation(mutation: Mutation) -> Option<Scenario> {
-    all().into_iter().find(|scenario| scenario.mutations.contains(&mutation))
-}
-
 /// The random scenario for a seed.
 #[must_use]
 pub fn random_of(seed: u64) -> Scenario {

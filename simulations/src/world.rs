@@ -564,6 +564,7 @@ impl<'p, 't> SimWorld<'p, 't> {
             | ObjectKey::HistoryCoverage
             | ObjectKey::Bookmark(_)
             | ObjectKey::Import(..)
+            | ObjectKey::Segment(..)
             | ObjectKey::History(_) => {}
         }
     }

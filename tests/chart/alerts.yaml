@@ -297,3 +297,29 @@ tests:
             exp_annotations:
               summary: "Sink a has not delivered some records"
               runbook_url: RUNBOOK.md#featuregridsinkhasdeadletters
+
+  - name: FeaturegridTableIsRefused
+    interval: 1m
+    input_series:
+      - { series: 'featuregrid_table_state{table="a",state="refused"}', values: '1x60' }
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: FeaturegridTableIsRefused
+        exp_alerts:
+          - exp_labels: { severity: warning, table: a, state: refused }
+            exp_annotations:
+              summary: "Table a refuses its source and serves earlier rows"
+              runbook_url: RUNBOOK.md#featuregridtableisrefused
+
+  - name: FeaturegridTableLags
+    interval: 1m
+    input_series:
+      - { series: 'featuregrid_table_lag_seconds{table="a"}', values: '700x60' }
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: FeaturegridTableLags
+        exp_alerts:
+          - exp_labels: { severity: warning, table: a }
+            exp_annotations:
+              summary: "Table a is more than 10 minutes behind its source"
+              runbook_url: RUNBOOK.md#featuregridtablelags

@@ -22,14 +22,20 @@ use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::schema::{KnownSchema, SubjectSchema};
 use featuregrid_protocol::snapshot::{RangeHead, SnapshotPage, read_part, unseal_pages};
+use featuregrid_protocol::table_log::{TableRecord, TableSegment};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::topics::KnownTopic;
+use featuregrid_protocol::varint::ByteReader;
 use featuregrid_protocol::{definition, key};
 use libfuzzer_sys::fuzz_target;
 
-/// Definitions with most operators.
+/// Definitions with most operators, and with tables.
 static PLANS: LazyLock<Vec<Arc<Plan>>> = LazyLock::new(|| {
-    let texts = [include_str!("../../node/lab/src/demo/iot.yaml"), include_str!("../../node/lab/src/demo/reco.yaml")];
+    let texts = [
+        include_str!("../../node/lab/src/demo/iot.yaml"),
+        include_str!("../../node/lab/src/demo/reco.yaml"),
+        include_str!("../../docs/examples/tables.yaml"),
+    ];
     let compiled = texts.iter().filter_map(|text| definition::compile(text, "fuzz", None, ControlIndex(0)).ok());
     compiled.map(Arc::new).collect()
 });
@@ -108,6 +114,8 @@ fn records(body: &[u8]) {
     record::<KnownSchema>(body);
     record::<SubjectSchema>(body);
     record::<ImportIndex>(body);
+    drop(TableSegment::decode(body));
+    drop(TableRecord::take(&mut ByteReader(body)));
 }
 
 fn record<T: StoredRecord>(body: &[u8]) {

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 pytest.register_assert_rewrite("servers", "clusters", "kafka_topics", "past_payments", "schema_topics", "sink_grid")
+pytest.register_assert_rewrite("shop_tables")
 
 from python_package import import_package  # noqa: E402
 from servers import Servers, release  # noqa: E402

@@ -49,6 +49,12 @@ impl RecordDecoder {
             RecordOutcome::Dead(DeadReason::Undated) => {
                 "the record has no timestamp; let the producer set one, or write `undated: accept`".to_owned()
             }
+            RecordOutcome::Dead(DeadReason::Future) if source.table.is_some() => {
+                format!(
+                    "timestamp: {time} is more than {} after its load, at {}",
+                    source.max_skew, record.log_timestamp
+                )
+            }
             RecordOutcome::Dead(DeadReason::Future) => format!(
                 "event_timestamp: {time} is ahead of the timestamp of the record, {}; max_skew is {}",
                 record.log_timestamp, source.max_skew
@@ -116,7 +122,7 @@ impl RecordDecoder {
     #[must_use]
     pub fn explain_implausible_time(&self) -> Option<String> {
         let time = self.last_event_time();
-        let when = epoch::implausibility(time).filter(|_| time != Timestamp::MIN)?;
+        let when = self.implausibility().filter(|_| time != Timestamp::MIN)?;
         let field = &self.source_plan().event_timestamp;
         let count_in = |unit: TimeUnit| {
             let [zero, one] = [0, 1].map(|count| unit.timestamp(count).unwrap_or_default());
@@ -134,12 +140,18 @@ impl RecordDecoder {
         Some(format!("event_timestamp: {time} is {when}; if it is a number in another unit, {advice}"))
     }
 
+    /// The rows of an undated table may count from 1970 on.
+    fn implausibility(&self) -> Option<&'static str> {
+        epoch::implausibility(self.last_event_time())
+            .filter(|_| self.source_plan().table.is_none() || self.dated_rows().is_some())
+    }
+
     /// `None` unless a feature looks like the current value of a profile.
     #[must_use]
     pub fn explain_tombstone(&self) -> Option<String> {
         let (view, feature) = self.plan().lifetime_last(self.partition().source())?;
         Some(format!(
-            "a tombstone deletes nothing: {}:{} keeps its last value, as it does after a null",
+            "a tombstone deletes nothing: {}:{} keeps its last value, as it does after a null; for current values, declare the topic under `tables`",
             view.name, feature.name
         ))
     }

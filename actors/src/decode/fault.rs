@@ -26,6 +26,13 @@ pub(super) enum FaultKind {
     OutOfRange(ValueType),
     /// A number without a declared type lost digits.
     Rounded,
+    /// The remaining kinds are those of tables. This one has the length of the list, if all its items are numbers.
+    Vector(Option<u32>),
+    LongText,
+    /// The value with which the row passes its limit.
+    LargeRow,
+    /// The placeholder of Debezium.
+    Unavailable,
 }
 
 /// The faults of one record, at most one for each slot.

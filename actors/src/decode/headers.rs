@@ -27,15 +27,22 @@ pub struct RecordHeaders<'a>(Option<&'a dyn LazyHeaders>);
 
 impl<'a> RecordHeaders<'a> {
     /// The log timestamp that a replayed dead letter had at first, in RFC 3339. A topic with `LogAppendTime` replaces
-    /// the timestamp itself.
+    /// the timestamp itself. In a table log, it is the time to which a first load has dated a row back.
     pub const FIRST_TIMESTAMP: &'static str = "featuregrid-timestamp";
     /// The offset at which the views rejected a replayed dead letter. Unlike other dead letters, that record is in the
     /// event history, so a training set with corrected definitions would count both.
     pub const REJECTED_OFFSET: &'static str = "featuregrid-rejected-offset";
+    /// In a table log, the canonical key of a row that a comparison deletes.
+    pub const ROW_KEY: &'static str = "featuregrid-key";
 
     #[must_use]
     pub fn new(headers: &'a dyn LazyHeaders) -> Self {
         Self(Some(headers))
+    }
+
+    /// Whether only the loader of a table may set this header in a table log.
+    pub(crate) fn is_of_loader(name: &[u8]) -> bool {
+        [Self::FIRST_TIMESTAMP, Self::ROW_KEY].iter().any(|own| own.as_bytes() == name)
     }
 
     /// Passes each name and value to `visit`, in order.

@@ -4,6 +4,8 @@
 //! it matches and has a null key or a wrong type in a key, the event id or a measure. Other views are not affected.
 //! With `on_error: ignore`, a wrong type in a measure only marks that measure as bad.
 
+mod table;
+
 use std::borrow::Cow;
 
 use featuregrid_protocol::expression::Expression;
@@ -17,6 +19,8 @@ use featuregrid_protocol::plan::{
 use featuregrid_protocol::row::{EventId, RowBatch, RowHead, RowPlace, TextBuffer, text_word};
 use featuregrid_protocol::time::Timestamp;
 
+use self::table::CompiledRow;
+pub(super) use self::table::RowChange;
 use super::fault::{FaultKind, FieldFaults};
 use super::field::DecodedField;
 use super::typed::{RecordCells, RequiredCells};
@@ -68,6 +72,8 @@ pub(super) struct ViewProjector {
     /// The distinct filters of its measures; each is evaluated once per record.
     filters: Vec<Condition>,
     measures: Vec<CompiledMeasure>,
+    /// Empty unless it is the view of a table.
+    table: CompiledRow,
     /// That of the last row.
     pub(super) key: Vec<u8>,
     filter_results: Vec<Option<bool>>,
@@ -148,6 +154,7 @@ impl ViewProjector {
             measures.push(CompiledMeasure { filter, value, rank });
         }
         let filters = different.into_iter().map(|filter| Condition::new(filter, &mut inputs)).collect();
+        let table = view.table.as_ref().map(|row| CompiledRow::new(row, &mut inputs)).unwrap_or_default();
         let key = Vec::new();
         let filter_results = Vec::new();
         let row = Vec::new();
@@ -161,6 +168,7 @@ impl ViewProjector {
             keys,
             filters,
             measures,
+            table,
             key,
             filter_results,
             row,

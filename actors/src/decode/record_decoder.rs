@@ -7,11 +7,13 @@ mod backfill;
 mod draft;
 mod exploded;
 mod schemas;
+mod table;
 mod triggers;
 
 use std::sync::Arc;
 
 use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::limits::FRAME_TABLE_BYTES;
 use featuregrid_protocol::limits::{FRAME_RECORDS_MAX, FRAME_ROWS_MAX, RECORD_BYTES_MAX};
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
@@ -26,6 +28,7 @@ use super::extract::FieldExtractor;
 use super::fault::{FaultKind, FieldFault, FieldFaults};
 use super::field::DecodedField;
 use super::headers::RecordHeaders;
+use super::project::RowChange;
 use super::project::{ProjectionInput, ProjectionOutcome, ViewProjector, WrongType};
 use super::trigger::TriggerProjector;
 
@@ -73,7 +76,7 @@ pub enum RecordOutcome {
     Routed(usize),
     /// No view's filter holds, or the list of `explode` is empty.
     Unmatched,
-    /// A null payload.
+    /// A null payload of a source. In a table, that is a row.
     Tombstone,
     /// Behind its source's clock by more than the allowed lateness.
     Late,
@@ -158,6 +161,7 @@ pub struct RecordDecoder {
     unseen: Vec<FieldSlot>,
     last_event_time: Timestamp,
     reads_log: bool,
+    is_table: bool,
     triggers: Option<Box<TriggerProjector>>,
     /// The chunk that had to end before the last record.
     ended: Option<DecodedChunk>,
@@ -196,6 +200,7 @@ impl RecordDecoder {
         let (extractor, projectors) = compile(&plan, partition);
         let open = OpenChunk::at(&start, projectors.len());
         let unseen = (0..source_of(&plan, partition).slots().count()).collect();
+        let is_table = plan.is_table(partition.source());
         let faults = FieldFaults::default();
         Self {
             partition,
@@ -208,6 +213,7 @@ impl RecordDecoder {
             unseen,
             last_event_time: Timestamp::MIN,
             reads_log: false,
+            is_table,
             triggers: None,
             ended: None,
             prepared: None,
@@ -272,6 +278,11 @@ impl RecordDecoder {
     pub fn event(&mut self, event: &ParsedRecord<'_>) -> Option<RecordOutcome> {
         self.rejected_at = None;
         self.process(event.offset, |this| {
+            if this.is_table {
+                let mut fields = event.fields.to_vec();
+                this.extractor.rewrite(&mut fields);
+                return this.project_version(&ParsedRecord { fields: &fields, ..*event }, RowChange::Put(0));
+            }
             let source = this.source();
             let Some(ts) = event.event_time else { return this.without_time(event.fields) };
             if !this.extractor.rewrites() {
@@ -345,6 +356,9 @@ impl RecordDecoder {
     }
 
     fn classify(&mut self, record: &RawRecord<'_>, mut inspect: impl FnMut(&ParsedRecord<'_>)) -> RecordOutcome {
+        if self.is_table {
+            return self.classify_version(record, &mut inspect);
+        }
         let Some(payload) = record.payload else { return RecordOutcome::Tombstone };
         if record.log_timestamp == Timestamp::MAX
             && self.reads_log
@@ -489,7 +503,9 @@ impl RecordDecoder {
     /// Whether the open chunk has reached the size of a frame.
     #[must_use]
     pub fn is_full(&self) -> bool {
-        self.open.rows.len() >= FRAME_ROWS_MAX || self.position.next - self.open.from >= FRAME_RECORDS_MAX
+        self.open.rows.len() >= FRAME_ROWS_MAX
+            || self.position.next - self.open.from >= FRAME_RECORDS_MAX
+            || self.is_table && self.open.rows.bytes() >= FRAME_TABLE_BYTES
     }
 
     /// Rows of the open chunk.

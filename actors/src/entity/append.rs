@@ -18,7 +18,7 @@ pub(crate) fn append_row(shape: &LadderShape, words: &mut [u64], arrival: Incomi
     let (weight, end) = with_row(words, raw::magnitude(shape, row));
     let has_room = raw_len < RAW_FLUSH_THRESHOLD && (end >> 32) as usize + row_words <= raw_at;
     let is_newest = words.get(raw_at).is_none_or(|newest| (*newest as i64) < row.head.ts.0);
-    if !has_room || !is_newest || shape.text_columns > 0 || !fits(weight, end as u32) {
+    if !has_room || !is_newest || shape.text_columns > 0 || shape.table.is_some() || !fits(weight, end as u32) {
         return false;
     }
     let at = positions_at(shape, counts);

@@ -26,6 +26,10 @@ impl<M: PageMemory> EntityPage<'_, M> {
     /// page.
     pub(crate) fn apply_row(&mut self, bounds: &LadderBounds, leaving: &mut Vec<u64>, arrival: IncomingRow<'_>) {
         let IncomingRow { partition, row, .. } = arrival;
+        if let Some(table) = &self.shape.table {
+            self.add_version(row);
+            return self.fold_versions(table, bounds.raw);
+        }
         if !self.add_weight(raw::magnitude(self.shape, row)) {
             self.recount_or_widen();
         }

@@ -35,6 +35,9 @@ const VERSION: u8 = 1;
 /// Appends the canonical bytes of a folded page.
 pub(crate) fn encode<M: PageMemory>(page: &EntityPage<'_, M>, out: &mut Vec<u8>) {
     let shape = page.shape;
+    if shape.table.is_some() {
+        return page.put_versions(out);
+    }
     out.push(VERSION);
     match page.newest_tiled() {
         Timestamp::MIN => out.push(0),
@@ -126,11 +129,14 @@ fn put_cells(shape: &LadderShape, form: CellForm, cells: &[u64], collections: &[
 /// [`CorruptState`] if the bytes are not an output of [`encode`].
 pub(crate) fn decode(shape: &LadderShape, key: &[u8], bytes: &[u8]) -> Result<StandalonePage, CorruptState> {
     let mut input = ByteReader(bytes);
+    let mut memory = StandalonePage { words: vec![0; initial_words(shape, key)], ..StandalonePage::default() };
+    let mut page = EntityPage::create(shape, &mut memory, key);
+    if let Some(table) = &shape.table {
+        return page.take_versions(table, input).map(|()| memory);
+    }
     if input.take(1)? != [VERSION] {
         return Err(CorruptState("a page has an unknown version"));
     }
-    let mut memory = StandalonePage { words: vec![0; initial_words(shape, key)], ..StandalonePage::default() };
-    let mut page = EntityPage::create(shape, &mut memory, key);
     let newest = match input.take(1)? {
         [0] => Timestamp::MIN,
         [1] => Timestamp(input.word()?),

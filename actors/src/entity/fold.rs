@@ -13,6 +13,9 @@ use crate::window::{LadderBounds, LadderShape};
 impl<M: PageMemory> EntityPage<'_, M> {
     /// Brings the page to its canonical form at T.
     pub(crate) fn fold(&mut self, bounds: &LadderBounds, leaving: &mut Vec<u64>) {
+        if let Some(table) = &self.shape.table {
+            return self.fold_versions(table, bounds.raw);
+        }
         self.flush_raw_rows(bounds, leaving);
         self.fold_tiles(bounds);
         if !self.shape.lifetime {

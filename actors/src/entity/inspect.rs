@@ -31,7 +31,7 @@ pub struct LastApplied {
 pub struct PageFacts {
     /// Memory use.
     pub bytes: usize,
-    /// Rows that are not in tiles yet.
+    /// Rows that are not in tiles yet, or the versions of a table's row.
     pub raw_rows: usize,
     /// Finest first.
     pub levels: Vec<LevelFacts>,
@@ -46,7 +46,7 @@ pub struct PageFacts {
 impl<M: PageMemory> EntityPage<'_, M> {
     /// The page must be folded.
     pub(crate) fn inspect(&self) -> PageFacts {
-        let levels = self.shape.levels.iter().enumerate();
+        let levels = self.shape.levels.iter().enumerate().filter(|_| self.shape.table.is_none());
         let entries = self.memory.words()[self.positions_at()..].chunks_exact(POSITION_WORDS);
         let position = |entry: &[u64]| LastApplied {
             position: Position {
@@ -57,7 +57,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         };
         PageFacts {
             bytes: size_of_val(self.memory.words()) + self.memory.heap().bytes(),
-            raw_rows: self.raw_len(),
+            raw_rows: self.raw_len() + self.versions().count(),
             levels: levels
                 .map(|(at, level)| LevelFacts { hop: level.hop, span: level.span, tiles: self.level_len(at) })
                 .collect(),

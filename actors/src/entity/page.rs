@@ -188,7 +188,7 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
     /// Whether the page holds no data that a read could observe.
     pub(crate) fn is_empty(&self) -> bool {
         let has_lifetime_rows = self.shape.lifetime && self.shape.cells.n(self.lifetime(), self.form(), 0) > 0;
-        self.raw_len() == 0 && self.tiles_len() == 0 && !has_lifetime_rows
+        self.raw_len() == 0 && self.tiles_end() == self.tiles_at() && !has_lifetime_rows
     }
 
     #[inline]

@@ -20,7 +20,7 @@ pub(crate) struct DerivedEvaluator {
     program: CompiledExpression,
     /// The source of each cell.
     inputs: Vec<FormulaInput>,
-    /// Whether the formula is only its input, which may then be a list or a histogram.
+    /// Whether the formula is only its input, which may then be a list, a histogram or a vector.
     is_copy: bool,
     /// The result type.
     of: ValueType,
@@ -115,7 +115,7 @@ impl DerivedEvaluator {
             return shared;
         }
         let value = match self.results().next().map(|result| &readings[result].value) {
-            Some(whole @ (Value::List(_) | Value::Counts(_))) if self.is_copy => whole.clone(),
+            Some(whole @ (Value::List(_) | Value::Counts(_) | Value::Vector(_))) if self.is_copy => whole.clone(),
             _ => self.program.run(&ExpressionRow { cells: &cells, event_time: as_of }, |cell| match cell {
                 ExpressionCell::Null | ExpressionCell::Bad => Value::Null,
                 ExpressionCell::Number(unscaled) => number(unscaled, self.of),
@@ -137,8 +137,8 @@ impl DerivedEvaluator {
 
 pub(crate) fn of_result(value: &Value) -> ExpressionCell<'_> {
     match value {
-        // The definitions reject formulas over lists and histograms.
-        Value::Null | Value::List(_) | Value::Counts(_) => ExpressionCell::Null,
+        // The definitions reject formulas over lists, histograms and vectors.
+        Value::Null | Value::List(_) | Value::Counts(_) | Value::Vector(_) => ExpressionCell::Null,
         Value::Bool(truth) => ExpressionCell::Bool(*truth),
         Value::Int(value) | Value::Decimal { unscaled: value, .. } => ExpressionCell::Number(*value),
         Value::Float(value) => ExpressionCell::Float(*value),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::ids::ViewId;
 use featuregrid_protocol::limits::{SHARD_READ_BATCHES_MAX, SHARD_ROW_BATCHES_MAX};
 use featuregrid_protocol::plan::Plan;
@@ -13,6 +14,7 @@ use thiserror::Error;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::replicas::InstallRequest;
+use crate::shard::StoredKey;
 use crate::shard::{ActorFacts, FrameShare};
 use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
 
@@ -98,6 +100,19 @@ impl ShardHandle {
     /// The canonical pages of one view in a range.
     pub async fn pages(&self, view: ViewId, range: RangeId) -> Result<Option<RangePages>, ShardStopped> {
         self.call_with_permit(|permit, reply| ShardMessage::Pages(view, range, permit, reply)).await
+    }
+
+    /// See [`Shard::stored_keys`](crate::shard::Shard::stored_keys).
+    ///
+    /// # Errors
+    /// [`ShardStopped`].
+    pub async fn stored_keys(
+        &self,
+        view: ViewId,
+        range: RangeId,
+        end: Offset,
+    ) -> Result<Option<Vec<StoredKey>>, ShardStopped> {
+        self.call_with_permit(|permit, reply| ShardMessage::StoredKeys(view, range, end, permit, reply)).await
     }
 
     /// Diagnostics for one view of an entity; `None` if the shard lacks the range or view.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::ids::{ControlIndex, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
@@ -13,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::replicas::InstallRequest;
+use crate::shard::StoredKey;
 use crate::shard::{ActorFacts, AnswerTable, FrameBatch, HotKey, ResultSelection, RowCounts, ScannedRange};
 use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
 use crate::snapshot::RebuildError;
@@ -129,6 +131,8 @@ pub enum ShardMessage {
     Switch(Arc<Plan>, OffsetVector),
     /// Return the canonical pages of one view in a range; `None` if the range is absent.
     Pages(ViewId, RangeId, OwnedSemaphorePermit, oneshot::Sender<Option<RangePages>>),
+    /// Return the rows of a table in a range; `None` unless it has reached this offset of the table log.
+    StoredKeys(ViewId, RangeId, Offset, OwnedSemaphorePermit, oneshot::Sender<Option<Vec<StoredKey>>>),
     /// Return diagnostics for one view of an entity; `None` if the range or view is absent.
     Inspect(usize, Arc<[u8]>, OwnedSemaphorePermit, oneshot::Sender<Option<ActorFacts>>),
     /// Restore a range from its snapshot and switch it to the newest plan.

@@ -135,6 +135,12 @@ impl Actor for ShardActor {
                 drop(permit);
                 let _ = reply.send(pages);
             }
+            ShardMessage::StoredKeys(view, range, end, permit, reply) => {
+                let keys = state.shard.with_range(range)?.stored_keys(view, range, end);
+                state.enforce_memory_limit()?;
+                drop(permit);
+                let _ = reply.send(keys);
+            }
             ShardMessage::Inspect(view, key, permit, reply) => {
                 let facts = state.inspect(view, &key)?;
                 drop(permit);

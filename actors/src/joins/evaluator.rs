@@ -1,6 +1,7 @@
 //! Computes the keys and the results of one joined view from the readings of its joins.
 
 use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
+use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::plan::{DerivedFeature, JoinInput, JoinedViewPlan, Plan};
 use featuregrid_protocol::request::TypedRequestRow;
 use featuregrid_protocol::time::Timestamp;
@@ -91,6 +92,7 @@ impl<'p> JoinedEvaluator<'p> {
         let input = |(input, empty): (&JoinInput, &FeatureReading)| {
             let reading = (row.reading)(self.view.joins[input.join].read, input.result).unwrap_or(NULL);
             match reading.status {
+                ValueStatus::NotFound if enabled(Mutation::J3MissingIsNull) => NULL,
                 ValueStatus::NotFound => FeatureReading { value: empty.value.clone(), status: empty.status, ..reading },
                 _ => reading,
             }

@@ -18,6 +18,7 @@
 //! sinks/served/day=2026-12-18/NAME.parquet   records of a sink
 //! history/source=payments/day=2026-12-18/00003-00000000000000012345.parquet   accepted events of a partition
 //! import/source=payments/5f1c09a2d4e3b876/00000000000000012345   imported rows; `index` lists these files
+//! table/00002/00000000000000012345        the segment of the table log of source 2 that begins at this offset
 //! ```
 //! Numbers are zero-padded, so listings are in numeric order.
 
@@ -69,6 +70,8 @@ pub enum ObjectKey {
     SinkFile(String, String),
     /// Of a source: the file that begins with this row, or the index.
     Import(String, ImportId, Option<Offset>),
+    /// The segment of a table log that begins at this offset.
+    Segment(SourceId, Offset),
 }
 
 /// A set of names that can be listed.
@@ -94,6 +97,8 @@ pub enum ObjectPrefix {
     SinkPositions,
     SinkDeadLetters,
     Imports,
+    /// The table log of a source.
+    Segments(SourceId),
 }
 
 impl ObjectKey {
@@ -114,7 +119,12 @@ impl ObjectKey {
     pub fn is_data(&self) -> bool {
         matches!(
             self,
-            Self::Part(..) | Self::History(_) | Self::SinkDeadLetters(..) | Self::SinkFile(..) | Self::Import(..)
+            Self::Part(..)
+                | Self::History(_)
+                | Self::SinkDeadLetters(..)
+                | Self::SinkFile(..)
+                | Self::Import(..)
+                | Self::Segment(..)
         )
     }
 
@@ -161,6 +171,10 @@ impl ObjectKey {
                 let (id, file) = rest.split_once('/')?;
                 Self::Import(source.to_owned(), ImportId(u64::from_str_radix(id, 16).ok()?), file.parse().ok())
             }
+            "table" => {
+                let (source, first) = name.split_once('/')?;
+                Self::Segment(SourceId(source.parse().ok()?), first.parse().ok()?)
+            }
             "sink-position" => Self::SinkPositions(NodeId(name.parse().ok()?)),
             "sink-dead" => name.split_once('/').map(|(sink, name)| Self::SinkDeadLetters(sink.into(), name.into()))?,
             "sinks" => name.split_once('/').map(|(sink, path)| Self::SinkFile(sink.into(), path.into()))?,
@@ -198,6 +212,7 @@ impl fmt::Display for ObjectKey {
             Self::History(name) => write!(f, "history/{name}"),
             Self::Import(source, id, Some(row)) => write!(f, "import/source={source}/{id}/{row:020}"),
             Self::Import(source, id, None) => write!(f, "import/source={source}/{id}/index"),
+            Self::Segment(source, first) => write!(f, "table/{:05}/{first:020}", source.0),
             Self::SinkPositions(node) => write!(f, "sink-position/{:010}", node.0),
             Self::SinkDeadLetters(sink, name) => write!(f, "sink-dead/{sink}/{name}"),
             Self::SinkFile(sink, path) => write!(f, "sinks/{sink}/{path}"),
@@ -220,6 +235,7 @@ impl ObjectPrefix {
             Self::Parts => "part/".to_owned(),
             Self::History => "history/".to_owned(),
             Self::Imports => "import/".to_owned(),
+            Self::Segments(source) => format!("table/{:05}/", source.0),
             Self::SinkPositions => "sink-position/".to_owned(),
             Self::SinkDeadLetters => "sink-dead/".to_owned(),
         }

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::SnapshotPage;
@@ -256,9 +257,10 @@ impl Shard {
     /// Drops the evicted entities that have expired at the range's T.
     pub(super) fn discard_expired(&mut self, at: usize) {
         let state = &mut self.ranges[at];
-        // A source without events has no clock, and no pages.
-        let clocks = self.frontiers.clocks(state.frontier).iter().filter(|clock| **clock > Timestamp::MIN);
-        let Some(t) = clocks.min() else { return };
+        // A source without events has no clock, and no pages. The pages of tables do not expire.
+        let clocks = (0..).map(SourceId).zip(self.frontiers.clocks(state.frontier));
+        let clocks = clocks.filter(|(source, clock)| **clock > Timestamp::MIN && !state.layout.plan.is_table(*source));
+        let Some(t) = clocks.map(|(_, clock)| clock).min() else { return };
         let EvictedIndex { entities, keys } = &mut state.evicted;
         entities.retain(|evicted| {
             let is_expired = evicted.expires_at <= *t;

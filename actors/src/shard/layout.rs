@@ -115,7 +115,7 @@ impl PlanLayout {
             let source = view.source;
             let max_age = view.max_age;
             let dependencies = dependencies(view);
-            let all = (0..dependencies.len()).collect();
+            let all = (0..view.results().count()).collect();
             let derivations = DerivedEvaluators::new(view);
             let ladders = first..shapes.len();
             let is_of_request_alone = (0..dependencies.len()).map(|result| view.is_request_only(result)).collect();

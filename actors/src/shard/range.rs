@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::ids::{PartitionId, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::mutations::{Mutation, enabled};
@@ -67,6 +68,8 @@ pub(crate) struct RangeState {
     pub(crate) hot_keys: HotKeyTracker,
     /// Not part of the canonical state.
     pub(crate) tails: BTreeMap<PartitionId, LiveTail>,
+    /// By generation and table, the T at which the first deletion of that generation is dropped (PROTOCOLS T R9).
+    pub(crate) deletions: BTreeMap<(u32, SourceId), Timestamp>,
 }
 
 /// Mixes lower bits into the leading ones, which the table compares first but all keys of a range share.
@@ -96,6 +99,7 @@ impl RangeState {
             scan: None,
             hot_keys: HotKeyTracker::default(),
             tails: BTreeMap::new(),
+            deletions: BTreeMap::new(),
         }
     }
 
@@ -185,6 +189,11 @@ impl RangeState {
             }
             entry.mark = now;
             if !append_row(shape, slab.words_mut(entry.slot), arrival) {
+                if shape.table.as_ref().is_some_and(|table| !table.is_dated) && row.numbers.is_empty() {
+                    let dropped =
+                        self.deletions.entry((self.generation, arrival.partition.source())).or_insert(Timestamp::MAX);
+                    *dropped = (row.head.ts + shape.slack).min(*dropped);
+                }
                 EntityPage::open(shape, &mut slab.lend(&mut entry.slot)).apply_row(bounds, leaving, arrival);
             }
         }

@@ -158,6 +158,9 @@ impl Shard {
             _ => plan.t_max(self.frontiers.clocks(self.ranges[at].frontier)),
         };
         let seen = self.fold_entity(at, &layout, plan, t_max, hash, key);
+        if let Some(table) = &layout.shapes[plan.ladders.start].table {
+            return Some(self.read_version((at, plan.ladders.start, table), results, (as_of, t_max), readings));
+        }
         let source = layout.plan.source_of(&layout.plan.views[view]);
         let requested = requested_time(as_of, seen, source.max_skew);
         let resolve = |requested| resolve(requested, seen, t_max, source.slack);

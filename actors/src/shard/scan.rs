@@ -6,12 +6,15 @@
 //! commit only enlarges the next delta, and the rows that a standby applied before its promotion are in its first delta
 //! (trace C3).
 
+use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
+use featuregrid_protocol::position::t_max;
 use featuregrid_protocol::position::{OffsetVector, PartitionPositions, all_offsets};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::{IdList, RangeHead, SnapshotPage};
+use featuregrid_protocol::time::Timestamp;
 
 use super::Shard;
 use super::layout::PlanLayout;
@@ -192,6 +195,13 @@ impl SnapshotScan {
         since: Option<&OffsetVector>,
     ) -> Self {
         let settled = since.and_then(|since| state.marks.trim_to(since));
+        if let Some((from, _)) = &settled {
+            state.deletions.retain(|(generation, _), _| generation >= from);
+        }
+        // A delta cannot remove a page (trace T7).
+        let is_dropped = |((_, table), at): (&(u32, SourceId), &Timestamp)| *at <= t_max(&positions, *table);
+        let needs_base = state.deletions.iter().any(is_dropped) && !mutations::enabled(Mutation::T7DeltaLacksDeletion);
+        let settled = settled.filter(|_| !needs_base);
         state.generation += 1;
         state.marks.begin(state.generation, all_offsets(&positions));
         let (from, since) = settled.map_or((0, None), |(from, since)| (from, Some(since)));

@@ -49,6 +49,9 @@ impl RowTranslation {
         let TranslatedValues { numbers, texts } = values;
         numbers.clear();
         texts.clear();
+        if old.table.is_some() {
+            numbers.extend(row.numbers);
+        }
         for (from, to) in &self.measures {
             head.present |= bit(row.head.present, *from) << to;
             head.bad |= bit(row.head.bad, *from) << to;
@@ -124,6 +127,7 @@ mod tests {
             ladders: vec![LadderPlan { levels: Vec::new(), lifetime: true, exact: false, quarters: None, columns }],
             features: Vec::new(),
             backfilled: None,
+            table: None,
         }
     }
 

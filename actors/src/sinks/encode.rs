@@ -96,6 +96,11 @@ pub fn headers(plan: &Plan, sink: &SinkPlan, record: &SinkRecord) -> Vec<(&'stat
         ("featuregrid-epoch", record.epoch.0.to_string()),
     ];
     headers.extend(revision(record).map(|revision| ("featuregrid-revision", revision)));
+    if let Some(slot) = sink.tokens {
+        headers.push((SinkPlan::TOKENS, to_text(&record.values[slot])));
+        // Owners send a backlog at different speeds, so a source over this topic would find events late (trace J8).
+        headers.extend(sink.is_transactional().then(|| ("featuregrid-admit", "1".to_owned())));
+    }
     headers.extend(record.traceparent.clone().map(|header| ("traceparent", header)));
     headers
 }
@@ -112,7 +117,9 @@ pub fn to_float(value: &Value) -> Option<f64> {
             Some(unscaled as f64 / 10_i64.pow(scale.into()) as f64)
         }
         Value::Decimal { .. } => value.to_string().parse().ok(),
-        Value::Null | Value::Text(_) | Value::List(_) | Value::Counts(_) | Value::Timestamp(_) => None,
+        Value::Null | Value::Text(_) | Value::List(_) | Value::Counts(_) | Value::Timestamp(_) | Value::Vector(_) => {
+            None
+        }
     }
 }
 
@@ -140,6 +147,7 @@ pub fn memory_bytes(record: &SinkRecord) -> usize {
         size_of::<Value>()
             + match value {
                 Value::Text(text) => text.len(),
+                Value::Vector(numbers) => size_of_val(&**numbers),
                 Value::List(values) => values.iter().map(bytes).sum(),
                 Value::Counts(counts) => counts.values.iter().map(|(value, _)| bytes(value) + 16).sum(),
                 _ => 0,

@@ -9,6 +9,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{PartitionCounters, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::row::{RowBatch, RowHead};
+use featuregrid_protocol::table_log::FirstLoad;
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::history::{TrainingHistory, TrainingHistoryError};
@@ -38,7 +39,14 @@ impl TrainingPart<'_> {
             let queries = queried.of(number).to_vec();
             match history.queries.known {
                 TrainingMode::AsHappened => history.replay_as_happened(entity, &mut held, queries, replay, handler),
-                TrainingMode::AsKnown => history.replay_as_known(entity, &mut held, queries, replay, handler),
+                TrainingMode::AsKnown => {
+                    let (early, known) =
+                        queries.into_iter().partition(|query| history.precedes_first_load(entity, *query));
+                    history.replay_as_known(entity, &mut held, known, replay, handler);
+                    if !Vec::is_empty(&early) {
+                        history.replay_as_happened(entity, &mut held, early, replay, handler);
+                    }
+                }
             }
         }
     }
@@ -81,10 +89,11 @@ impl TrainingHistory {
         held.sort_unstable_by_key(|row| (row.ts, row.partition, row.place));
         queries.sort_by_key(|query| self.query(*query).as_of);
         replay.reset();
+        let is_table = self.queries.plan.views[usize::from(entity.view)].table.is_some();
         let mut at = 0;
         for query in queries {
             let as_of = self.query(query).as_of;
-            let until = at + held[at..].partition_point(|row| row.ts < as_of);
+            let until = at + held[at..].partition_point(|row| row.ts < as_of || is_table && row.ts == as_of);
             let due = &mut held[at..until];
             due.sort_unstable_by_key(|row| (row.partition, row.place));
             for rows in due.chunk_by(|a, b| a.partition == b.partition) {
@@ -132,6 +141,16 @@ impl TrainingHistory {
             }
             replay.read(entity, query, self.query(query).as_of, handler);
         }
+    }
+
+    /// Whether the query is about a table that could not have answered it, or whose loads are not known.
+    fn precedes_first_load(&self, entity: &QueriedEntity, query: u32) -> bool {
+        let view = &self.queries.plan.views[usize::from(entity.view)];
+        let is_loaded = |load: FirstLoad| {
+            let mut positions = self.positions(query).into_iter();
+            positions.any(|(partition, at)| partition == PartitionId::of_table(view.source) && at.next + 1 >= load.end)
+        };
+        view.table.is_some() && !self.queries.plan.source_of(view).past.first_load.is_some_and(is_loaded)
     }
 
     fn query(&self, number: u32) -> TrainingQuery {

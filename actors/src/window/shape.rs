@@ -1,6 +1,7 @@
 //! A ladder of the plan, prepared for execution: word layouts, window groups and the mapping from measures to columns.
 
 use featuregrid_protocol::limits::EVALUATION_TIME_STEP;
+use featuregrid_protocol::plan::TableRow;
 use featuregrid_protocol::plan::{
     AccumulatorSet, ColumnPlan, LadderLevel, LadderPlan, SourcePlan, ViewPlan, Window, WindowShift,
 };
@@ -25,7 +26,7 @@ pub(crate) struct LadderShape {
     quarters: Option<CalendarUnits>,
     /// How far before T the evaluation time may be.
     pub(crate) slack: Span,
-    /// How far behind T rows stay raw.
+    /// How far behind T rows stay raw, or a table has all versions.
     pub(crate) slack_exact: Span,
     /// The cells of a tile.
     pub(crate) cells: CellShape,
@@ -49,6 +50,23 @@ pub(crate) struct LadderShape {
     pub(crate) groups: Vec<WindowGroup>,
     /// The longest one's index in the first group; `None` where only lifetime is kept.
     pub(crate) longest: Option<usize>,
+    /// Set if pages have the versions of a row, and neither raw rows nor tiles.
+    pub(crate) table: Option<TableShape>,
+}
+
+/// What the pages of a table need of its plan.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct TableShape {
+    pub(crate) row: TableRow,
+    pub(crate) is_dated: bool,
+    ttl: Option<Span>,
+}
+
+impl TableShape {
+    /// Whether a version from `since` is no longer in force at `time`.
+    pub(crate) fn has_expired(&self, since: Timestamp, time: Timestamp) -> bool {
+        self.ttl.is_some_and(|ttl| time - since > ttl)
+    }
 }
 
 /// The measure that feeds a column.
@@ -141,14 +159,20 @@ impl LadderShape {
         }
         let longest = longest.and_then(|longest| groups[0].windows.iter().position(|window| *window == longest));
         let value_bits = view.measures.iter().enumerate().filter(|(_, measure)| measure.value.is_some());
+        let dated = source.table.as_ref().and_then(|table| table.dated);
+        let table = view.table.clone().map(|row| TableShape {
+            row,
+            is_dated: dated.is_some(),
+            ttl: dated.and_then(|it| it.ttl),
+        });
         let mut shape = Self {
             row_words: 0,
             levels: plan.levels.clone(),
-            lifetime: plan.lifetime,
+            lifetime: plan.lifetime && table.is_none(),
             exact: plan.exact,
             quarters,
             slack: source.slack,
-            slack_exact: source.slack_exact(),
+            slack_exact: if table.is_some() { source.slack } else { source.slack_exact() },
             cells: CellShape::new(spec),
             inputs,
             collection_specs,
@@ -159,6 +183,7 @@ impl LadderShape {
             value_measures: value_bits.fold(0, |bits, (measure, _)| bits | 1 << measure),
             groups,
             longest,
+            table,
         };
         shape.row_words = shape.row_head_words() + value_columns;
         shape
@@ -196,10 +221,10 @@ impl LadderShape {
         }
     }
 
-    /// A T by which a page with this newest event has fully expired; never if it has a lifetime aggregate.
+    /// A T by which a page with this newest event has fully expired; never with a lifetime aggregate or versions.
     pub(crate) fn expires_at(&self, newest: Timestamp) -> Timestamp {
         match self.levels.last() {
-            Some(last) if !self.lifetime => {
+            Some(last) if !self.lifetime && self.table.is_none() => {
                 let tile = self.quarters.as_ref().map_or(last.hop, CalendarUnits::longest);
                 newest + last.span + self.slack + tile + EVALUATION_TIME_STEP + Span::TICK
             }

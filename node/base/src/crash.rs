@@ -32,10 +32,14 @@ pub enum CrashPoint {
     BeforeSwitch,
     /// The switch of a backfill is decided, but no snapshot has it.
     AfterSwitch,
+    /// The loader of a table has appended a segment.
+    AfterSegment,
+    /// A comparison has read the source of a table, and has appended nothing yet.
+    InComparison,
 }
 
 impl CrashPoint {
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 11] = [
         Self::InUpload,
         Self::UploadToCas,
         Self::CasToCommit,
@@ -45,6 +49,8 @@ impl CrashPoint {
         Self::InBackfill,
         Self::BeforeSwitch,
         Self::AfterSwitch,
+        Self::AfterSegment,
+        Self::InComparison,
     ];
 
     /// The name used in the environment variables.
@@ -60,6 +66,8 @@ impl CrashPoint {
             Self::InBackfill => "in_backfill",
             Self::BeforeSwitch => "before_switch",
             Self::AfterSwitch => "after_switch",
+            Self::AfterSegment => "after_segment",
+            Self::InComparison => "in_comparison",
         }
     }
 

@@ -10,10 +10,10 @@ use super::topic_config::{TIMESTAMP_TYPE, TopicConfig, TopicConfigResult};
 /// Shorter retention leaves no time to repair an object store.
 const RETENTION_MIN: Span = Span::seconds(86_400);
 
-/// Logs a warning for each such setting; `described` is in the order of the plan's sources.
+/// Logs a warning for each such setting; `described` is in the order of the plan's event sources.
 pub(super) fn warn_of_settings(plan: &Plan, described: &[TopicConfigResult]) {
     let mut unknown: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for (source, described) in plan.sources.iter().zip(described) {
+    for (source, described) in plan.event_sources().zip(described) {
         let topic = source.topic.as_str();
         match described {
             Ok(settings) => {

@@ -35,9 +35,9 @@ pub enum AppendTimeError {
     },
 }
 
-/// Checks the topics of sources that judge lateness by append time; `described` is in the order of the plan's sources.
+/// Checks the topics of sources that judge lateness by append time; `described` is in their order in the plan.
 pub(super) fn check_append_time(plan: &Plan, described: &[TopicConfigResult]) -> Result<(), AppendTimeError> {
-    let mut sources = plan.sources.iter().zip(described);
+    let mut sources = plan.event_sources().zip(described);
     sources.try_for_each(|(source, described)| match source.lateness_clock {
         LatenessClock::AppendTime => check_source(source, described),
         LatenessClock::EventTime => Ok(()),

@@ -54,7 +54,7 @@ pub use self::settings::HIDDEN;
 pub use self::settings::{KafkaSettings, KafkaSettingsError};
 pub use self::topic::create_if_missing;
 pub use self::topic::{create_topic, ensure_topic, missing_topics, wait_for_topics};
-pub use self::topic_config::{batch_limit, check_topics};
+pub use self::topic_config::{TopicCleanup, batch_limit, check_topics, topic_cleanup};
 pub use self::whole_topic::read_topic;
 
 /// Timeout of broker requests; long enough for a broker restart.
@@ -84,7 +84,7 @@ pub struct KafkaLog {
     group: Option<ConsumerGroup>,
 }
 
-/// The topic of each source. No two sources share a topic. Clones see the sources that are added later.
+/// The topic of each source; empty for a table. No two sources share a topic. Clones see the sources that are added later.
 #[derive(Clone, Debug)]
 pub struct SourceTopics(Arc<[OnceLock<String>; SOURCES_MAX]>);
 
@@ -103,11 +103,16 @@ impl SourceTopics {
     }
 
     fn follow(&self, plan: &Plan) {
-        self.0.iter().zip(&plan.sources).for_each(|(topic, source)| _ = topic.get_or_init(|| source.topic.clone()));
+        for (topic, source) in self.0.iter().zip(&plan.sources) {
+            topic.get_or_init(|| if source.table.is_some() { String::new() } else { source.topic.clone() });
+        }
     }
 
     fn iter(&self) -> impl Iterator<Item = (SourceId, &str)> {
-        (0..).map(SourceId).zip(self.0.iter().map_while(|topic| topic.get().map(String::as_str)))
+        (0..)
+            .map(SourceId)
+            .zip(self.0.iter().map_while(|topic| topic.get().map(String::as_str)))
+            .filter(|(_, name)| !name.is_empty())
     }
 
     fn name(&self, partition: PartitionId) -> &str {
@@ -211,6 +216,9 @@ impl EventLog for KafkaLog {
 
     fn identities(&self) -> Result<Vec<TopicIdentity>, LogError> {
         let names: Vec<&str> = self.topics.iter().map(|(_, name)| name).collect();
+        if names.is_empty() {
+            return Ok(Vec::new());
+        }
         let what = || format!("the topic ids of {} at {}", self.topics.names(), self.cluster.brokers());
         let found = native::describe_topics(self.client.client(), &names, REQUEST_TIMEOUT)
             .map_err(|error| self.client.unavailable(what(), &error))?;

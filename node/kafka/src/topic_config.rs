@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::time::Span;
 use rdkafka::admin::{AdminOptions, ConfigResource, ResourceSpecifier};
 
 use super::append_time::{AppendTimeError, check_append_time};
@@ -19,7 +20,11 @@ pub(super) type TopicConfigResult = Result<TopicConfig, String>;
 
 /// Rejects topics that do not meet their source's requirements, and warns about risky settings.
 pub async fn check_topics(cluster: &KafkaCluster, plan: &Plan) -> Result<(), AppendTimeError> {
-    let described = match describe(cluster, plan.sources.iter().map(|source| source.topic.as_str()).collect()).await {
+    let topics: Vec<&str> = plan.event_sources().map(|source| source.topic.as_str()).collect();
+    if topics.is_empty() {
+        return Ok(());
+    }
+    let described = match describe(cluster, topics).await {
         Ok(described) => described,
         Err(error) => vec![Err(error.to_string()); plan.sources.len()],
     };
@@ -30,8 +35,32 @@ pub async fn check_topics(cluster: &KafkaCluster, plan: &Plan) -> Result<(), App
 
 /// `max.message.bytes`, which bounds a whole batch of records. `None` if this user may not read it. Blocks.
 pub fn batch_limit(cluster: &KafkaCluster, topic: &str) -> Option<usize> {
-    let described = tokio::runtime::Handle::current().block_on(describe(cluster, vec![topic]));
-    described.ok()?.pop()?.ok()?.get("max.message.bytes")?.parse().ok()
+    describe_one(cluster, topic)?.get("max.message.bytes")?.parse().ok()
+}
+
+/// How a topic loses records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TopicCleanup {
+    /// `delete.retention.ms`, if it is compacted.
+    pub tombstone_retention: Option<Span>,
+    pub has_retention: bool,
+}
+
+/// If this user may not read the settings, the topic counts as one with retention and with Kafka's default compaction.
+/// Blocks.
+#[must_use]
+pub fn topic_cleanup(cluster: &KafkaCluster, topic: &str) -> TopicCleanup {
+    let settings = describe_one(cluster, topic).unwrap_or_default();
+    let has = |word: &str| settings.get("cleanup.policy").is_none_or(|policy| policy.contains(word));
+    let millis: i64 = settings.get("delete.retention.ms").and_then(|it| it.parse().ok()).unwrap_or(86_400_000);
+    TopicCleanup {
+        tombstone_retention: has("compact").then_some(Span(millis.saturating_mul(1000))),
+        has_retention: has("delete"),
+    }
+}
+
+fn describe_one(cluster: &KafkaCluster, topic: &str) -> Option<TopicConfig> {
+    tokio::runtime::Handle::current().block_on(describe(cluster, vec![topic])).ok()?.pop()?.ok()
 }
 
 /// Fetches the settings of the topics, in their order.

@@ -6,6 +6,7 @@ use anyhow::{Context, bail};
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
 use featuregrid_protocol::wire::v1::sinks_client::SinksClient;
+use featuregrid_protocol::wire::v1::tables_client::TablesClient;
 use featuregrid_protocol::wire::v1::{GetFeaturesRequest, GetRangesRequest, Range};
 use tonic::transport::{Channel, Endpoint};
 
@@ -22,6 +23,12 @@ pub async fn admin(address: &str, timeout: Duration) -> anyhow::Result<AdminClie
 
 pub async fn sinks(address: &str) -> anyhow::Result<SinksClient<Channel>> {
     Ok(SinksClient::new(channel(address, Duration::ZERO).await?).max_decoding_message_size(REPLY_BYTES_MAX))
+}
+
+/// # Errors
+/// No node answers within `timeout`.
+pub async fn tables(address: &str, timeout: Duration) -> anyhow::Result<TablesClient<Channel>> {
+    Ok(TablesClient::new(channel(address, timeout).await?))
 }
 
 /// Connects to a node, retrying for `timeout` in case it is still starting.

@@ -44,6 +44,10 @@ impl<'p> EventFile<'p> {
         Self { input, plan, id, source: &plan.sources[usize::from(id.0)] }
     }
 
+    fn is_of_file_table(&self) -> bool {
+        self.source.table.as_ref().is_some_and(|table| table.files.is_some())
+    }
+
     fn path(&self) -> &Path {
         &self.input.path
     }
@@ -55,6 +59,9 @@ impl<'p> EventFile<'p> {
         let plain_lines = matches!(self.source.format, RecordFormat::Csv(_) | RecordFormat::Text);
         let expected = ExpectedRows { columns: &columns, types: ParquetTypes::Plain, plain_lines };
         match input::open(self.path(), &expected)? {
+            rows if self.is_of_file_table() && has_plain_rows(&rows) => {
+                json::send_table_rows(self, feed, |converter, notation, take| converter.read(rows, notation, take))
+            }
             FileRows::Json(rows) => json::read(self, rows, feed),
             FileRows::Csv(rows) => table::read_csv(self, *rows, feed),
             FileRows::Parquet(rows) => table::read_parquet(self, *rows, feed),
@@ -67,4 +74,16 @@ impl<'p> EventFile<'p> {
             ParquetTable::open(content, ParquetTypes::Plain).with_context(|| self.path().display().to_string())?;
         table::read_parquet(self, rows, feed)
     }
+}
+
+/// Whether it is a CSV or Parquet file without log records.
+fn has_plain_rows(rows: &FileRows) -> bool {
+    let columns = match rows {
+        FileRows::Json(_) => return false,
+        FileRows::Csv(table) => table.names.clone(),
+        FileRows::Parquet(table) => table.schema().fields().iter().map(|field| field.name().clone()).collect(),
+    };
+    [LogColumn::Payload, LogColumn::Offset]
+        .iter()
+        .any(|column| input::names::find(columns.iter(), column.name()).is_none())
 }

@@ -11,4 +11,5 @@ mod stored;
 
 pub use self::prepare::PreparedImport;
 pub use self::rows::{ImportCounts, ImportOptions};
+pub(crate) use self::sort::RowSorter;
 pub(crate) use self::stored::{ImportCleaner, StoredImport, put_file, stored_rows};

@@ -2,7 +2,7 @@
 //!
 //! Parts: `folder` lists the files, `stream` decompresses and transcodes one, and `json`, `csv` and `parquet` split it
 //! into rows. `cell` and `column` read the values of a table, and `names` finds its columns. `notation` rewrites the
-//! numbers and dates of spreadsheets.
+//! numbers and dates of spreadsheets. `table_rows` turns rows into the payloads of a table.
 
 pub(crate) mod cell;
 pub(crate) mod column;
@@ -12,6 +12,7 @@ mod json;
 pub(crate) mod names;
 mod notation;
 mod parquet;
+mod table_rows;
 mod stream;
 
 use std::fmt;
@@ -29,6 +30,7 @@ pub(crate) use self::notation::ColumnKind;
 pub use self::notation::{DateOrder, DecimalMark, TableNotation};
 pub(crate) use self::parquet::{ParquetTable, ParquetTypes};
 use self::stream::PeekedStream;
+pub(crate) use self::table_rows::{RowConverter, TakeRow};
 
 /// Rows per batch, chosen so that a few columns fit in the L2 cache.
 pub(crate) const BATCH_ROWS: usize = 8192;

@@ -9,11 +9,14 @@
 //! | [`config`] | settings from flags, environment and file |
 //! | [`serve`] | gRPC, Feast's HTTP API, metrics and probes |
 //! | [`node`] | starts and stops the parts of a node; its status |
+//! | [`tables`] | the loaders of tables |
 //! | [`backfill`] | plans changes of definitions, and reads past events for them |
+//! | [`table_sources`] | the topics and the files of tables |
 //! | [`training`] | training sets |
 //! | [`import`], [`history`] | imported events; the event history |
 //! | `event_files` | the records in files of events |
 //! | [`sinks`] | sends records to Kafka, HTTP, Redis and Parquet, and asks models |
+//! | `joins` | reads of joined views, and of views with different keys |
 //! | [`cluster`] | gossip, peers, ownership, replicas, snapshots |
 //! | [`ingest`] | the embedded log, partition readers, dead letters, start offsets |
 //! | [`schemas`] | schemas of Avro and Protobuf records: cache, object store, registry |
@@ -35,6 +38,7 @@ pub mod history;
 pub mod import;
 pub mod ingest;
 mod input;
+mod joins;
 pub mod listening;
 pub mod machine;
 pub mod node;
@@ -43,6 +47,8 @@ pub mod schemas;
 pub mod serve;
 pub mod sinks;
 pub mod state;
+pub mod table_sources;
+pub mod tables;
 pub mod telemetry;
 pub mod tls;
 pub mod training;

@@ -14,6 +14,7 @@ use featuregrid_base::log::{EventLog, LogError, OpenLog};
 use featuregrid_kafka::KafkaCluster;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::StoreTimeoutError;
+use featuregrid_object_store::settings::S3Options;
 use featuregrid_object_store::write_once::WriteOnceError;
 use featuregrid_protocol::ids::{Incarnation, Offset, PartitionId};
 use featuregrid_protocol::position::{OffsetVector, PartitionPositions};
@@ -44,6 +45,7 @@ use crate::sinks::{NodeSinks, SinkSettings, SinkTask};
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
 use crate::state::recovery::RecoveryTracker;
+use crate::tables::{NodeTables, TableTask};
 use crate::telemetry::NodeMetrics;
 use crate::telemetry::freshness::FreshnessTracker;
 
@@ -93,6 +95,8 @@ pub struct NodeSettings {
     pub sinks: SinkSettings,
     /// Records per second that a backfill may read; `None` is unlimited.
     pub backfill_rate: Option<u32>,
+    /// For the files of tables in buckets.
+    pub s3: S3Options,
 }
 
 impl NodeSettings {
@@ -120,6 +124,7 @@ impl NodeSettings {
             kafka: None,
             sinks: SinkSettings::default(),
             backfill_rate: None,
+            s3: S3Options::default(),
         }
     }
 }
@@ -196,11 +201,16 @@ pub struct Node {
     pub sinks: Arc<NodeSinks>,
     sink_task: SinkTask,
     pub backfills: BackfillTask,
+    pub tables: Arc<NodeTables>,
+    /// `None` for a command that only rebuilds state.
+    table_task: Option<TableTask>,
     /// Applies a definitions file that was edited.
     edited_file: Option<EditedFileTask>,
     pub ownership: OwnershipHandle,
     /// `None` if the event history is disabled.
     pub history_writer: Option<HistoryWriter>,
+    /// Takes its place then, for tables alone.
+    table_history: Option<HistoryWriter>,
     /// `None` for a single node.
     pub cluster_members: Option<Arc<ClusterMembers>>,
     heartbeat_task: Option<tokio::task::JoinHandle<()>>,
@@ -364,6 +374,7 @@ impl Node {
     /// Announces departure, stops the readers, then the shards, then releases the lease.
     pub async fn stop(mut self) {
         drop(self.edited_file.take());
+        drop(self.table_task.take());
         // Announce first, while still serving, so that peers stop routing reads here.
         if let Some(heartbeat_task) = self.heartbeat_task.take() {
             heartbeat_task.abort();
@@ -388,7 +399,7 @@ impl Node {
         // is dropped, so the last reference has to be this one. The history writer uses the object store, so it must
         // end before the runtime does.
         let file = Arc::clone(&self.dead_letter_file);
-        let history_writer = self.history_writer.as_ref().map(HistoryWriter::thread);
+        let history_writer = self.history_writer.as_ref().or(self.table_history.as_ref()).map(HistoryWriter::thread);
         drop(self);
         let is_writing = || history_writer.as_ref().is_some_and(|thread| thread.strong_count() > 0);
         if !wait_for_stop(|| Arc::strong_count(&file) == 1 && !is_writing()).await {

@@ -5,14 +5,15 @@
 //! of it that is recent enough.
 //!
 //! [`remote_reads`] forwards reads of ranges that other nodes serve, and `remote_request` has the messages for that.
-//! `answers` holds the result.
+//! `answers` holds the result, and `tables` what only tables need.
 
 mod answers;
 mod remote_reads;
 mod remote_request;
+mod tables;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 pub use featuregrid_actors::host::EntityLookup;
@@ -36,6 +37,7 @@ use thiserror::Error;
 pub use self::answers::ReadAnswers;
 pub use self::remote_reads::{RemoteFuture, RemoteReads};
 pub use self::remote_request::{RemoteReply, RemoteRequest};
+pub use self::tables::{LoaderStatus, TableHandler, TableReply, TableRequest};
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
 use crate::state::recovery::RecoveryTracker;
@@ -67,6 +69,9 @@ pub enum ReadError {
     /// The definitions changed, so views and results are numbered differently.
     #[error("the definitions changed during the read; try again")]
     Redefined,
+    /// The first load of a table has not ended, or the replica lacks it.
+    #[error("table `{table}` is being loaded, with about {records} records so far; see `featuregrid tables`")]
+    Loading { table: String, records: u64 },
 }
 
 /// A read of views for several entities. All evaluation times of one entity are read from the same state.
@@ -114,6 +119,7 @@ pub struct ReadRouter {
     progress: Arc<IngestProgress>,
     recovery: Arc<RecoveryTracker>,
     visible: Arc<VisibleState>,
+    table_handler: OnceLock<TableHandler>,
 }
 
 impl ReadRouter {
@@ -122,7 +128,17 @@ impl ReadRouter {
     pub fn new(parts: RouterDependencies, shards: Vec<ShardHandle>) -> Self {
         let shards = shards.into_iter().map(RwLock::new).collect();
         let RouterDependencies { plans, replicas, remote_reads, progress, recovery, assignment, visible } = parts;
-        Self { plans, assignment, replicas, remote_reads, shards, progress, recovery, visible }
+        Self {
+            plans,
+            assignment,
+            replicas,
+            remote_reads,
+            shards,
+            progress,
+            recovery,
+            visible,
+            table_handler: OnceLock::new(),
+        }
     }
 
     #[must_use]
@@ -178,7 +194,14 @@ impl ReadRouter {
         self.read_from(read, ReadConsistency::BoundedStaleness(max_staleness)).await
     }
 
-    async fn read_from(&self, read: RoutedRead, accepts: ReadConsistency) -> Result<ReadAnswers, ReadError> {
+    async fn read_from(&self, mut read: RoutedRead, accepts: ReadConsistency) -> Result<ReadAnswers, ReadError> {
+        let loading = self.require_first_loads(&mut read)?;
+        self.read_anywhere(read, accepts)
+            .await
+            .map_err(|error| loading.filter(|_| error == ReadError::Behind).unwrap_or(error))
+    }
+
+    async fn read_anywhere(&self, read: RoutedRead, accepts: ReadConsistency) -> Result<ReadAnswers, ReadError> {
         let Some(remote_reads) = &self.remote_reads else { return self.read_local(&read, accepts).await };
         let view = self.replicas.view();
         if read.entities.iter().all(|entity| view.serves_reads(self.range_of(&entity.key))) {

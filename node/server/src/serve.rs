@@ -1,6 +1,6 @@
 //! The client APIs of a node: gRPC (`featuregrid.v1`, health and reflection) and Feast's HTTP API.
 //!
-//! Parts: the feature service (name resolution, reads, joins, pushes, response encoding), the admin service (entity
+//! Parts: the feature service (name resolution, reads, pushes, response encoding), the admin service (entity
 //! inspection, definitions changes, backfills, imports, members and ranges), the Feast server, and `monitoring` with metrics and probes.
 
 mod actor;
@@ -9,9 +9,9 @@ mod append;
 mod apply;
 mod backfill;
 mod feast;
-mod groups;
+
 mod import;
-mod joins;
+
 mod members;
 mod named_keys;
 pub mod monitoring;
@@ -21,6 +21,7 @@ mod response;
 mod service;
 mod sinks;
 mod requested;
+mod tables;
 mod upgrade;
 
 use std::net::SocketAddr;
@@ -33,6 +34,7 @@ use featuregrid_protocol::wire::DESCRIPTORS;
 use featuregrid_protocol::wire::v1::admin_server::AdminServer;
 use featuregrid_protocol::wire::v1::feature_grid_server::{FeatureGridServer, SERVICE_NAME};
 use featuregrid_protocol::wire::v1::sinks_server::SinksServer;
+use featuregrid_protocol::wire::v1::tables_server::TablesServer;
 use service::FeatureGridService;
 use thiserror::Error;
 use tonic::transport::Server as Transport;
@@ -93,6 +95,7 @@ impl GrpcServer {
             .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
             .add_service(health_service)
             .add_service(reflection)
+            .add_service(TablesServer::new(tables::TableService(Arc::clone(&node))))
             .add_service(SinksServer::new(sinks::SinkService(Arc::clone(&node))))
             .add_service(
                 AdminServer::new(AdminService::new(Arc::clone(&node))).max_decoding_message_size(REQUEST_BYTES_MAX),

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::sinks::{SinkBatch, SinkEngine, SinkError, SinkEvaluator, SinkStatus, SinkTicket};
+use featuregrid_base::obstacles::ObstacleReporter;
 use featuregrid_base::{clock, entropy};
 use featuregrid_kafka::KafkaCluster;
 use featuregrid_object_store::object::ObjectStore;
@@ -57,6 +58,8 @@ pub struct SinkContext {
     /// That of the sources; `None` with the embedded log.
     pub kafka: Option<KafkaCluster>,
     pub registry: Option<RegistryClient>,
+    /// The sinks that wait for the first load of a table.
+    pub loading: Mutex<BTreeMap<String, ObstacleReporter>>,
 }
 
 impl SinkContext {
@@ -101,6 +104,7 @@ impl NodeSinks {
         let IngestContext { sinks, progress, plans, .. } = &self.context.ingest;
         let mut statuses = self.engine.lock().statuses(&sinks.feed.lock());
         let plan = plans.latest();
+        self.context.loading.lock().retain(|name, _| plan.sink(name).is_some_and(|sink| sink.tokens.is_some()));
         for status in statuses.iter_mut().filter(|status| status.ranges > 0) {
             let lag = plan.sink(&status.name).and_then(|sink| progress.staleness(sink.source, &status.offsets));
             let oldest_sample = || Some(clock::monotonic() - progress.log_end_samples().first()?.at);

@@ -22,6 +22,7 @@ pub mod metrics;
 pub mod names;
 pub mod input_problems;
 pub mod sinks;
+mod tables;
 pub mod traceparent;
 pub mod traces;
 pub(crate) mod watchdog;

@@ -3,8 +3,8 @@
 //!
 //! Parts: [`spine`] and [`events`] read the input, [`results`] holds the values, `queries` lists what
 //! is computed, `joins` adds joined views, [`table`] writes
-//! the output, [`compare`] checks it against served values. [`completeness`] and [`versions`] check the spine against
-//! the event history, [`progress`] counts the work, `parallel` spreads it, and `warnings` points out suspicious input.
+//! the output, [`compare`] checks it against served values. [`completeness`], [`versions`] and [`table_loads`] check the spine
+//! against the event history, [`progress`] counts the work, `parallel` spreads it, and `warnings` points out suspicious input.
 
 pub mod results;
 pub mod compare;
@@ -16,6 +16,7 @@ pub mod progress;
 mod queries;
 pub mod spine;
 pub mod table;
+pub mod table_loads;
 pub mod versions;
 mod warnings;
 

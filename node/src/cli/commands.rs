@@ -23,6 +23,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
             "import",
             "definitions",
             "upgrade",
+            "tables",
             "sinks",
             "dlq",
             "snapshot",

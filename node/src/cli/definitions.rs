@@ -226,7 +226,8 @@ fn as_json(plan: &Plan) -> serde_json::Value {
 
 fn show(plan: &Plan) {
     let rows = plan.views.iter().map(|view| {
-        let source = plan.source_of(view).name.clone();
+        let source = plan.source_of(view);
+        let source = if view.table.is_some() { source.origin() } else { source.name.clone() };
         let features = view.results().count().to_string();
         vec![view.name.clone(), view.entity.clone(), key_names(view).join(", "), source, features]
     });

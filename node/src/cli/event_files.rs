@@ -71,7 +71,12 @@ impl EventFileArguments {
 
 impl FileFormatArguments {
     pub(super) fn notation(&self) -> TableNotation {
-        TableNotation { decimal_mark: self.decimal_mark, date_order: self.date_order, zone: self.zone.clone() }
+        TableNotation {
+            decimal_mark: self.decimal_mark,
+            date_order: self.date_order,
+            zone: self.zone.clone(),
+            lacks_flags: false,
+        }
     }
 
     pub(super) fn registry(&self, plan: &Plan) -> anyhow::Result<Option<RegistryClient>> {

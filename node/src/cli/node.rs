@@ -88,7 +88,7 @@ impl<'c> PreparedNode<'c> {
         if let Some(cluster) = &cluster
             && outage_policy == OutagePolicy::Wait
         {
-            let topics: Vec<String> = plan.sources.iter().map(|source| source.topic.clone()).collect();
+            let topics: Vec<String> = plan.event_sources().map(|source| source.topic.clone()).collect();
             wait_for_topics(cluster, &topics).await?;
         }
         let store = config.store(data);
@@ -144,6 +144,7 @@ impl<'c> PreparedNode<'c> {
             kafka: cluster,
             sinks: config.sinks.clone(),
             backfill_rate: config.backfill_rate,
+            s3: store.s3,
         };
         Ok(Node::start(settings).await?)
     }

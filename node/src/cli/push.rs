@@ -23,14 +23,17 @@ const STARTUP_WAIT: Duration = Duration::from_secs(5);
 /// `featuregrid push`
 #[derive(Debug, clap::Args)]
 pub(super) struct PushArguments {
-    /// Source of the event, as in the definitions.
+    /// Source of the event or table of the row, as in the definitions.
     source: String,
     /// The event in the format of the source; `-` reads it from standard input.
-    #[arg(required_unless_present = "file")]
+    #[arg(required_unless_present_any = ["file", "delete"])]
     event: Option<String>,
     /// File whose bytes are the event.
     #[arg(long, conflicts_with = "event")]
     file: Option<PathBuf>,
+    /// Delete the row of a table with a tombstone for --key.
+    #[arg(long, requires = "key", conflicts_with_all = ["event", "file"])]
+    delete: bool,
     /// Feature views to show.
     #[arg(long, value_delimiter = ',', conflicts_with = "service")]
     features: Vec<String>,
@@ -85,13 +88,14 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
     let values = request_values(&arguments.request)?;
     let mut client = client::connect(&arguments.address, STARTUP_WAIT).await?;
     let request = PushRequest {
-        source: arguments.source,
+        source: arguments.source.clone(),
         payload,
         key: arguments.key.map(String::into_bytes),
         views: arguments.features,
         service: arguments.service.unwrap_or_default(),
         request: values,
         headers: arguments.headers,
+        delete: arguments.delete,
     };
     let reply = match client.push(request).await {
         Ok(reply) => reply.into_inner(),
@@ -109,6 +113,10 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
             let event_time = Timestamp(reply.event_micros).to_string();
             let report = json!({"partition": reply.partition, "offset": reply.offset, "event_time": event_time, "late": reply.late});
             say!("{}", with_values(&report, &[("before", &before), ("after", &after)])?);
+        }
+        OutputFormat::Table if reply.token.is_none() => {
+            let advice = format!("`featuregrid tables sync {}` waits until it is served", arguments.source);
+            say!("partition {} offset {}; {advice}", reply.partition, reply.offset);
         }
         OutputFormat::Table => {
             let at = Timestamp(reply.event_micros);

@@ -15,7 +15,9 @@ use featuregrid_server::files;
 use featuregrid_server::history::HistoryReader;
 use featuregrid_server::training::compare::{TrainingComparison, compare};
 use featuregrid_server::training::events::EventInput;
+use featuregrid_server::training::events::replaced_tables;
 use featuregrid_server::training::spine::Spine;
+use featuregrid_server::training::table_loads::TableLoads;
 use featuregrid_server::training::versions::with_stored_past;
 use featuregrid_server::training::{TrainingSet, build_with_progress, table};
 use serde_json::json;
@@ -33,7 +35,7 @@ pub(super) struct TrainingSetArguments {
     /// Event files (JSON, CSV or Parquet) or folders, or the object store of a cluster with its event history.
     ///
     /// With several sources write SOURCE=FILE. An object store is s3://BUCKET/PREFIX or file:///FOLDER and has the
-    /// events of all sources.
+    /// events of all sources; TABLE=FILE then takes the place of the history of that table.
     #[arg(long, required = true, num_args = 1..)]
     events: Vec<String>,
     /// Spine: a file or folder with the entities and times to compute features for.
@@ -102,7 +104,11 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
     let mut plan = plan;
     for input in &events {
         if let EventInput::History(reader) = input {
-            plan = Arc::new(with_stored_past(&plan, reader)?);
+            let loads = TableLoads::read(&plan, reader, &replaced_tables(&plan, &events))?;
+            arguments.history.check_tables(&plan, &spine, &loads)?;
+            let mut with_past = with_stored_past(&plan, reader)?;
+            loads.add_to(&mut with_past);
+            plan = Arc::new(with_past);
         }
     }
     let set = build_with_progress(&plan, spine, &events, options, &progress)?;

@@ -30,6 +30,21 @@ def test_fake_raises_errors_and_records_pushes() -> None:
     assert fake.pushed == [("logins", event)]
 
 
+def test_fake_has_tables_with_vectors() -> None:
+    fields = {"user_id": {"from": "key"}, "taste": {"path": "taste", "type": "vector(2)"}}
+    table = {"entity": "user", "kafka": {"topic": "tastes"}, "format": "json", "fields": fields}
+    fake = AsyncFake({"project": "shop", "entities": {"user": {"join_keys": ["user_id"]}}, "tables": {"t": table}})
+    fake.set("t", {"user_id": 1}, {"taste": [0.5, 2]})
+    rows = asyncio.run(fake.get("t", [{"user_id": 1}, {"user_id": 2}]))
+    assert str(rows.to_numpy().tolist()) == "[[0.5, 2.0], [nan, nan]]"
+    assert rows.to_pandas()["taste"][0].dtype == "float32"
+    asyncio.run(fake.delete_row("t", "1"))
+    asyncio.run(fake.sync_table("t"))
+    assert fake.pushed == [("t", None)]
+    with pytest.raises(fg.NotFound):
+        asyncio.run(fake.sync_table("other"))
+
+
 def test_fake_of_a_saved_report_needs_no_program(monkeypatch: pytest.MonkeyPatch) -> None:
     report = fg.validate(DEFINITIONS)
     monkeypatch.setenv("FEATUREGRID_PROGRAM", str(DEFINITIONS))

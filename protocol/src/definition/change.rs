@@ -50,6 +50,8 @@ pub enum ChangeEffect {
     FromEarliest,
     /// Is computed from the past events after this time before it answers; [`Timestamp::MIN`] is all of them.
     Backfill(Timestamp),
+    /// A table gets the rows of its source before it answers.
+    Load,
     /// The state is deleted. If the subject is added again, it starts empty.
     StateDeleted,
 }
@@ -63,6 +65,7 @@ impl ChangeEffect {
             Self::FromActivation => "from_activation",
             Self::FromEarliest => "from_earliest",
             Self::Backfill(_) => "backfill",
+            Self::Load => "load",
             Self::StateDeleted => "forgotten",
         }
     }
@@ -76,22 +79,23 @@ impl fmt::Display for ChangeEffect {
             Self::FromEarliest => "starts at the earliest records of its topic",
             Self::Backfill(Timestamp::MIN) => "backfill from the first event",
             Self::Backfill(after) => return write!(f, "backfill from {after}"),
+            Self::Load => "is loaded from its source",
             Self::StateDeleted => "its state is deleted",
         })
     }
 }
 
-/// Lists the differences in sources, views, results, joined views, services and sinks. `new` must have been compiled after `old`.
+/// Lists the differences in sources, views, results, tables, joined views, services and sinks. `new` must have been compiled after `old`.
 #[must_use]
 pub fn changes(old: &Plan, new: &Plan) -> Vec<PlanChange> {
     let mut found = ChangeCollector::default();
-    for source in new.sources.iter().filter(|source| !source.past.is_pending) {
+    for source in new.event_sources().filter(|source| !source.past.is_pending) {
         match old.sources.iter().find(|before| before.name == source.name && !before.past.is_pending) {
             None => found.add(ChangeKind::Added, format!("source {}", source.name), ChangeEffect::FromEarliest),
             Some(before) => found.source(before, source),
         }
     }
-    for view in &new.views {
+    for view in new.views.iter().filter(|view| view.table.is_none()) {
         let effect = match old.source(view.source) {
             _ if view.is_backfilled_at(new.index) => ChangeEffect::Backfill(new.newest_missing(view.source, new.index)),
             Some(_) => ChangeEffect::FromActivation,
@@ -103,8 +107,10 @@ pub fn changes(old: &Plan, new: &Plan) -> Vec<PlanChange> {
         }
     }
     for view in old.views.iter().filter(|view| new.view(&view.name).is_none()) {
-        found.add(ChangeKind::Removed, format!("view {}", view.name), ChangeEffect::StateDeleted);
+        let kind = if view.table.is_some() { "table" } else { "view" };
+        found.add(ChangeKind::Removed, format!("{kind} {}", view.name), ChangeEffect::StateDeleted);
     }
+    found.tables(old, new);
     found.joined_views(old, new);
     found.services(old, new);
     found.sinks(old, new);
@@ -243,6 +249,27 @@ impl ChangeCollector {
         }
         for sink in old.sinks.iter().filter(|sink| new.sink(&sink.name).is_none()) {
             self.add(ChangeKind::Removed, format!("sink {}", sink.name), ChangeEffect::StateDeleted);
+        }
+    }
+
+    fn tables(&mut self, old: &Plan, new: &Plan) {
+        for table in new.tables() {
+            let subject = format!("table {}", table.name);
+            let Some(before) = old.view(&table.name) else {
+                self.add(ChangeKind::Added, subject, ChangeEffect::Load);
+                continue;
+            };
+            let [was, is] = [old.source_of(before), new.source_of(table)];
+            let effect = if before.ladders != table.ladders {
+                ChangeEffect::Backfill(Timestamp::MIN)
+            } else if was.origin() != is.origin() {
+                ChangeEffect::Load
+            } else if was.format != is.format || was.table != is.table || !before.results().eq(table.results()) {
+                ChangeEffect::Immediate
+            } else {
+                continue;
+            };
+            self.add(ChangeKind::Changed, subject, effect);
         }
     }
 

@@ -1,6 +1,6 @@
 //! Compiles a draft to a plan.
 //!
-//! `fields`, `view`, `derived`, `joined`, `service` and `sink` resolve names and types; `constant` parses numbers; `canonical`
+//! `fields`, `view`, `table`, `derived`, `joined`, `service` and `sink` resolve names and types; `constant` parses numbers; `canonical`
 //! computes ids; `planning` and `ladder` assign columns and ladders; `unchanged` rejects changes of immutable settings;
 //! `wide` finds the expressions that need 38 digits.
 
@@ -13,6 +13,7 @@ mod ladder;
 mod planning;
 mod service;
 mod sink;
+mod table;
 mod unchanged;
 mod view;
 mod wide;
@@ -50,23 +51,32 @@ pub(super) fn plan(
         let Some(at) = find_source(view, &sources, errors) else { continue };
         resolved.extend(view::resolve(draft, view, SourceId(at as u16), &mut fields[at], errors));
     }
+    let tables = (0..).map(SourceId).zip(&sources).zip(&mut fields).filter_map(|((id, source), fields)| {
+        table::resolve(draft, (id, (*source)?), fields, (previous, index, backfill), errors)
+    });
+    let tables: Vec<_> = tables.collect();
     if let (Some(project), Some(previous)) = (&draft.project, previous) {
         unchanged::check(project, &sources, previous, errors);
     }
     service::check_views(draft, errors);
     let sources = (0..).map(SourceId).zip(sources).map(|(id, draft)| {
         let before = previous.and_then(|plan| plan.source(id));
-        let Some(draft) = draft else { return before.filter(|it| it.past.is_pending).cloned() };
+        let Some(draft) = draft else {
+            let pending =
+                |it: &SourcePlan| SourcePlan { past: SourcePast { is_pending: true, ..it.past.clone() }, ..it.clone() };
+            return before.filter(|it| may_be_absent(it)).map(pending);
+        };
         let past = before.map(|it| it.past.clone()).unwrap_or_default();
         source_plan(draft, SourcePast { is_pending: false, ..past })
     });
     let sources: Vec<SourcePlan> = sources.collect::<Option<_>>()?;
-    resolved.sort_by(|left, right| left.name.value.cmp(&right.name.value));
+
     let views = resolved.into_iter().map(|view| {
         let slack = sources[usize::from(view.source.0)].slack;
         planning::plan(view, previous, slack, index, backfill, errors)
     });
-    let views: Vec<_> = views.collect();
+    let mut views: Vec<_> = views.chain(tables).collect();
+    views.sort_by(|left, right| left.name.cmp(&right.name));
     let joined_views = joined::resolve_all(draft, &views, errors);
     let coverage = previous.map(|previous| previous.coverage.clone()).unwrap_or_default();
     let project = draft.project.as_ref().map(|project| project.value.clone()).unwrap_or_default();
@@ -91,7 +101,7 @@ pub(super) fn plan(
 }
 
 /// Orders sources by id: existing sources keep their index, new ones follow by name. An invalid or removed source is
-/// `None` and has been reported. So is a pending one that the file lacks, which is no mistake.
+/// `None` and has been reported. So is one that may be absent and that the file lacks, which is no mistake.
 fn sources_by_id<'d>(
     draft: &'d DefinitionsDraft,
     previous: Option<&Plan>,
@@ -101,7 +111,7 @@ fn sources_by_id<'d>(
     let find = |name: &str| drafts.iter().find(|source| source.name.value == name);
     let known = previous.map_or(&[][..], |plan| &plan.sources);
     let mut sources: Vec<Option<&SourceDraft>> = known.iter().map(|source| find(&source.name)).collect();
-    for (source, _) in known.iter().zip(&sources).filter(|(source, found)| found.is_none() && !source.past.is_pending) {
+    for (source, _) in known.iter().zip(&sources).filter(|(source, found)| found.is_none() && !may_be_absent(source)) {
         // Its offsets are part of every token and page, and an unused source costs almost nothing.
         let message = format!(
             "source {} is missing; a running cluster cannot remove a source, so keep it, without views if it is not needed",
@@ -114,18 +124,29 @@ fn sources_by_id<'d>(
     new.sort_by(|left, right| left.name.value.cmp(&right.name.value));
     sources.extend(new.into_iter().map(Some));
     if let Some(extra) = sources.get(limits::SOURCES_MAX).copied().flatten() {
-        errors.add(extra.name.at, format!("a project can have at most {} sources", limits::SOURCES_MAX));
+        errors.add(
+            extra.name.at,
+            format!("a project can have at most {} sources and tables together", limits::SOURCES_MAX),
+        );
         sources.truncate(limits::SOURCES_MAX);
     }
     check_topics(known, &sources, errors);
     sources
 }
 
+/// A table keeps its id when it is removed.
+fn may_be_absent(source: &SourcePlan) -> bool {
+    source.past.is_pending || source.table.is_some()
+}
+
 /// A topic belongs to one source, so that its records are decoded once and have one lateness rule.
 fn check_topics(known: &[SourcePlan], sources: &[Option<&SourceDraft>], errors: &mut ErrorCollector) {
-    let pending = known.iter().zip(sources).filter(|(source, draft)| source.past.is_pending && draft.is_none());
+    let pending = known
+        .iter()
+        .zip(sources)
+        .filter(|(source, draft)| source.past.is_pending && source.table.is_none() && draft.is_none());
     let mut seen: BTreeMap<&str, &str> = pending.map(|(source, _)| (&*source.topic, &*source.name)).collect();
-    for source in sources.iter().flatten() {
+    for source in sources.iter().flatten().filter(|source| source.table.is_none()) {
         let Some(topic) = &source.topic else { continue };
         if let Some(other) = seen.insert(&topic.value, &source.name.value) {
             let message = format!(
@@ -143,6 +164,11 @@ fn find_source(view: &ViewDraft, sources: &[Option<&SourceDraft>], errors: &mut 
     let word = view.source.as_ref()?;
     let names = || sources.iter().flatten().map(|source| source.name.value.as_str());
     let found = sources.iter().position(|source| source.is_some_and(|source| source.name.value == word.value));
+    if found.and_then(|at| sources[at]).is_some_and(|source| source.table.is_some()) {
+        let advice = "a feature view aggregates events; read the table itself, or in a joined view";
+        errors.add(word.at, format!("{} is a table, and {advice}", quoted(&word.value)));
+        return None;
+    }
     if found.is_none() && !sources.is_empty() {
         let message =
             format!("feature view {}, `source`: there is no source {}", quoted(&view.name.value), quoted(&word.value));
@@ -173,6 +199,7 @@ fn source_plan(draft: &SourceDraft, past: SourcePast) -> Option<SourcePlan> {
         undated: draft.undated,
         level: FormatLevel::NEWEST,
         dedup_window: draft.dedup_window.map(|window| window.value),
+        table: draft.table.as_ref().map(|table| table.plan.clone()),
         past,
     })
 }

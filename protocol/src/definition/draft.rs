@@ -1,11 +1,12 @@
 //! The draft: a syntax-checked definitions file with locations and unresolved names. Invalid parts are reported and
-//! omitted. `source`, `field`, `view`, `window`, `joined` and `sink` parse their sections.
+//! omitted. `source`, `table`, `field`, `view`, `window`, `joined` and `sink` parse their sections.
 
 mod field;
 mod format;
 pub(super) mod joined;
 pub(super) mod sink;
 mod source;
+pub(super) mod table;
 mod view;
 mod window;
 
@@ -28,11 +29,20 @@ pub(super) struct DefinitionsDraft {
     pub(super) project: Option<LocatedText>,
     /// `None` if the section is invalid; unknown names are then not reported.
     pub(super) entities: Option<Vec<EntityDraft>>,
+    /// With the tables.
     pub(super) sources: Option<Vec<SourceDraft>>,
     pub(super) views: Option<Vec<ViewDraft>>,
     pub(super) joined_views: Vec<joined::JoinedViewDraft>,
     pub(super) services: Vec<ServiceDraft>,
     pub(super) sinks: Vec<sink::SinkDraft>,
+}
+
+impl DefinitionsDraft {
+    /// The names of the feature views and the tables.
+    pub(super) fn view_names(&self) -> impl Iterator<Item = &str> + Clone {
+        let tables = self.sources.iter().flatten().filter(|source| source.table.is_some()).map(|table| &table.name);
+        self.views.iter().flatten().map(|view| &view.name).chain(tables).map(|name| name.value.as_str())
+    }
 }
 
 #[derive(Debug)]
@@ -60,6 +70,7 @@ pub(super) struct SourceDraft {
     pub(super) lateness_clock: LocatedValue<LatenessClock>,
     pub(super) late_policy: LatePolicy,
     pub(super) undated: UndatedPolicy,
+    pub(super) table: Option<table::TableDraft>,
 }
 
 #[derive(Debug)]
@@ -155,9 +166,9 @@ pub(super) struct ServiceDraft {
 }
 
 const FILE: SectionKeys = SectionKeys {
-    known: &["project", "entities", "sources", "feature_views", "joined_views", "feature_services", "sinks"],
+    known: &["project", "entities", "sources", "feature_views", "tables", "joined_views", "feature_services", "sinks"],
     unsupported: &[
-        ("reference_tables", NOT_SUPPORTED),
+        ("reference_tables", "is not a key; write `tables`"),
         ("outputs", "is not a key; write `sinks`"),
         ("enrichments", NOT_SUPPORTED),
         ("access", NOT_SUPPORTED),
@@ -169,7 +180,7 @@ const ENTITY: SectionKeys = SectionKeys { known: &["join_keys"], unsupported: &[
 
 /// All sections with fixed keys, by their name in the schema.
 #[cfg(test)]
-pub(super) const SECTIONS: [(&str, &SectionKeys); 28] = [
+pub(super) const SECTIONS: [(&str, &SectionKeys); 30] = [
     ("file", &FILE),
     ("entity", &ENTITY),
     ("source", &source::SOURCE),
@@ -182,6 +193,8 @@ pub(super) const SECTIONS: [(&str, &SectionKeys); 28] = [
     ("event_id", &field::EVENT_ID),
     ("view", &view::VIEW),
     ("derived", &view::DERIVED),
+    ("table", &table::TABLE),
+    ("table_files", &table::FILES),
     ("joined_view", &joined::JOINED_VIEW),
     ("join", &joined::JOIN),
     ("feature", &view::FEATURE),
@@ -209,16 +222,38 @@ pub(super) fn read(root: &YamlNode, text: &SourceText<'_>, errors: &mut ErrorCol
     let project = project.filter(|word| check_name(word, "a project", errors));
     let entities = file.require("entities", "entities: { user: { join_keys: [user_id] } }", errors);
     let entities = entities.and_then(|node| section(node, "entities", "an entity", errors, entity));
-    let sources = file.require("sources", "sources: { transactions: { kafka: { topic: transactions }, ... } }", errors);
-    let sources = sources.and_then(|node| {
+    // Tables need neither.
+    let mut unless_tables = |key, example| match file.get("tables") {
+        Some(_) => file.get(key),
+        None => file.require(key, example, errors),
+    };
+    let sources = unless_tables("sources", "sources: { transactions: { kafka: { topic: transactions }, ... } }");
+    let views = unless_tables("feature_views", "feature_views: { user_spend: { entity: user, ... } }");
+    let mut sources = sources.map_or(file.get("tables").map(|_| Vec::new()), |node| {
         section(node, "sources", "a source", errors, |name, node, errors| source::read(name, node, text, errors))
     });
-    let views = file.require("feature_views", "feature_views: { user_spend: { entity: user, ... } }", errors);
-    let views = views.and_then(|node| {
+    let views = views.map_or(file.get("tables").map(|_| Vec::new()), |node| {
         section(node, "feature_views", "a feature view", errors, |name, node, errors| {
             view::read(name, node, text, errors)
         })
     });
+    if let Some(node) = file.get("tables") {
+        errors.require_level(FormatLevel::THREE, node.at, "`tables`");
+        let read = |name: LocatedText, node: &YamlNode, errors: &mut ErrorCollector| {
+            let names = sources.iter().flatten().map(|it| &it.name).chain(views.iter().flatten().map(|it| &it.name));
+            match names.into_iter().find(|other| other.value == name.value) {
+                Some(other) => {
+                    let message = format!("the name {} is used in line {} too", quoted(&name.value), other.at.line);
+                    reject(errors, name.at, format!("{message}; rename one of them"))
+                }
+                None => table::read(name, node, text, errors),
+            }
+        };
+        let tables = section(node, "tables", "a table", errors, read).unwrap_or_default();
+        if let Some(sources) = &mut sources {
+            sources.extend(tables);
+        }
+    }
     let joined_views = file.get("joined_views").and_then(|node| {
         errors.require_level(FormatLevel::THREE, node.at, "`joined_views`");
         section(node, "joined_views", "a joined view", errors, |name, node, errors| {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use crate::expression::ValueType;
 use crate::expression::{CompareOp, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral};
 use crate::plan::ErrorPolicy;
+use crate::plan::RecordPart;
 use crate::plan::sink::SinkDestination;
 use crate::plan::{FieldPlan, FieldSlot, JoinKey, PathStep, Plan, SourcePlan, ViewPlan};
 
@@ -27,6 +28,7 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
             }
         }
     }
+    found.extend(plan.tables().filter_map(|table| undeletable(plan.source_of(table), table)));
     for source in &plan.sources {
         for field in source.slots() {
             if let [PathStep::Name(root), rest @ ..] = field.path.as_slice()
@@ -52,6 +54,20 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
         }
     }
     found.into_iter().collect()
+}
+
+/// A tombstone has only the key of its record.
+fn undeletable(source: &SourcePlan, table: &ViewPlan) -> Option<String> {
+    let slots = |key: &JoinKey| match key {
+        JoinKey::Field(slot) => vec![*slot],
+        JoinKey::Computed(key) => key.inputs().into_iter().map(|(slot, _)| slot).collect(),
+    };
+    let is_in_payload = |key: &JoinKey| slots(key).iter().any(|slot| source.fields[*slot].from == RecordPart::Payload);
+    let (name, _) = table.keys.iter().find(|(_, key)| is_in_payload(key)).filter(|_| !source.topic.is_empty())?;
+    Some(format!(
+        "table `{}`: a tombstone has no payload, so it cannot delete a row; write `{name}: {{ from: key }}`",
+        table.name
+    ))
 }
 
 /// Debezium dates the rows of a snapshot (`op` is `r`) with the time of the snapshot, and each snapshot repeats them.

@@ -142,6 +142,7 @@ impl BackfillPlan {
         let mut sources = self.target.sources.clone();
         for (source, then) in sources.iter_mut().zip(&in_force.sources) {
             source.format = then.format.clone();
+            source.topic.clone_from(&then.topic);
             source.level = then.level;
         }
         Plan {

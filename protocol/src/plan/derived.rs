@@ -66,6 +66,7 @@ impl From<FieldKind> for ValueType {
             FieldKind::Number(domain) => domain.into(),
             FieldKind::WideDecimal(scale) => Self::Decimal(scale),
             FieldKind::Timestamp => Self::Timestamp,
+            FieldKind::Float | FieldKind::Vector(_) => Self::Float,
         }
     }
 }

@@ -4,6 +4,7 @@
 //! the page layout in `actors`, where a test checks them.
 
 use super::{AccumulatorSet, LadderLevel, LadderPlan, Measure};
+use crate::limits::ROW_VERSIONS_MAX;
 use crate::limits::{EXACT_ROWS_MAX, RAW_ROWS_MAX, TEXT_BYTES_MAX};
 use crate::time::Span;
 
@@ -72,6 +73,22 @@ impl LargestEntity {
     #[must_use]
     pub fn new(ladders: &[LadderPlan], measures: &[Measure], slack: Span) -> Self {
         Self { pages: ladders.iter().map(|ladder| LargestPage::new(ladder, measures, slack)).collect() }
+    }
+
+    /// A row of a table with the most versions, each with its time, offset, length and checksum.
+    #[must_use]
+    pub fn of_table(row_bytes: usize) -> Self {
+        let page = LargestPage {
+            levels: Vec::new(),
+            tile_bytes: 0,
+            tile_rows: 0,
+            lifetime_bytes: 0,
+            rows: ROW_VERSIONS_MAX as u64,
+            row_bytes: 4 * WORD_BYTES + (row_bytes as u64).next_multiple_of(WORD_BYTES),
+            head_bytes: (HEAD_WORDS as u64 + 1) * WORD_BYTES + KEY_BYTES,
+            position_bytes: 0,
+        };
+        Self { pages: vec![page] }
     }
 
     #[must_use]

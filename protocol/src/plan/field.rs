@@ -35,7 +35,7 @@ impl FieldPlan {
         match self.kind? {
             FieldKind::Number(domain) => Some(domain.scale()),
             FieldKind::WideDecimal(scale) => Some(scale),
-            FieldKind::Text | FieldKind::Bool | FieldKind::Timestamp => None,
+            FieldKind::Text | FieldKind::Bool | FieldKind::Timestamp | FieldKind::Float | FieldKind::Vector(_) => None,
         }
     }
 

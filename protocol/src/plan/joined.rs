@@ -96,11 +96,13 @@ impl<'p> ReadableView<'p> {
 
     /// The result names in reply order.
     pub fn results(self) -> impl Iterator<Item = &'p str> {
-        let (features, derived) = match self {
-            Self::Stored(view) => (view.features.as_slice(), &view.derived),
-            Self::Joined(view) => (&[][..], &view.derived),
+        let (features, derived, row) = match self {
+            Self::Stored(view) => (view.features.as_slice(), &view.derived, view.table.as_ref()),
+            Self::Joined(view) => (&[][..], &view.derived, None),
         };
-        features.iter().map(|feature| feature.name.as_str()).chain(derived.iter().map(|derived| derived.name.as_str()))
+        let features = features.iter().map(|feature| feature.name.as_str());
+        let fields = row.into_iter().flat_map(|row| &row.fields).map(|field| field.name.as_str());
+        features.chain(derived.iter().map(|derived| derived.name.as_str())).chain(fields)
     }
 
     /// # Panics

@@ -117,6 +117,25 @@ pub enum ResultType {
     List(ValueType),
     /// A count per value.
     Counts(ValueType),
+    /// This many numbers of 32 bits.
+    Vector(u16),
+}
+
+impl ResultType {
+    /// The type of the value, of its items, or of the values that it counts.
+    #[must_use]
+    pub fn item(self) -> ValueType {
+        match self {
+            Self::Scalar(item) | Self::List(item) | Self::Counts(item) => item,
+            Self::Vector(_) => ValueType::Float,
+        }
+    }
+
+    /// 0 unless it is a vector.
+    #[must_use]
+    pub fn vector_bytes(self) -> usize {
+        if let Self::Vector(dimension) = self { usize::from(dimension) * size_of::<f32>() } else { 0 }
+    }
 }
 
 impl Operator {

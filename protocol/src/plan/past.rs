@@ -7,6 +7,7 @@ use crate::format_level::FormatLevel;
 use crate::ids::PartitionId;
 use crate::import::SourceImport;
 use crate::mutations::{Mutation, enabled};
+use crate::table_log::FirstLoad;
 use crate::time::{Span, Timestamp};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,8 +19,10 @@ pub struct SourcePast {
     pub clock_floor: Timestamp,
     /// No event that the topic had deleted before the source began is newer.
     pub newest_deleted: Timestamp,
-    /// A backfill has added the source, and the definitions in force do not declare it.
+    /// The definitions in force do not declare the source: a backfill has added it, or it is a table that was removed.
     pub is_pending: bool,
+    /// For a training set, the first load of a table whose history it reads. Earlier rows count as happened.
+    pub first_load: Option<FirstLoad>,
 }
 
 impl Default for SourcePast {
@@ -30,6 +33,7 @@ impl Default for SourcePast {
             clock_floor: Timestamp::MIN,
             newest_deleted: Timestamp::MIN,
             is_pending: false,
+            first_load: None,
         }
     }
 }

@@ -46,6 +46,8 @@ pub struct SinkPlan {
     pub conditions: Vec<SinkCondition>,
     pub model: Option<ModelPlan>,
     pub destination: SinkDestination,
+    /// If it lists a table or a joined view: the slot with the cell `tokens` of a spine that reproduces the record.
+    pub tokens: Option<SlotIndex>,
     /// `behind: pause`
     pub pauses_ingest: bool,
 }
@@ -83,10 +85,11 @@ pub enum EventInput {
 /// What a sink reads from one view.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SinkView {
-    /// Index into [`Plan::views`].
+    /// A read index: see [`Plan::readable`].
     pub view: usize,
     pub name: String,
-    /// Whether its entity or source is not the sink's, so that another node may hold it.
+    /// Whether its entity or source is not the sink's, so that another node may hold it. That holds for all tables
+    /// and joined views.
     pub is_joined: bool,
     pub keys: Vec<SlotIndex>,
     /// The event field for each request value of the view, if the source has one of that name.
@@ -126,6 +129,8 @@ impl SinkPlan {
     pub const CREATED_TIMESTAMP: &str = "created_timestamp";
     /// The evaluation time in Parquet files, under the name that a spine has for it.
     pub const AS_OF: &str = "as_of";
+    /// The name of a header, and of its slot.
+    pub const TOKENS: &str = "featuregrid-tokens";
     pub const PREDICTION: &str = "prediction";
 
     #[must_use]

@@ -14,7 +14,7 @@ pub enum CompactValue<'a> {
         scale: u8,
     },
     Float(f64),
-    /// A text, a timestamp, a list, counts, or a number beyond 64 bits.
+    /// A text, a timestamp, a list, a vector, counts, or a number beyond 64 bits.
     Large(&'a Value),
 }
 

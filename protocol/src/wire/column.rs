@@ -45,6 +45,16 @@ impl Values {
                     |value| if let CompactValue::Large(Value::Timestamp(at)) = value { Some(at.0) } else { None };
                 packed(all, micros).map(|values| Self::Ints(Ints { values }))
             }
+            CompactValue::Large(Value::Vector(first)) => {
+                let zeros = vec![0.0; first.len()];
+                let mut vectors = v1::Vectors { values: Vec::new(), dimension: first.len() as u32 };
+                for value in all {
+                    let numbers =
+                        if let CompactValue::Large(Value::Vector(numbers)) = value { numbers } else { &*zeros };
+                    vectors.values.extend_from_slice(numbers);
+                }
+                Some(Self::Vectors(vectors))
+            }
             CompactValue::Large(_) | CompactValue::Null => None,
         };
         Some(packed.unwrap_or_else(|| Self::Mixed(Mixed { values: values.map(encode_compact).collect() })))
@@ -80,6 +90,10 @@ fn encode_value(value: &Value) -> v1::Value {
         Value::Float(float) => Some(Kind::Float(*float)),
         Value::Text(text) => Some(Kind::Text(text.to_string())),
         Value::Timestamp(at) => Some(Kind::Int(at.0)),
+        Value::Vector(numbers) => {
+            let float = |number: &f32| v1::Value { kind: Some(Kind::Float((*number).into())) };
+            Some(Kind::List(Mixed { values: numbers.iter().map(float).collect() }))
+        }
         Value::List(values) => Some(Kind::List(all(values.iter()))),
         Value::Counts(counts) => {
             let (values, each) = counts.values.iter().map(|(value, count)| (encode_value(value), *count)).unzip();
@@ -143,9 +157,27 @@ impl FeatureColumn {
             Some(Values::Floats(floats)) => floats.values.get(entity).map(|float| Value::Float(*float)),
             Some(Values::Bools(bools)) => bools.values.get(entity).map(|truth| Value::Bool(*truth)),
             Some(Values::Texts(texts)) => texts.values.get(entity).map(|text| Value::Text(text.as_str().into())),
+            Some(Values::Vectors(v1::Vectors { values, dimension })) => {
+                values.chunks((*dimension).max(1) as usize).nth(entity).map(|numbers| Value::Vector(numbers.into()))
+            }
             Some(Values::Mixed(mixed)) => mixed.values.get(entity).and_then(known),
         };
-        value.unwrap_or(Value::Null)
+        match value {
+            Some(Value::List(items)) if self.r#type.is_some_and(|of| of.dimension > 0) => {
+                let number = |item: &Value| if let Value::Float(float) = item { *float as f32 } else { f32::NAN };
+                Value::Vector(items.iter().map(number).collect())
+            }
+            value => value.unwrap_or(Value::Null),
+        }
+    }
+
+    /// Turns packed vectors into lists, for a client that has not asked for them.
+    pub fn unpack_vectors(&mut self) {
+        if let Some(Values::Vectors(v1::Vectors { values, dimension })) = &self.values {
+            let entities = 0..values.len() / (*dimension).max(1) as usize;
+            let values = entities.map(|entity| encode_value(&self.value(entity))).collect();
+            self.values = Some(Values::Mixed(Mixed { values }));
+        }
     }
 }
 

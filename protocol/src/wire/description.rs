@@ -32,6 +32,7 @@ fn describe_source(id: u32, source: &SourcePlan) -> SourceDescription {
         fields: source.fields.iter().map(describe_field).collect(),
         event_timestamp: Some(describe_field(&source.event_timestamp)),
         event_id: source.event_id.as_ref().map(describe_field),
+        is_table: source.table.is_some(),
     }
 }
 
@@ -96,11 +97,13 @@ fn describe_service(plan: &Plan, service: &ServicePlan) -> ServiceDescription {
 
 impl From<ResultType> for DataType {
     fn from(result: ResultType) -> Self {
-        let (shape, item) = match result {
-            ResultType::Scalar(item) => (Shape::Scalar, item),
-            ResultType::List(item) => (Shape::List, item),
-            ResultType::Counts(item) => (Shape::Counts, item),
+        let (shape, dimension) = match result {
+            ResultType::Scalar(_) => (Shape::Scalar, 0),
+            ResultType::List(_) => (Shape::List, 0),
+            ResultType::Counts(_) => (Shape::Counts, 0),
+            ResultType::Vector(dimension) => (Shape::List, dimension.into()),
         };
+        let item = result.item();
         let kind = match item {
             ValueType::Bool => Kind::Bool,
             ValueType::Int => Kind::Int,
@@ -109,17 +112,20 @@ impl From<ResultType> for DataType {
             ValueType::Text => Kind::Text,
             ValueType::Timestamp => Kind::Timestamp,
         };
-        Self { kind: kind.into(), shape: shape.into(), scale: item.scale().unwrap_or_default().into() }
+        Self { kind: kind.into(), shape: shape.into(), scale: item.scale().unwrap_or_default().into(), dimension }
     }
 }
 
 /// Writes enums by name, as protobuf's JSON mapping does. The other messages of a description derive their form.
 impl Serialize for DataType {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut fields = serializer.serialize_struct("DataType", 3)?;
+        let mut fields = serializer.serialize_struct("DataType", 3 + usize::from(self.dimension > 0))?;
         fields.serialize_field("kind", self.kind().as_str_name())?;
         fields.serialize_field("shape", self.shape().as_str_name())?;
         fields.serialize_field("scale", &self.scale)?;
+        if self.dimension > 0 {
+            fields.serialize_field("dimension", &self.dimension)?;
+        }
         fields.end()
     }
 }

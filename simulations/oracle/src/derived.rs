@@ -70,7 +70,9 @@ fn result(reading: Option<&FeatureReading>) -> ReferenceValue {
         Some(value::Value::Float(float)) => ReferenceValue::Float(*float),
         Some(value::Value::Text(text)) => ReferenceValue::Text(text.to_string()),
         Some(value::Value::Timestamp(at)) => ReferenceValue::Timestamp(*at),
-        Some(value::Value::List(_) | value::Value::Counts(_)) => unreachable!("an expression takes one value"),
+        Some(value::Value::List(_) | value::Value::Counts(_) | value::Value::Vector(_)) => {
+            unreachable!("an expression takes one value")
+        }
     }
 }
 

@@ -259,7 +259,9 @@ impl SimStore {
             | ObjectKey::LogEnds
             | ObjectKey::HistoryCoverage
             | ObjectKey::Bookmark(_) => WriteClass::Decision,
-            ObjectKey::Part(..) | ObjectKey::History(_) | ObjectKey::Import(..) => WriteClass::Part,
+            ObjectKey::Part(..) | ObjectKey::History(_) | ObjectKey::Import(..) | ObjectKey::Segment(..) => {
+                WriteClass::Part
+            }
             ObjectKey::Schema(_) | ObjectKey::TopicSchema(..) | ObjectKey::SchemaUse(..) => WriteClass::Schema,
             ObjectKey::Lease(_) => match codec::decode::<Lease>(body) {
                 Ok(lease) if lease.state == LeaseState::Fenced => WriteClass::Fence,

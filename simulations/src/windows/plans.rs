@@ -92,6 +92,7 @@ pub fn draw(random: &mut RandomStream, extent: &CaseParameters) -> Vec<Arc<Plan>
             ladders: Vec::new(),
             features: Vec::new(),
             backfilled: None,
+            table: None,
         });
     }
     let mut plan = Plan {
@@ -161,6 +162,7 @@ fn source(at: u64, extent: &CaseParameters, random: &mut RandomStream) -> Source
         level: Default::default(),
         dedup_window: None,
         past: Default::default(),
+        table: None,
     }
 }
 
@@ -423,6 +425,7 @@ fn of_request(value: &RequestValue, random: &mut RandomStream) -> String {
         (FieldKind::Number(_) | FieldKind::WideDecimal(_), _) => format!("bucketize({name}, [-1, 0.5, 100])"),
         (FieldKind::Text, 0) => format!("one_hot({name}, 'DE')"),
         (FieldKind::Text, _) => format!("size(lower({name}))"),
+        (FieldKind::Float | FieldKind::Vector(_), _) => unreachable!("only tables have these types"),
         (FieldKind::Bool, _) => format!("({name} ? 2 : 0.5)"),
         (FieldKind::Timestamp, 0) => format!("hour_of_day({name}, 'Asia/Kathmandu')"),
         (FieldKind::Timestamp, _) => format!("({name} - timestamp('2026-01-01T00:00:00Z'))"),
@@ -439,6 +442,7 @@ pub fn draw_request_values(view: &ViewPlan, random: &mut RandomStream) -> Vec<Ty
             _ => random.between(i64::MIN, i64::MAX),
         }),
         FieldKind::Text => TypedRequestValue::Text(["DE", "", "Ab é"][random.below(3) as usize].into()),
+        FieldKind::Float | FieldKind::Vector(_) => unreachable!("only tables have these types"),
         FieldKind::Bool => TypedRequestValue::Bool(random.chance(500)),
         FieldKind::Timestamp => TypedRequestValue::Timestamp(Timestamp(random.between(0, 2_000_000_000_000_000))),
     };
@@ -474,7 +478,7 @@ impl FormulaInputs {
                 .push(name.clone());
                 of
             }
-            ResultType::List(of) | ResultType::Counts(of) => of,
+            other => other.item(),
         };
         self.all.push((name, of));
     }

@@ -5,7 +5,7 @@ import struct
 import time
 import uuid
 
-from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from servers import PATIENCE_SECONDS, until
@@ -76,7 +76,7 @@ class Topic:
         consumer = Consumer(
             self.client | {"group.id": "scenario", "enable.auto.commit": False, "enable.partition.eof": True}
         )
-        consumer.assign([TopicPartition(self.name, number, 0) for number in range(self.partitions)])
+        consumer.assign([TopicPartition(self.name, number, OFFSET_BEGINNING) for number in range(self.partitions)])
         records, ended = [], set()
         while len(ended) < self.partitions:
             message = consumer.poll(120)

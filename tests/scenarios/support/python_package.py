@@ -6,7 +6,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from servers import ROOT, run
+from servers import ROOT, featuregrid, run
 
 
 @functools.cache
@@ -15,6 +15,9 @@ def import_package():
     folder = Path(tempfile.mkdtemp())
     package = shutil.copytree(ROOT / "protocol/python/src/featuregrid", folder / "featuregrid")
     protoc = [sys.executable, "-m", "grpc_tools.protoc", f"-I{ROOT}/protocol/proto", "--include_imports"]
-    run(*protoc, f"--descriptor_set_out={package}/descriptors.binpb", "featuregrid/v1/admin.proto")
+    files = ["featuregrid/v1/admin.proto", "featuregrid/v1/tables.proto"]
+    run(*protoc, f"--descriptor_set_out={package}/descriptors.binpb", *files)
+    (metadata := folder / "featuregrid.dist-info").mkdir()
+    (metadata / "METADATA").write_text(f"Name: featuregrid\nVersion: {featuregrid('--version').stdout.split()[1]}\n")
     sys.path.insert(0, str(folder))
     return __import__("featuregrid")

@@ -118,7 +118,7 @@ def test_results_of_every_type_are_served_and_trained(node, package, servers):
 
     files = [f"--events={name}={servers.write_lines(f'{name}.jsonl', rows)}" for name, rows in events.items()]
     spine = servers.write_lines("spine.jsonl", [{"user_id": "u1", "as_of": now.isoformat()}])
-    command = ["training-set", servers.path("definitions.yaml"), *files, "--spine", spine, "--views", "peers"]
+    command = ["training-set", servers.write("definitions.yaml", WIDER), *files, "--spine", spine, "--views", "peers"]
     for ending in ("parquet", "csv"):
         featuregrid(*command, "--known", "as-happened", "-o", servers.path(f"table.{ending}"))
     assert pq.read_schema(servers.path("table.parquet")).field("at").type == pa.timestamp("us", "UTC")
@@ -244,7 +244,7 @@ def test_previous_release_reads_other_views_and_needs_an_upgrade(servers):
 
 
 MANY_JOINS = "".join(f"      j{number}: spend\n" for number in range(14))
-SINK = "sinks:\n  out: { trigger: event, features: [spend, checkout], kafka: { topic: out } }\njoined_views:"
+SINK = "sinks:\n  out: { trigger: event, features: [checkout], kafka: { topic: out } }\njoined_views:"
 
 
 @pytest.mark.quick
@@ -255,10 +255,10 @@ SINK = "sinks:\n  out: { trigger: event, features: [spend, checkout], kafka: { t
         ("payments: paid.n", "payments: paid.shp", "no result `shp` in feature view `spend`; did you mean `shop`"),
         ("payments: paid.n", "payments: payments + 1", "depends on itself"),
         ("payments: paid.n", "payments: event_time()", "no event here"),
-        ("paid: spend", "paid: spent", "no feature view `spent`; did you mean `spend`"),
+        ("paid: spend", "paid: spent", "no feature view or table `spent`; did you mean `spend`"),
         ("paid: spend", "paid: checkout", "is a joined view; join its feature views"),
         ("paid: spend", "request: spend", "rename the join"),
-        ("  checkout:", "  spend:", "has the name of a feature view; rename"),
+        ("  checkout:", "  spend:", "has the name of a feature view or table; rename"),
         ("merchant_id: paid.shop }", "merchant: paid.shop }", "has no join key `merchant`"),
         ("{ merchant_id: paid.shop }", "{}", "`key` is empty"),
         (
@@ -270,7 +270,7 @@ SINK = "sinks:\n  out: { trigger: event, features: [spend, checkout], kafka: { t
         ("      paid: spend\n      disputed: user_disputes\n", "", "needs a join without `key`"),
         ("      paid: spend\n", f"{MANY_JOINS}      paid: spend\n", "the limit is 16 joins"),
         ("  user_disputes:", "    derived: { t: hour_of_day(as_of()) + n }\n  user_disputes:", "only in joined views"),
-        ("joined_views:", SINK, "a sink cannot use the joined view `checkout`"),
+        ("joined_views:", SINK, "list a feature view first"),
     ],
 )
 def test_mistake_is_named_with_its_line(servers, right, wrong, message):

@@ -6,7 +6,6 @@ use std::mem::{Discriminant, discriminant};
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::FieldSlot;
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::time::epoch;
 
 use super::SchemaComparison;
 use crate::decode::fault::{FaultKind, FieldFault};
@@ -74,7 +73,7 @@ impl InputReport {
         self.unmatched += u64::from(outcome == RecordOutcome::Unmatched);
         if let RecordOutcome::Routed(_) = outcome {
             self.routed += 1;
-            if let Some(effect) = epoch::implausibility(decoder.last_event_time()) {
+            if let Some(effect) = decoder.implausibility() {
                 self.implausible = (self.implausible.0 + 1, effect);
                 self.count(ProblemKind { source, effect, fault: None }, &place, || decoder.explain_implausible_time());
             }

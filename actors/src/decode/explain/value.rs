@@ -2,7 +2,9 @@
 
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
+use featuregrid_protocol::limits::{TABLE_ROW_BYTES_MAX, TABLE_TEXT_BYTES_MAX};
 use featuregrid_protocol::number::{self, SCALE_MAX, WIDE_DIGITS};
+use featuregrid_protocol::plan::FieldKind;
 use featuregrid_protocol::plan::{FieldEncoding, FieldPlan, FieldRules, ReadingVersion};
 use featuregrid_protocol::time::{civil, epoch};
 
@@ -35,6 +37,15 @@ pub(super) fn describe(field: &FieldPlan, fault: &FieldFault) -> String {
         (FaultKind::OutOfRange(of), _) => {
             format!("is out of range for {}{}", type_name(field, of), suffix(fitting_type(value)))
         }
+        (FaultKind::Vector(length), _) => {
+            let dimension = if let Some(FieldKind::Vector(dimension)) = field.kind { dimension } else { 0 };
+            let found =
+                length.map_or_else(|| "is no list of finite numbers".to_owned(), |it| format!("has {it} numbers"));
+            format!("{found}, but the type is vector({dimension})")
+        }
+        (FaultKind::LongText, _) => format!("is longer than {TABLE_TEXT_BYTES_MAX} bytes, the limit of a table"),
+        (FaultKind::LargeRow, _) => format!("makes the row larger than {TABLE_ROW_BYTES_MAX} bytes, the limit"),
+        (FaultKind::Unavailable, _) => "stands for a value that Debezium lacks; set REPLICA IDENTITY FULL".to_owned(),
         (FaultKind::Rounded, _) => {
             format!("loses digits, because a number without a type is decimal(6){}", suffix(fitting_type(value)))
         }
@@ -75,6 +86,7 @@ fn advice(value: &DecodedField<'_>, of: ValueType, rules: &FieldRules) -> Option
         (ValueType::Timestamp, _) => return time_advice(value, rules),
         (ValueType::Decimal(_), DecodedField::Composite(json)) if json.contains("\"scale\"") => DEBEZIUM,
         (_, DecodedField::Composite(_)) => "extend the path to a value inside it",
+        (ValueType::Float, _) => return None,
         (ValueType::Bool, _) => value.truth(&lenient).map(|_| "reading: 2 takes it as one")?,
         (ValueType::Text, _) if rules.reading == ReadingVersion::One => "reading: 2 takes it as text",
         (_, DecodedField::Text(text)) if text.starts_with("0x") => "hexadecimal numbers need encoding: hex",

@@ -24,6 +24,8 @@ use crate::decode::{DeadReason, DecodedField, RawRecord, RecordHeaders};
 pub(in crate::decode) struct SchemaDecoder {
     kind: SchemaKind,
     level: FormatLevel,
+    /// Whether the key of a tombstone is read.
+    is_table: bool,
     message: Option<String>,
     prefix_id: Option<SchemaIdKind>,
     payload: PathTree,
@@ -64,6 +66,7 @@ impl SchemaDecoder {
             kind: format.kind,
             message: format.message.clone(),
             level: source.level,
+            is_table: source.table.is_some(),
             prefix_id: format.prefix_id,
             payload,
             key: PathTree::new(in_key(), None, source.reading == ReadingVersion::Two),
@@ -115,9 +118,12 @@ impl SchemaDecoder {
 
     /// A schema that the record needs and that was not loaded, and whether it is that of the key.
     pub(in crate::decode) fn missing(&self, record: &RawRecord<'_>) -> Option<(SchemaId, bool)> {
+        let if_missing = |id, is_key| self.find(id).is_none().then_some((id, is_key));
+        if self.is_table && record.payload.is_none() {
+            return if_missing(self.framed_key(record)?.0, true);
+        }
         let payload = record.payload.filter(|payload| payload.len() <= RECORD_BYTES_MAX && self.fixed.is_none())?;
         let (id, _) = self.framed_payload(payload, record.headers)?;
-        let if_missing = |id, is_key| self.find(id).is_none().then_some((id, is_key));
         if_missing(id, false).or_else(|| if_missing(self.framed_key(record)?.0, true))
     }
 

@@ -1,6 +1,7 @@
 //! The declared paths as a tree, and the extraction of their values from a payload that has been validated.
 
 use featuregrid_protocol::limits::RECORD_ROWS_MAX;
+use featuregrid_protocol::plan::FieldKind;
 use featuregrid_protocol::plan::{FieldPlan, FieldSlot, PathStep, RecordPart};
 
 use crate::decode::{DecodedField, follow_json};
@@ -30,6 +31,8 @@ pub(super) struct PathTree {
     leaves: Vec<FieldSlot>,
     /// The same for fields with `from: schema`.
     name_leaves: Vec<FieldSlot>,
+    /// The same for vectors.
+    vector_leaves: Vec<FieldSlot>,
     /// The remainders of longer paths, if they may continue inside a text that holds JSON.
     in_json: Vec<(FieldSlot, Vec<PathStep>)>,
     /// On the path of `explode`: the slots that are read in each element here, and shared by the rows below it.
@@ -55,10 +58,14 @@ impl PathTree {
             }
             root.node_at(explode).is_row = true;
         }
-        for (slot, FieldPlan { from, path, .. }) in fields {
+        for (slot, FieldPlan { from, path, kind, .. }) in fields {
             let is_name = *from == RecordPart::Schema;
             let end = root.node_at(path);
-            if is_name { &mut end.name_leaves } else { &mut end.leaves }.push(slot);
+            match kind {
+                _ if is_name => end.name_leaves.push(slot),
+                Some(FieldKind::Vector(_)) => end.vector_leaves.push(slot),
+                _ => end.leaves.push(slot),
+            }
             for length in (0..path.len()).filter(|_| follows_json && !is_name) {
                 root.node_at(&path[..length]).in_json.push((slot, path[length..].to_vec()));
             }
@@ -163,6 +170,9 @@ impl<'a> Extraction<'_, 'a> {
         for slot in &node.name_leaves {
             self.fields[*slot] = value.name();
         }
+        for slot in &node.vector_leaves {
+            self.fields[*slot] = if value.is_list() { json_list(value) } else { value.field() };
+        }
         if node.children.is_empty() {
             return;
         }
@@ -191,4 +201,11 @@ impl<'a> Extraction<'_, 'a> {
             at += 1;
         });
     }
+}
+
+/// An item that is no number or text is null.
+fn json_list<'a>(list: &impl EncodedValue<'a>) -> DecodedField<'a> {
+    let mut items = Vec::new();
+    list.items(&mut |item| items.push(item.field().text().unwrap_or("null".into()).into_owned()));
+    DecodedField::Composite(format!("[{}]", items.join(",")).into())
 }

@@ -45,6 +45,7 @@ fn view(name: &str, id: u64, filter: Option<Expression>, key: usize) -> ViewPlan
         }],
         features: vec![],
         backfilled: None,
+        table: None,
     }
 }
 
@@ -75,6 +76,7 @@ fn plan() -> Arc<Plan> {
             level: Default::default(),
             dedup_window: None,
             past: Default::default(),
+            table: None,
         }],
         views: vec![view("user", 1, None, 0), view("shop", 2, Some(buys), 1)],
         services: vec![],

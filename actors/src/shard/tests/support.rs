@@ -76,6 +76,7 @@ pub(super) fn source(slack: Span, max_skew: Span) -> SourcePlan {
         level: Default::default(),
         dedup_window: None,
         past: Default::default(),
+        table: None,
     }
 }
 
@@ -159,6 +160,7 @@ pub(super) fn view(ladders: Vec<LadderPlan>, windows: &[Vec<(Span, Span)>], meas
         ladders,
         features,
         backfilled: None,
+        table: None,
     }
 }
 

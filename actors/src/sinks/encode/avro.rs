@@ -26,6 +26,7 @@ pub fn schema(project: &str, sink: &SinkPlan) -> String {
         let of = match column.of {
             ResultType::Scalar(of) => scalar(of),
             ResultType::List(of) => json!({ "type": "array", "items": scalar(of) }),
+            ResultType::Vector(_) => json!({ "type": "array", "items": "float" }),
             ResultType::Counts(_) => json!({ "type": "map", "values": "long" }),
         };
         json!({ "name": column.name, "type": ["null", of], "default": null })
@@ -36,7 +37,7 @@ pub fn schema(project: &str, sink: &SinkPlan) -> String {
 
 pub fn write_record(columns: &[SinkSlot], values: &[Value], out: &mut Vec<u8>) -> Result<(), SinkError> {
     columns.iter().zip(values).try_for_each(|(column, value)| {
-        let (ResultType::Scalar(of) | ResultType::List(of) | ResultType::Counts(of)) = column.of;
+        let of = column.of.item();
         write_long((*value != Value::Null).into(), out);
         write_value(of, value, out)
     })
@@ -59,6 +60,10 @@ fn write_value(of: ValueType, value: &Value, out: &mut Vec<u8>) -> Result<(), Si
             write_long(items.len() as i64, out);
             items.iter().try_for_each(|item| write_value(of, item, out))?;
             out.extend((!items.is_empty()).then_some(0));
+        }
+        Value::Vector(numbers) => {
+            write_long(numbers.len() as i64, out);
+            out.extend(numbers.iter().flat_map(|number| number.to_le_bytes()).chain([0]));
         }
         Value::Counts(counts) => {
             for (name, count) in count_entries(counts) {

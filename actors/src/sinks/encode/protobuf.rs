@@ -39,6 +39,7 @@ pub fn schema(project: &str, sink: &SinkPlan) -> String {
         sink.columns().iter().zip(field_numbers(sink.columns())).map(|(SinkSlot { name, of }, number)| match *of {
             ResultType::Scalar(of) => format!("  optional {} {name} = {number};\n", scalar(of)),
             ResultType::List(of) => format!("  repeated {} {name} = {number};\n", scalar(of)),
+            ResultType::Vector(_) => format!("  repeated float {name} = {number};\n"),
             ResultType::Counts(_) => format!("  map<string, int64> {name} = {number};\n"),
         });
     let head = format!("syntax = \"proto3\";\npackage {project};\n\nimport \"google/protobuf/timestamp.proto\";\n");
@@ -52,7 +53,7 @@ pub fn write_record(
     out: &mut Vec<u8>,
 ) -> Result<(), SinkError> {
     columns.iter().zip(numbers).zip(values).try_for_each(|((column, number), value)| {
-        let (ResultType::Scalar(of) | ResultType::List(of) | ResultType::Counts(of)) = column.of;
+        let of = column.of.item();
         write_field(*number, of, value, out)
     })
 }
@@ -77,6 +78,9 @@ fn write_field(number: u64, of: ValueType, value: &Value, out: &mut Vec<u8>) -> 
         Value::Timestamp(at) => write_bytes(number, &timestamp(at.0), out),
         Value::Text(text) => write_bytes(number, text.as_bytes(), out),
         Value::List(items) => items.iter().try_for_each(|item| write_field(number, of, item, out))?,
+        Value::Vector(numbers) => {
+            write_bytes(number, &numbers.iter().flat_map(|it| it.to_le_bytes()).collect::<Vec<_>>(), out)
+        }
         Value::Counts(counts) => {
             for (name, count) in count_entries(counts) {
                 let mut entry = Vec::new();

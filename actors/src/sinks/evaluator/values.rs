@@ -1,13 +1,19 @@
 //! Fills the slots of a record, and checks the conditions on them.
 
+use std::collections::BTreeMap;
+
 use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::key;
 use featuregrid_protocol::plan::ResultType;
 use featuregrid_protocol::plan::sink::{ConditionStage, ResultSlots, SinkTrigger, SinkView};
+use featuregrid_protocol::plan::{ReadableView, RequestValue, ViewPlan};
+use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::{RawRequestValue, TypedRequestColumns, TypedRequestValue};
 use featuregrid_protocol::sinks::SinkRecord;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{Value, ValueStatus};
+use serde_json::json;
 
 use super::SinkEvaluator;
 use crate::shard::ViewReading;
@@ -30,22 +36,56 @@ impl SinkEvaluator {
     /// `None` if the evaluation time is out of range.
     pub fn fill(record: &mut SinkRecord, wanted: &ResultSlots, reading: ViewReading) -> Option<()> {
         for (slot, feature) in wanted.slots.iter().zip(reading.readings) {
-            record.values[*slot] = (feature.status != ValueStatus::OutOfRange).then_some(feature.value)?;
+            record.values[*slot] =
+                (feature.status != ValueStatus::OutOfRange).then_some(Self::slot_value(feature.value))?;
         }
         Some(())
     }
 
+    /// A result in the form that slots have.
+    #[must_use]
+    pub fn slot_value(result: Value) -> Value {
+        if let Value::Timestamp(at) = result { Value::Int(at.0.into()) } else { result }
+    }
+
+    /// Notes in the slot `tokens`, if the sink has it, when and at which offsets a read index was read.
+    pub fn add_token(&self, record: &mut SinkRecord, read: usize, as_of: Timestamp, token: &OffsetVector) {
+        let Some(slot) = self.sink.tokens else { return };
+        let offsets: BTreeMap<&str, BTreeMap<u32, Offset>> = match self.plan.readable(read) {
+            ReadableView::Stored(view) => {
+                let own = token.0.iter().filter(|(partition, _)| partition.source() == view.source);
+                [(&*self.plan.source_of(view).name, own.map(|(partition, next)| (partition.number(), *next)).collect())]
+                    .into()
+            }
+            ReadableView::Joined(_) => BTreeMap::new(),
+        };
+        let known = if let Value::Text(json) = &record.values[slot] { serde_json::from_str(json).ok() } else { None };
+        let mut tokens: serde_json::Map<_, _> = known.unwrap_or_default();
+        tokens.entry(self.plan.read_name(read)).or_insert(json!({ "as_of": as_of.to_string(), "offsets": offsets }));
+        record.values[slot] = Value::Text(serde_json::Value::Object(tokens).to_string().into());
+    }
+
     /// The key of the record's entity in a view; `None` if a part is null.
     #[must_use]
-    pub fn key_in(&self, view: &SinkView, record: &SinkRecord) -> Option<Vec<u8>> {
-        let part = |slot: &usize| if let Value::Text(text) = &record.values[*slot] { Some(&**text) } else { None };
+    pub fn key_in(&self, view: &ViewPlan, record: &SinkRecord) -> Option<Vec<u8>> {
+        let part =
+            |(name, _): &(String, _)| match &record.values[self.sink.slots.iter().position(|it| it.name == *name)?] {
+                Value::Text(text) => Some(&**text),
+                _ => None,
+            };
         let parts = view.keys.iter().map(part).collect::<Option<Vec<_>>>()?;
-        Some(self.plan.encode_read_key(&self.plan.views[view.view], parts.into_iter()))
+        Some(self.plan.encode_read_key(view, parts.into_iter()))
     }
 
     /// One row per record. A field that does not fit the declared type is null.
     #[must_use]
     pub fn request_values(&self, view: &SinkView, records: &[&SinkRecord]) -> TypedRequestColumns {
+        self.request_values_of(view, view.view, records)
+    }
+
+    /// Like [`Self::request_values`], for one of the reads of a joined view.
+    #[must_use]
+    pub fn request_values_of(&self, view: &SinkView, read: usize, records: &[&SinkRecord]) -> TypedRequestColumns {
         let raw = |slot: usize, value: &Value| match (value, self.sink.slots[slot].of) {
             (Value::Null, _) => RawRequestValue::Null,
             (Value::Int(micros), ResultType::Scalar(ValueType::Timestamp)) => {
@@ -54,7 +94,10 @@ impl SinkEvaluator {
             (Value::Text(text), _) => RawRequestValue::Text(text.to_string().into()),
             (value, _) => RawRequestValue::Text(value.to_string().into()),
         };
-        let columns = view.request.iter().zip(&self.plan.views[view.view].request).map(|(slot, declared)| {
+        let columns = self.plan.readable(read).request().iter().map(|declared| {
+            let is_namesake = |other: &RequestValue| other.name == declared.name;
+            let slot =
+                &self.plan.readable(view.view).request().iter().position(is_namesake).and_then(|at| view.request[at]);
             let typed =
                 |record: &SinkRecord| TypedRequestValue::read(&raw((*slot)?, &record.values[(*slot)?]), declared.kind);
             records.iter().map(|record| typed(record).unwrap_or_default()).collect()

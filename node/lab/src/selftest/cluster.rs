@@ -77,7 +77,7 @@ async fn check_status(name: &str, address: &str) -> anyhow::Result<()> {
 
 async fn append(address: &str, plan: &Plan, name: &str) -> anyhow::Result<ProbeRead> {
     let has_name = |source: &&SourcePlan| source.name == name;
-    let Some(source) = plan.sources.iter().find(has_name) else {
+    let Some(source) = plan.event_sources().find(has_name) else {
         bail!("the cluster has no source `{name}`; available: {}", plan.source_names());
     };
     let request = record(source, clock::wall());

@@ -56,7 +56,8 @@ fn value(field: &FieldPlan, now: Timestamp) -> Value {
         Some(FieldKind::Text) if field.rules.encoding == Some(FieldEncoding::Uuid) => json!(uuid_text([0; 16])),
         None | Some(FieldKind::Text) => json!(NAME),
         Some(FieldKind::Bool) => json!(true),
-        Some(FieldKind::Number(_) | FieldKind::WideDecimal(_)) => json!(1),
+        Some(FieldKind::Number(_) | FieldKind::WideDecimal(_) | FieldKind::Float) => json!(1),
+        Some(FieldKind::Vector(dimension)) => json!(vec![1; dimension.into()]),
         Some(FieldKind::Timestamp) => {
             let zone = field.rules.zone.as_ref().map_or("UTC", |zone| zone.name());
             let by_pattern = field.rules.pattern.as_ref().and_then(|pattern| civil::format(now, pattern, zone));

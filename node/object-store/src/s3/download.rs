@@ -1,10 +1,11 @@
-//! Downloads a file or a folder of any bucket to the local disk. It needs only the rights to list and to read.
+//! Lists and downloads the files of any bucket. It needs only the rights to list and to read.
 
 use std::io::Write;
 use std::path::{Component, Path};
 use std::sync::Arc;
 use std::time::Duration;
 
+use featuregrid_protocol::time::Timestamp;
 use thiserror::Error;
 use tokio::time::Instant;
 
@@ -37,42 +38,91 @@ pub async fn download(
     folder: &Path,
     mut progress: impl FnMut(u64),
 ) -> Result<(), DownloadError> {
-    let (store, _) = unprobed(&load(options).await, bucket, "", options, Arc::default()).await?;
-    let url = |key: &str| format!("s3://{bucket}/{key}");
-    let failed = |key: &str, failure: S3Failure| DownloadError::Request(url(key), failure.to_string());
-    let mut is_absent = true;
-    let mut token = None;
-    loop {
-        let list = || store.page(key, token.clone(), 1000);
-        let (page, _) = retry::until(Instant::now() + REQUEST_TIMEOUT, list).await.map_err(|it| failed(key, it))?;
-        for object in page.contents() {
-            let name = object.key().unwrap_or_default();
-            if name.ends_with('/') || !Path::new(name).starts_with(key) {
-                continue;
-            }
-            let disk = |error| DownloadError::Disk(url(name), error);
-            let relative = Path::new(bucket).join(name);
-            if !relative.components().all(|part| matches!(part, Component::Normal(_))) {
-                return Err(DownloadError::Request(url(name), "its name is no path of a file".to_owned()));
-            }
-            let path = folder.join(relative);
-            std::fs::create_dir_all(path.parent().unwrap_or(folder)).map_err(disk)?;
-            let mut file = std::fs::File::create(&path).map_err(disk)?;
-            let size = object.size().unwrap_or_default().unsigned_abs();
-            for from in (0..size).step_by(PIECE_BYTES as usize) {
-                let length = PIECE_BYTES.min(size - from);
-                let read = || store.piece(name, object.e_tag(), from, length);
-                let piece =
-                    retry::until(Instant::now() + REQUEST_TIMEOUT, read).await.map_err(|it| failed(name, it))?;
-                file.write_all(&piece).map_err(disk)?;
-                progress(length);
-            }
-            is_absent = false;
+    let user_bucket = UserBucket::open(bucket, options).await?;
+    for file in user_bucket.list(key).await? {
+        let relative = Path::new(bucket).join(&file.name);
+        if !relative.components().all(|part| matches!(part, Component::Normal(_))) {
+            return Err(DownloadError::Request(
+                user_bucket.url(&file.name),
+                "its name is no path of a file".to_owned(),
+            ));
         }
-        token = page.next_continuation_token().map(str::to_owned);
-        if token.is_none() || page.is_truncated() != Some(true) {
-            return if is_absent { Err(DownloadError::Absent(url(key))) } else { Ok(()) };
+        user_bucket.save(&file, &folder.join(relative), &mut progress).await?;
+    }
+    Ok(())
+}
+
+/// A bucket with files of users.
+#[derive(Debug)]
+pub struct UserBucket(S3Store);
+
+#[derive(Clone, Debug)]
+pub struct BucketFile {
+    /// Its whole key.
+    pub name: String,
+    pub bytes: u64,
+    pub modified: Timestamp,
+    pub etag: Option<String>,
+}
+
+impl UserBucket {
+    /// # Errors
+    /// The region or the credentials are missing.
+    pub async fn open(bucket: &str, options: &S3Options) -> Result<Self, DownloadError> {
+        Ok(Self(unprobed(&load(options).await, bucket, "", options, Arc::default()).await?.0))
+    }
+
+    fn url(&self, key: &str) -> String {
+        format!("s3://{}/{key}", self.0.bucket)
+    }
+
+    /// The object `key`, or all objects below it.
+    ///
+    /// # Errors
+    /// There is none, or the server refuses or does not answer.
+    pub async fn list(&self, key: &str) -> Result<Vec<BucketFile>, DownloadError> {
+        let mut files = Vec::new();
+        let mut token = None;
+        loop {
+            let list = || self.0.page(key, token.clone(), 1000);
+            let listed = retry::until(Instant::now() + REQUEST_TIMEOUT, list).await;
+            let (page, _) = listed.map_err(|failure| DownloadError::Request(self.url(key), failure.to_string()))?;
+            let all = page.contents().iter().map(|object| BucketFile {
+                name: object.key().unwrap_or_default().to_owned(),
+                bytes: object.size().unwrap_or_default().unsigned_abs(),
+                modified: Timestamp(object.last_modified().map_or(0, |time| (time.as_nanos() / 1000) as i64)),
+                etag: object.e_tag().map(str::to_owned),
+            });
+            files.extend(all.filter(|file| !file.name.ends_with('/') && Path::new(&file.name).starts_with(key)));
+            token = page.next_continuation_token().map(str::to_owned);
+            if token.is_none() || page.is_truncated() != Some(true) {
+                return if files.is_empty() { Err(DownloadError::Absent(self.url(key))) } else { Ok(files) };
+            }
         }
+    }
+
+    /// `progress` gets the size of each piece.
+    ///
+    /// # Errors
+    /// The file has changed since it was listed, the server refuses or does not answer, or the disk is full.
+    pub async fn save(
+        &self,
+        file: &BucketFile,
+        path: &Path,
+        mut progress: impl FnMut(u64),
+    ) -> Result<(), DownloadError> {
+        let disk = |error| DownloadError::Disk(self.url(&file.name), error);
+        path.parent().map_or(Ok(()), std::fs::create_dir_all).map_err(disk)?;
+        let mut out = std::fs::File::create(path).map_err(disk)?;
+        for from in (0..file.bytes).step_by(PIECE_BYTES as usize) {
+            let length = PIECE_BYTES.min(file.bytes - from);
+            let read = || self.0.piece(&file.name, file.etag.as_deref(), from, length);
+            let piece = retry::until(Instant::now() + REQUEST_TIMEOUT, read).await;
+            let piece = piece.map_err(|failure| DownloadError::Request(self.url(&file.name), failure.to_string()))?;
+            out.write_all(&piece).map_err(disk)?;
+            progress(length);
+        }
+        Ok(())
     }
 }
 

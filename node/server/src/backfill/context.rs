@@ -9,20 +9,28 @@ use featuregrid_base::log::{LogError, OpenLog};
 use featuregrid_kafka::KafkaCluster;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::StoreTimeoutError;
+use featuregrid_protocol::backfill::BackfillEnd;
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
 use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::plan::BackfillPlan;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use thiserror::Error;
 
+use super::ACTIVATION_TIMEOUT;
 use crate::cluster::ownership::{AppliedDefinitions, ApplyError, OwnershipHandle, RequestedChange};
 use crate::cluster::peers::{ClusterMember, ClusterMembers};
 use crate::ingest::context::IngestContext;
 use crate::routing::ReadRouter;
+use crate::table_sources::TableSources;
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// The pause between two requests for snapshots, and between two attempts to end a backfill.
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const BUSY_DELAY: Duration = Duration::from_millis(100);
+/// The share of the memory budget from which backfills and large loads wait, so that they never pause live ingest.
+const MEMORY_PERCENT: usize = 90;
 
 pub struct BackfillContext {
     pub ingest: IngestContext,
@@ -34,6 +42,7 @@ pub struct BackfillContext {
     /// For the topics of new sources.
     pub open_log: Arc<OpenLog>,
     pub kafka: Option<KafkaCluster>,
+    pub table_sources: Arc<TableSources>,
     /// Records per second; `None` is unlimited.
     pub rate: Option<u32>,
     /// That of this node.
@@ -80,6 +89,28 @@ impl BackfillContext {
                 result => return result,
             }
         }
+    }
+
+    pub(crate) fn is_short_of_memory(&self) -> bool {
+        self.router.bytes() >= self.ingest.memory_budget / 100 * MEMORY_PERCENT
+    }
+
+    /// Tries one time to end the backfill without a switch.
+    pub(crate) async fn fail(&self, backfill: &BackfillPlan, why: String) {
+        self.propose_end(backfill, BackfillEnd::Failed(why)).await;
+    }
+
+    /// Tries one time, and then pauses.
+    pub(super) async fn propose_end(&self, backfill: &BackfillPlan, end: BackfillEnd) {
+        let definitions = match end {
+            BackfillEnd::Switched => backfill.request.definitions.clone(),
+            BackfillEnd::Cancelled | BackfillEnd::Failed(_) => self.ingest.plans.text(backfill.index).to_string(),
+        };
+        let change = ControlChange::EndBackfill { definitions, end };
+        if let Err(error) = self.activate(&change, backfill.index, Instant::now() + ACTIVATION_TIMEOUT).await {
+            tracing::warn!(%error, "cannot end the backfill; trying again");
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 
     /// The name and the progress of each live node. One that does not reply has made none.

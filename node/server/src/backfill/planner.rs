@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use featuregrid_actors::backfill::{needed_from, views_before};
+use featuregrid_base::background;
 use featuregrid_base::log::backoff::OutagePolicy;
 use featuregrid_protocol::backfill::{BackfillRequest, PartitionBackfill, SourceBackfill};
 use featuregrid_protocol::control::ControlChange;
@@ -13,6 +14,7 @@ use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
 use featuregrid_protocol::import::{ImportIndex, SourceImport};
 use featuregrid_protocol::limits::BACKFILLS_MAX;
 use featuregrid_protocol::plan::LadderPlan;
+use featuregrid_protocol::plan::ViewPlan;
 use featuregrid_protocol::plan::sink::SinkDestination;
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::position::OffsetVector;
@@ -82,6 +84,20 @@ impl BackfillContext {
         Ok(planned)
     }
 
+    /// Refuses tables that are new or have another source, if that is missing.
+    async fn check_table_sources(&self, served: &Plan, target: &Plan) -> Result<(), ChangeError> {
+        let is_known = |table: &ViewPlan| {
+            served.view(&table.name).is_some_and(|it| served.source_of(it).origin() == target.source_of(table).origin())
+        };
+        for table in target.tables().filter(|table| !is_known(table)) {
+            let inputs = (Arc::clone(&self.table_sources), target.clone(), table.clone());
+            let checked =
+                background::run(move || inputs.0.check(&inputs.1, &inputs.2)).await.map_err(anyhow::Error::from)?;
+            checked.map_err(|why| ChangeError::Refused(format!("table `{}`: {why}", table.name)))?;
+        }
+        Ok(())
+    }
+
     /// Also returns the views that keep features, although the backfill may accept rows that these have rejected.
     async fn plan_as_requested(
         &self,
@@ -104,6 +120,7 @@ impl BackfillContext {
                 views.join(", ")
             )));
         }
+        self.check_table_sources(&served, &target).await?;
         let is_needed = |target: &Plan| change.import.is_some() || target.needs_backfill(&served);
         // Without T, no column with a later start counts as whole.
         if is_needed(&target) {
@@ -210,6 +227,13 @@ impl BackfillDraft<'_> {
             for (partition, found) in past.find((id, source), in_log_from, self.change.allow_gap).await? {
                 self.request.partitions.insert(partition, found.read);
                 missing = missing.max(found.newest_missing);
+            }
+            if source.table.is_some() && missing > Timestamp::MIN && !self.change.allow_gap {
+                let advice = "restore its files, or add --allow-gap and then run `featuregrid tables sync --compare`";
+                return Err(ChangeError::Refused(format!(
+                    "the event history lacks rows of table `{}`; {advice}",
+                    source.name
+                )));
             }
             let skipped = self.add_import(target, id, from - source.id_retention()).await?;
             self.source(id).newest_missing = source.newest_missing(missing).max(skipped);

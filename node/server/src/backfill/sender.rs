@@ -19,8 +19,6 @@ use super::context::BackfillContext;
 pub(super) const PAUSE: Duration = Duration::from_millis(100);
 /// While live ingest is further behind, each frame is followed by a pause.
 const LIVE_LAG_MAX: Span = Span::seconds(1);
-/// The share of the memory budget from which a backfill waits, so that it never pauses live ingest.
-const MEMORY_PERCENT: usize = 90;
 const FRAMES_PER_SECOND_MIN: u32 = 10;
 
 /// What a reading thread shares with its supervisor.
@@ -96,7 +94,7 @@ impl<'a> FrameSender<'a> {
                 self.state.wait("backfill.rate")?;
             }
         }
-        while self.context.router.bytes() >= self.context.ingest.memory_budget / 100 * MEMORY_PERCENT {
+        while self.context.is_short_of_memory() {
             self.state.wait("memory; increase --memory-budget or add nodes")?;
         }
         if self.is_live_behind() {

@@ -9,18 +9,18 @@ use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_base::background;
 use featuregrid_base::crash::{self, CrashPoint};
 use featuregrid_protocol::backfill::BackfillEnd;
-use featuregrid_protocol::control::ControlChange;
-use featuregrid_protocol::ids::ControlIndex;
-use featuregrid_protocol::plan::BackfillPlan;
 
-use super::ACTIVATION_TIMEOUT;
+use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::plan::BackfillPlan;
+use featuregrid_protocol::plan::ViewPlan;
+
 use super::context::BackfillContext;
+use super::context::RETRY_INTERVAL;
 use super::reader;
 use super::sender::{PAUSE, ReaderState};
 use crate::import::ImportCleaner;
 
-/// The pause between two requests for snapshots, and between two attempts to end a backfill.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(3600);
 
 pub(super) async fn run(context: Arc<BackfillContext>) {
@@ -77,7 +77,7 @@ async fn supervise(context: &Arc<BackfillContext>, history: &Arc<ActivationHisto
             read.unwrap_or_else(|panic| Err(panic.into())).err().map(|error| format!("{error:#}")).unwrap_or_default();
         tracing::error!(index = %backfill.index, error = why, "the backfill has failed; the definitions stay as they are");
         loop {
-            propose_end(context, backfill, BackfillEnd::Failed(why.clone())).await;
+            context.fail(backfill, why.clone()).await;
         }
     };
     let switch = async {
@@ -87,24 +87,12 @@ async fn supervise(context: &Arc<BackfillContext>, history: &Arc<ActivationHisto
                 let members: Vec<_> = context.progress_of_all().await.into_iter().map(|(_, it)| it).collect();
                 if may_switch(backfill.index, &members, context.router.ranges() as usize) {
                     crash::at(CrashPoint::BeforeSwitch);
-                    propose_end(context, backfill, BackfillEnd::Switched).await;
+                    context.propose_end(backfill, BackfillEnd::Switched).await;
                 }
             }
         }
     };
     tokio::join!(fail, switch, publish_progress(context, backfill, &guard.0));
-}
-
-async fn propose_end(context: &BackfillContext, backfill: &BackfillPlan, end: BackfillEnd) {
-    let definitions = match end {
-        BackfillEnd::Switched => backfill.request.definitions.clone(),
-        BackfillEnd::Cancelled | BackfillEnd::Failed(_) => context.ingest.plans.text(backfill.index).to_string(),
-    };
-    let change = ControlChange::EndBackfill { definitions, end };
-    if let Err(error) = context.activate(&change, backfill.index, Instant::now() + ACTIVATION_TIMEOUT).await {
-        tracing::warn!(%error, "cannot end the backfill; trying again");
-    }
-    tokio::time::sleep(RETRY_INTERVAL).await;
 }
 
 /// Also requests the snapshots that the switch needs.
@@ -117,6 +105,15 @@ async fn publish_progress(context: &BackfillContext, backfill: &BackfillPlan, st
         let owned = context.ownership.owned().all();
         let manifests = owned.values().map(|manifest| &**manifest);
         let mut progress = BackfillProgress::measure(backfill, (&ranges, &positions), manifests, &ingest.log_ends());
+        let lacks_first_load = |table: &&ViewPlan| {
+            let end = ingest.first_loads.read().get(&table.source).copied().unwrap_or(Offset::MAX);
+            positions.values().any(|at| at.get(&PartitionId::of_table(table.source)).is_none_or(|it| it.next < end))
+        };
+        // A table in force that has no rows yet loses nothing by the switch.
+        let served = context.ingest.plans.latest();
+        let loading =
+            backfill.target.tables().filter(|table| served.view(&table.name).is_none()).find(lacks_first_load);
+        progress.is_complete &= loading.is_none();
         let is_durable = progress.durable.len() == owned.len();
         if progress.is_complete && !is_durable && requested.is_none_or(|at| at.elapsed() >= RETRY_INTERVAL) {
             requested = Some(Instant::now());
@@ -127,6 +124,9 @@ async fn publish_progress(context: &BackfillContext, backfill: &BackfillPlan, st
         progress.is_complete &= halted.is_none() && context.router.replicas().view().has_started;
         progress.waiting_for = match halted {
             Some(partition) => format!("{partition}, which is halted"),
+            None if let Some(table) = loading => {
+                format!("the first load of `{}`; see `featuregrid tables`", table.name)
+            }
             None if progress.is_complete && is_durable => "the switch".to_owned(),
             None if progress.is_complete => "snapshots".to_owned(),
             None if positions.len() < ranges.len() => "replicas to be restored".to_owned(),

@@ -8,6 +8,7 @@ use arrow_array::cast::AsArray as _;
 use featuregrid_actors::decode::{DecodedField, follow_json};
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::plan::TableValue;
 use featuregrid_protocol::plan::{FieldKind, FieldPlan, JoinKey, PathStep, Plan, RecordPart, SourcePlan, TimeUnit};
 
 use crate::input::cell::{TableCell, is_number};
@@ -56,6 +57,11 @@ impl FieldUse {
                 match key {
                     JoinKey::Field(own) => is_key |= *own == slot,
                     JoinKey::Computed(expression) => expressions.push(expression),
+                }
+            }
+            for field in view.table.iter().flat_map(|row| &row.fields) {
+                if let TableValue::Scalar(value) = &field.value {
+                    expressions.push(value);
                 }
             }
             for measure in &view.measures {

@@ -20,6 +20,7 @@ use super::log_record::{FileRecord, LogColumn};
 use super::visitor::{RecordVisitor, RowOfBlock};
 use crate::input::cell::TableCell;
 use crate::input::{BATCH_BYTES, BATCH_ROWS, JsonLayout, JsonRows, RowLocation, members};
+use crate::input::{RowConverter, TableNotation, TakeRow};
 
 pub(super) type JsonMembers<'a> = BTreeMap<String, &'a RawValue>;
 
@@ -30,6 +31,10 @@ pub(super) fn read<'p>(file: EventFile<'p>, mut rows: JsonRows, feed: &mut Event
     let Some(first) = rows.next().transpose()? else { return Ok(()) };
     let first_members = members(&first.1).unwrap_or_default();
     let is_log = is_log_record(&file, &first.1, &first_members);
+    if file.is_of_file_table() && !is_log {
+        let rows = [Ok(first)].into_iter().chain(rows);
+        return send_table_rows(file, feed, |converter, _, take| converter.read_json(rows, take));
+    }
     let is_table = rows.layout == JsonLayout::Array && !is_log;
     let order = feed.begin_file(is_table)?;
     let added =
@@ -53,6 +58,27 @@ pub(super) fn read<'p>(file: EventFile<'p>, mut rows: JsonRows, feed: &mut Event
         filled?;
     }
     Ok(())
+}
+
+/// Sends the payloads that the loader of a table would make of a file.
+pub(super) fn send_table_rows<'p>(
+    file: EventFile<'p>,
+    feed: &mut EventFeed<'_, 'p>,
+    read: impl FnOnce(&RowConverter<'_>, &TableNotation, &mut TakeRow<'_>) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let order = feed.begin_file(false)?;
+    let added = AddedMembers::default();
+    let reader = Arc::new(JsonReader { file, order, is_log: false, is_json: true, restores_mark: false, added });
+    let empty = || JsonBlock { reader: Arc::clone(&reader), text: String::new(), rows: Vec::new() };
+    let mut block = empty();
+    read(&RowConverter::new(&reader.file.input, reader.file.source), feed.notation, &mut |line, payload| {
+        block.fill([Ok((line, payload))].into_iter())?;
+        if block.len() < BATCH_ROWS && block.text.len() < BATCH_BYTES {
+            return Ok(());
+        }
+        feed.records(BlockRows::Json(std::mem::replace(&mut block, empty())), order)
+    })?;
+    feed.records(BlockRows::Json(block), order)
 }
 
 /// What the blocks of one file share.

@@ -6,7 +6,8 @@
 use std::sync::Arc;
 
 use arrow_array::builder::{
-    BooleanBuilder, Decimal128Builder, Int32Builder, Int64Builder, StringBuilder, TimestampMicrosecondBuilder,
+    BooleanBuilder, Decimal128Builder, Float64Builder, Int32Builder, Int64Builder, StringBuilder,
+    TimestampMicrosecondBuilder,
 };
 use arrow_array::{ArrayRef, RecordBatch};
 use arrow_schema::{ArrowError, DataType, Field as Column, Schema, SchemaRef, TimeUnit};
@@ -37,7 +38,8 @@ const GROUP_BYTES: usize = 32 << 20;
 const DIGITS: u8 = 19;
 const UTC: &str = "UTC";
 
-/// Columns that every file has or derives from its path. A declared field with such a name is only in the payload.
+/// Columns that every file has or derives from its path. A declared field with such a name is only in the payload,
+/// as vectors are.
 const RESERVED_COLUMNS: [&str; 10] = [
     "event_timestamp",
     "event_id",
@@ -83,6 +85,7 @@ enum ColumnBuilder {
     Text(StringBuilder),
     Bool(BooleanBuilder),
     Int(Int64Builder),
+    Float(Float64Builder),
     Decimal(NumericDomain, Decimal128Builder),
     WideDecimal(u8, Decimal128Builder),
     Timestamp(TimestampMicrosecondBuilder),
@@ -97,7 +100,9 @@ impl EventEncoder {
         let row_column = source.explode.as_ref().map(|_| "row");
         let mut fields = Vec::new();
         for (slot, field) in source.fields.iter().enumerate() {
-            if !RESERVED_COLUMNS.iter().chain(&row_column).any(|own| own.eq_ignore_ascii_case(&field.name)) {
+            let is_reserved =
+                RESERVED_COLUMNS.iter().chain(&row_column).any(|own| own.eq_ignore_ascii_case(&field.name));
+            if !is_reserved && !matches!(field.kind, Some(FieldKind::Vector(_))) {
                 fields.push((slot, ColumnBuilder::of(field.kind)?));
             }
         }
@@ -213,7 +218,8 @@ impl EventEncoder {
 impl ColumnBuilder {
     fn of(kind: Option<FieldKind>) -> Result<Self, ArrowError> {
         Ok(match kind {
-            None | Some(FieldKind::Text) => Self::Text(StringBuilder::new()),
+            None | Some(FieldKind::Text | FieldKind::Vector(_)) => Self::Text(StringBuilder::new()),
+            Some(FieldKind::Float) => Self::Float(Float64Builder::new()),
             Some(FieldKind::Bool) => Self::Bool(BooleanBuilder::new()),
             Some(FieldKind::Number(NumericDomain::Int)) => Self::Int(Int64Builder::new()),
             Some(FieldKind::Number(domain)) => {
@@ -232,6 +238,7 @@ impl ColumnBuilder {
             Self::Text(_) => DataType::Utf8,
             Self::Bool(_) => DataType::Boolean,
             Self::Int(_) => DataType::Int64,
+            Self::Float(_) => DataType::Float64,
             Self::Decimal(domain, _) => DataType::Decimal128(DIGITS, domain.scale() as i8),
             Self::WideDecimal(scale, _) => DataType::Decimal128(WIDE_DIGITS, *scale as i8),
             Self::Timestamp(_) => DataType::Timestamp(TimeUnit::Microsecond, Some(UTC.into())),
@@ -243,6 +250,7 @@ impl ColumnBuilder {
             Self::Text(builder) => builder.append_option(field.text().or_else(|| field.key(plan))),
             Self::Bool(builder) => builder.append_option(field.truth(&plan.rules)),
             Self::Int(builder) => builder.append_option(number(field, NumericDomain::Int)),
+            Self::Float(builder) => builder.append_option(field.text().and_then(|text| text.parse().ok())),
             Self::Decimal(domain, builder) => builder.append_option(number(field, *domain).map(i128::from)),
             Self::WideDecimal(scale, builder) => builder.append_option(field.wide_number(*scale)),
             Self::Timestamp(builder) => {
@@ -255,6 +263,7 @@ impl ColumnBuilder {
         match self {
             Self::Text(builder) => Arc::new(builder.finish()),
             Self::Bool(builder) => Arc::new(builder.finish()),
+            Self::Float(builder) => Arc::new(builder.finish()),
             Self::Int(builder) => Arc::new(builder.finish()),
             Self::Decimal(_, builder) | Self::WideDecimal(_, builder) => Arc::new(builder.finish()),
             Self::Timestamp(builder) => Arc::new(builder.finish()),

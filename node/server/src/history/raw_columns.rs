@@ -52,9 +52,10 @@ impl RawColumns {
     /// Appends a record and returns its size.
     pub(super) fn push(&mut self, record: &RawRecord<'_>) -> usize {
         let payload = record.payload.unwrap_or_default();
-        let text = std::str::from_utf8(payload).ok();
+        // Only a table has records without a payload in its history.
+        let text = record.payload.and_then(|payload| std::str::from_utf8(payload).ok());
         self.payload.append_option(text);
-        self.payload_bytes.append_option(text.is_none().then_some(payload));
+        self.payload_bytes.append_option(record.payload.filter(|_| text.is_none()));
         self.key.append_option(record.key);
         let mut bytes = payload.len() + record.key.map_or(0, <[u8]>::len);
         let header = self.headers.values();

@@ -65,6 +65,8 @@ pub struct HistoryContext {
     pub store: Arc<dyn ObjectStore>,
     /// Returns the offsets that are visible to reads.
     pub visible_offsets: Box<dyn Fn() -> OffsetVector + Send + Sync>,
+    /// Set if the history of events is off. A table needs its history in any case (PROTOCOLS T R5).
+    pub has_only_tables: bool,
 }
 
 /// Totals since the node started.
@@ -187,7 +189,11 @@ async fn sample_visibility(context: Arc<HistoryContext>, visibility: VisibilityB
     let mut ticks = tokio::time::interval(SAMPLE_INTERVAL);
     loop {
         ticks.tick().await;
-        let visible_offsets = (context.visible_offsets)();
+        let mut visible_offsets = (context.visible_offsets)();
+        if context.has_only_tables {
+            let plan = context.plans.latest();
+            visible_offsets.0.retain(|partition, _| plan.is_table(partition.source()));
+        }
         let now = clock::wall();
         let mut visibility = visibility.lock();
         for (partition, next) in visible_offsets.0 {
@@ -244,7 +250,14 @@ impl WriterThread {
             return;
         }
         let written = OffsetVector(self.counters.ends.lock().clone());
-        let covered = coverage::measure(&plans.latest(), progress, written);
+        let plan = plans.latest();
+        let mut covered = coverage::measure(&plan, progress, written);
+        if self.context.has_only_tables {
+            covered.sources.retain(|name, _| plan.source_id(name).is_some_and(|source| plan.is_table(source)));
+            if covered.sources.is_empty() {
+                return;
+            }
+        }
         if plans.format_level() >= FormatLevel::TWO
             && let Err(error) = self.runtime.block_on(coverage::publish(&**store, &covered))
         {
@@ -495,7 +508,8 @@ impl WriterThread {
         let first = UtcDay::of(clock::wall() - keep);
         for key in listed.into_iter().map(|listed| listed.key) {
             let ObjectKey::History(name) = &key else { continue };
-            let source = plan.source_id(&name.source);
+            // The only record of a row may be of any age (trace T15).
+            let source = plan.source_id(&name.source).filter(|source| !plan.is_table(*source));
             let chain = source
                 .and_then(|source| PartitionId::of(source, name.partition))
                 .and_then(|partition| self.chains.get(&partition));

@@ -14,7 +14,7 @@ use crate::event_files::write_frame;
 /// Bounds of the buffer of a run during the merge.
 const BUFFER_BYTES: (usize, usize) = (512, 1 << 20);
 
-pub(super) struct RowSorter {
+pub(crate) struct RowSorter {
     memory: usize,
     bytes: Vec<u8>,
     /// The rows of the open run, with their places in `bytes`.
@@ -35,11 +35,11 @@ impl Read for RunReader<'_> {
 }
 
 impl RowSorter {
-    pub(super) fn new(memory: usize) -> io::Result<Self> {
+    pub(crate) fn new(memory: usize) -> io::Result<Self> {
         Ok(Self { memory, bytes: Vec::new(), rows: Vec::new(), file: tempfile::tempfile()?, runs: Vec::new() })
     }
 
-    pub(super) fn push(&mut self, time: Timestamp, row: &[u8]) -> io::Result<()> {
+    pub(crate) fn push(&mut self, time: Timestamp, row: &[u8]) -> io::Result<()> {
         self.rows.push((time, self.bytes.len()..self.bytes.len() + row.len()));
         self.bytes.extend_from_slice(row);
         // A vector may have twice the capacity that it uses.
@@ -58,7 +58,7 @@ impl RowSorter {
     }
 
     /// Passes the rows to `take` by time. Those of one time stay in their order.
-    pub(super) fn finish(mut self, mut take: impl FnMut(Timestamp, &[u8]) -> io::Result<()>) -> io::Result<()> {
+    pub(crate) fn finish(mut self, mut take: impl FnMut(Timestamp, &[u8]) -> io::Result<()>) -> io::Result<()> {
         self.end_run()?;
         drop((self.bytes, self.rows));
         let capacity = (self.memory / self.runs.len()).clamp(BUFFER_BYTES.0, BUFFER_BYTES.1);

@@ -114,7 +114,8 @@ impl TopicWatcher {
         // The topic ids may explain a failure, so the poll continues; without brokers that takes another timeout.
         let ends = self.log.ends(&self.progress.running_partitions()).inspect_err(|error| error.report(obstacle));
         let found = self.log.identities()?;
-        let is_complete = has_all_partitions(&known, &found) && found.len() == self.sources;
+        let (tables, topics): (Vec<_>, Vec<_>) = known.iter().partition(|partition| plan.is_table(partition.source()));
+        let is_complete = has_all_partitions(&topics, &found) && found.len() + tables.len() == self.sources;
         for HaltedPartition(partition) in check_topic_ids(&mut self.known, found, &self.progress).await? {
             self.reader_channels.broadcast(|| ReaderCommand::Halted(partition));
         }

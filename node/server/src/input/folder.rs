@@ -15,6 +15,14 @@ pub(crate) struct InputFile {
     pub(crate) constants: Vec<(String, Option<String>)>,
 }
 
+impl InputFile {
+    /// `name` is the path of the file below the folder of its table.
+    pub(crate) fn of_table(path: PathBuf, name: &str) -> Self {
+        let folders = name.rsplit('/').skip(1).filter(|folder| folder.contains('='));
+        Self { path, constants: folders.filter_map(constant).collect() }
+    }
+}
+
 /// The file itself, or all data files below a folder in order of their names.
 pub(crate) fn list_files(path: &Path) -> anyhow::Result<Vec<InputFile>> {
     let mut files = Vec::new();

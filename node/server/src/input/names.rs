@@ -1,11 +1,10 @@
 //! Finds a column by a name that a warehouse or a spreadsheet may have spelled differently.
 
+use featuregrid_protocol::plan::folded_name;
+
 /// Whether two names differ at most in letter case, in outer spaces, and in spaces or hyphens for underscores.
 pub(crate) fn are_alike(a: &str, b: &str) -> bool {
-    fn folded(name: &str) -> impl Iterator<Item = char> {
-        name.trim().chars().flat_map(char::to_lowercase).map(|c| if c.is_whitespace() || c == '-' { '_' } else { c })
-    }
-    folded(a).eq(folded(b))
+    folded_name(a).eq(folded_name(b))
 }
 
 /// The index of `wanted`, or else of the only name that is like it.

@@ -22,6 +22,8 @@ pub struct TableNotation {
     pub date_order: Option<DateOrder>,
     /// That of times without an offset.
     pub zone: Option<String>,
+    /// Set for the loader of a table, whose messages must not advise flags.
+    pub lacks_flags: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -95,6 +97,7 @@ pub(super) struct ColumnRewriter {
     zone: Option<String>,
     /// Spreadsheets separate cells with semicolons where numbers have decimal commas.
     has_semicolons: bool,
+    lacks_flags: bool,
 }
 
 impl ColumnRewriter {
@@ -110,7 +113,12 @@ impl ColumnRewriter {
             numbers: notation.decimal_mark.map_or(Decision::Open, |mark| Decision::ByUser(mark as usize)),
             dates: notation.date_order.map_or(Decision::Open, |order| Decision::ByUser(order as usize)),
         };
-        Self { columns: columns.map(column).collect(), zone: notation.zone.clone(), has_semicolons: separator == b';' }
+        Self {
+            columns: columns.map(column).collect(),
+            zone: notation.zone.clone(),
+            has_semicolons: separator == b';',
+            lacks_flags: notation.lacks_flags,
+        }
     }
 
     pub(super) fn rewrite<'p>(
@@ -119,9 +127,13 @@ impl ColumnRewriter {
         locate: impl Fn(usize) -> RowLocation<'p>,
     ) -> anyhow::Result<()> {
         let place = |name: &str, row| format!("{}, column `{name}`", locate(row));
+        let advised =
+            |convention, advice| if self.lacks_flags { Convention { advice, ..convention } } else { convention };
+        let of_numbers = &advised(NUMBERS, "write all numbers as 1250.75");
+        let of_dates = &advised(DATES, "write all dates as 2026-03-25");
         let mut ambiguous = Vec::new();
         for RewrittenColumn { index, name, numbers, .. } in &mut self.columns {
-            ambiguous.push(numbers.learn(&NUMBERS, &batch[*index], |row| place(name, row))?);
+            ambiguous.push(numbers.learn(of_numbers, &batch[*index], |row| place(name, row))?);
         }
         let has = |wanted| self.columns.iter().any(|column| column.numbers.way() == Some(wanted));
         let may_have_commas = has(1) || self.has_semicolons && !has(0);
@@ -133,10 +145,10 @@ impl ColumnRewriter {
             if let Some(row) = ambiguous.filter(|_| !may_have_commas && !cells.values().contains(&b',')) {
                 *numbers = Decision::by_cell(0, cells, row, place);
             }
-            numbers.apply(&NUMBERS, cells, ambiguous, place)?;
+            numbers.apply(of_numbers, cells, ambiguous, place)?;
             if *kind != ColumnKind::Number {
-                let ambiguous = dates.learn(&DATES, cells, place)?;
-                dates.apply(&DATES, cells, ambiguous, place)?;
+                let ambiguous = dates.learn(of_dates, cells, place)?;
+                dates.apply(of_dates, cells, ambiguous, place)?;
             }
             match (*kind, &self.zone) {
                 (ColumnKind::TimeWithoutZone { .. }, Some(zone)) => {

@@ -41,6 +41,7 @@ use crate::cluster::{ownership, peers};
 use crate::disk::eviction::EvictionFolder;
 use crate::history::{self, HistorySettings, HistoryWriter};
 use crate::ingest::barrier::ReaderBarrier;
+use crate::ingest::combined::CombinedLog;
 use crate::ingest::context::{FeedPeers, IngestContext};
 use crate::ingest::dead_letters::DeadLetterStore;
 use crate::ingest::dead_letters::counted::CountedLetters;
@@ -52,6 +53,7 @@ use crate::ingest::log_start::{newest_deleted, partitions_of};
 use crate::ingest::reader::ReaderChannels;
 use crate::ingest::sink_gate::SinkGate;
 use crate::ingest::start_offsets::StartOffsets;
+use crate::ingest::table_log::TableLogs;
 use crate::ingest::topics::KnownTopics;
 use crate::ingest::watch::{self, TopicWatcher, TopicWatcherHandle};
 use crate::routing::{ReadRouter, RemoteReads};
@@ -59,18 +61,24 @@ use crate::schemas::{SchemaAudit, SchemaCatalog};
 use crate::sinks::{NodeSinks, SinkContext, SinkTask};
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
+use crate::table_sources::TableSources;
+use crate::tables::{NodeTables, TableTask};
 use crate::telemetry::NodeMetrics;
 use crate::telemetry::freshness::FreshnessTracker;
 
 /// The default: batches fill, and cores do not wait for one another.
 const SHARDS_PER_CORE: usize = 4;
+const TABLE_HISTORY: HistorySettings = HistorySettings { interval: Span::seconds(300), retention: None };
 
 impl Node {
     /// Starts a new incarnation. Ranges are restored in the background, requested ones first; then the log is replayed.
     /// [`Self::reaches`] waits for that, and [`Self::take_fatal_error`] reports a failure.
-    pub async fn start(settings: NodeSettings) -> Result<Self, NodeStartError> {
+    pub async fn start(mut settings: NodeSettings) -> Result<Self, NodeStartError> {
         let started_at = clock::monotonic();
         let objects = object_store(&settings)?;
+        let table_sources = table_sources(&settings);
+        let table_logs = TableLogs::new(Arc::clone(&objects));
+        settings.log = CombinedLog::for_plans(settings.log, Arc::clone(&table_logs));
         let barrier = Arc::new(ReaderBarrier::default());
         let (command_sender, replica_commands) = mpsc::channel(ownership::INPUTS_MAX);
         let (started, ownership_task) = acquire_lease(&settings, &objects, &barrier, command_sender).await?;
@@ -79,8 +87,14 @@ impl Node {
         });
 
         let plan = started.plans.latest();
-        let opened =
-            OpenedLog::inspect((settings.log)(&plan)?, settings.outage_policy, &objects, &started, started_at).await?;
+        let opened = OpenedLog::inspect(
+            (settings.log)(&plan)?,
+            settings.outage_policy,
+            (&objects, &table_logs),
+            &started,
+            started_at,
+        )
+        .await?;
         let dead_letter_file = Arc::new(DeadLetterFile::open(&settings.data.dead_letters())?);
         let dead_letters = dead_letter_store(settings.dead_letters.as_ref(), &dead_letter_file, &started.plans)?;
         let context = ingest_context(&settings, &started, &plan, &opened, &dead_letters, barrier, &objects)?;
@@ -94,6 +108,7 @@ impl Node {
             accept_peers(cluster_members, &router, &parts);
         }
 
+        let has_effects = settings.sinks.is_enabled;
         let sinks = NodeSinks::new(SinkContext {
             settings: settings.sinks,
             cluster: started.cluster,
@@ -103,6 +118,7 @@ impl Node {
             objects: Arc::clone(&objects),
             kafka: settings.kafka.clone(),
             registry: settings.schema_registry,
+            loading: Mutex::default(),
         });
         let backfills = BackfillTask::start(BackfillContext {
             ingest: IngestContext { dead_letters: None, ..context.clone() },
@@ -112,18 +128,27 @@ impl Node {
             objects: Arc::clone(&objects),
             open_log: settings.log,
             kafka: settings.kafka,
+            table_sources,
             rate: settings.backfill_rate,
             progress: settings.cluster_members.as_ref().map(|members| members.own_backfill()).unwrap_or_default(),
         });
         plan.truncated_sources(clock::wall()).for_each(|source| tracing::warn!("{}", truncation_warning(&source.name)));
+        let tables = NodeTables::new(Arc::clone(&backfills.context), table_logs);
+        let table_history = (settings.history.is_none() && has_effects).then(|| start_history(None, &parts, &objects));
         let record = settings.data.definitions_hash();
         let mut node = Self {
             backfills,
+            table_task: has_effects.then(|| TableTask::start(Arc::clone(&tables))),
+            tables,
+            table_history: table_history.transpose()?,
             edited_file: None,
             sink_task: SinkTask::start(Arc::clone(&sinks)),
             sinks,
             _replica_task: start_replicas(&router, &parts, replica_commands),
-            history_writer: settings.history.map(|history| start_history(history, &parts, &objects)).transpose()?,
+            history_writer: settings
+                .history
+                .map(|history| start_history(Some(history), &parts, &objects))
+                .transpose()?,
             snapshots: start_snapshots(settings.snapshot_interval, &router, &parts),
             _log_end_writer: log_ends::LogEndWriter::start(Arc::clone(&objects), Arc::clone(&context.progress)),
             router,
@@ -157,6 +182,16 @@ impl Node {
         }
         Ok(node)
     }
+}
+
+fn table_sources(settings: &NodeSettings) -> Arc<TableSources> {
+    Arc::new(TableSources {
+        urls: settings.sinks.connections.iter().map(|(name, it)| (name.clone(), it.url.clone())).collect(),
+        s3: settings.s3.clone(),
+        kafka: settings.kafka.clone(),
+        embedded: Arc::clone(&settings.log),
+        producers: Mutex::default(),
+    })
 }
 
 /// The configured store, or a folder in the data folder.
@@ -226,7 +261,7 @@ impl OpenedLog {
     async fn inspect(
         log: Arc<dyn EventLog>,
         outage_policy: OutagePolicy,
-        objects: &Arc<dyn ObjectStore>,
+        (objects, table_logs): (&Arc<dyn ObjectStore>, &TableLogs),
         StartedIncarnation { v0, plans, .. }: &StartedIncarnation,
         started_at: MonotonicTime,
     ) -> Result<Self, NodeStartError> {
@@ -243,7 +278,9 @@ impl OpenedLog {
         };
         let (inspected_at, (earliest, mut ends), identities) = outage_policy.spawn_request(request).await?;
         let start_offsets = StartOffsets::of(Arc::clone(objects));
-        let progress = Arc::new(IngestProgress::new(first_offsets(&start_offsets, v0, &earliest).await?.0));
+        let mut progress = IngestProgress::new(first_offsets(&start_offsets, v0, &earliest).await?.0);
+        progress.first_loads = Arc::clone(&table_logs.first_loads);
+        let progress = Arc::new(progress);
         // Before a partition can halt: the end offsets that earlier processes stored still bound its staleness.
         let samples = log_ends::load(&**objects).await?;
         if log.is_embedded() {
@@ -394,8 +431,9 @@ fn start_replicas(
     ReplicaTask::start(ReplicaContext { router: Arc::clone(router), ingest, ownership, readers, pacer }, commands)
 }
 
+/// Without settings, it is written for tables alone.
 fn start_history(
-    settings: HistorySettings,
+    settings: Option<HistorySettings>,
     parts: &ActorDependencies,
     objects: &Arc<dyn ObjectStore>,
 ) -> Result<HistoryWriter, NodeStartError> {
@@ -407,8 +445,10 @@ fn start_history(
         ownership: parts.ownership.clone(),
         store: Arc::clone(objects),
         visible_offsets: Box::new(move || visible.offsets()),
+        has_only_tables: settings.is_none(),
     };
-    HistoryWriter::start(context, settings).map_err(|error| NodeStartError::System("event history", error))
+    HistoryWriter::start(context, settings.unwrap_or(TABLE_HISTORY))
+        .map_err(|error| NodeStartError::System("event history", error))
 }
 
 fn start_snapshots(interval: Span, router: &Arc<ReadRouter>, parts: &ActorDependencies) -> SnapshotTasks {

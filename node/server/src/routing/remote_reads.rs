@@ -11,6 +11,8 @@ use featuregrid_actors::replicas::ReplicaView;
 use featuregrid_actors::shard::{ActorFacts, HotKey};
 use featuregrid_protocol::client::{HEDGE_AFTER, UnresponsiveNodes, hedged};
 use featuregrid_protocol::ids::{ControlIndex, NodeId, ViewId};
+use featuregrid_protocol::limits::OBJECT_BYTES_MAX;
+use featuregrid_protocol::plan::TableRow;
 use featuregrid_protocol::range::RangeId;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
@@ -24,6 +26,8 @@ use super::{
 
 /// Entities per request, so that the reply fits into a message and nodes share the work of a large read.
 const ENTITIES_MAX: usize = 256;
+/// The rows of tables in one reply (trace T16).
+const TABLE_BYTES_MAX: usize = OBJECT_BYTES_MAX / 2;
 /// Timeout of requests that have no deadline.
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -48,7 +52,7 @@ pub trait RemoteReads: Send + Sync {
 }
 
 /// Queries the nodes in order, with hedging, until one replies.
-async fn send_request(
+pub(super) async fn send_request(
     remote_reads: Arc<dyn RemoteReads>,
     holders: Vec<NodeId>,
     request: Arc<RemoteRequest>,
@@ -94,26 +98,26 @@ impl RoutedRead {
 
 /// Batches rows into requests. Rows with the same replica set share a request, which goes first to the node that owns
 /// most of them.
-fn batches(mut groups: BTreeMap<Vec<NodeId>, Vec<usize>>) -> Vec<(Vec<NodeId>, Vec<usize>)> {
+fn batches(mut groups: BTreeMap<Vec<NodeId>, Vec<usize>>, most: usize) -> Vec<(Vec<NodeId>, Vec<usize>)> {
     let mut batches: Vec<(Vec<NodeId>, Vec<usize>)> = Vec::new();
     while let Some(largest) = groups.iter().max_by_key(|(_, rows)| rows.len()).map(|(holders, _)| holders.clone()) {
         let mut rows = groups.remove(&largest).unwrap_or_default();
         let holds =
             |holders: &[NodeId]| holders.len() == largest.len() && holders.iter().all(|it| largest.contains(it));
         groups.retain(|holders, others| {
-            let joins = holds(holders) && rows.len() + others.len() <= ENTITIES_MAX;
+            let joins = holds(holders) && rows.len() + others.len() <= most;
             if joins {
                 rows.append(others);
             }
             !joins
         });
-        batches.extend(rows.chunks(ENTITIES_MAX).map(|rows| (largest.clone(), rows.to_vec())));
+        batches.extend(rows.chunks(most).map(|rows| (largest.clone(), rows.to_vec())));
     }
     batches
 }
 
 /// The nodes to query for a range; empty if it is served locally or by no node.
-fn holders(view: &ReplicaView, remote_reads: &Arc<dyn RemoteReads>, range: RangeId) -> Vec<NodeId> {
+pub(super) fn holders(view: &ReplicaView, remote_reads: &Arc<dyn RemoteReads>, range: RangeId) -> Vec<NodeId> {
     if view.serves_reads(range) { Vec::new() } else { remote_reads.holders(range) }
 }
 
@@ -155,7 +159,10 @@ impl ReadRouter {
             groups.entry(holders(view, remote_reads, self.range_of(key))).or_default().push(row);
         }
         let local_rows = groups.remove(&Vec::new()).unwrap_or_default();
-        let mut in_flight: FuturesUnordered<_> = batches(groups)
+        let plan = self.plan();
+        let tables = read.selections.iter().filter_map(|selection| plan.views.get(selection.view)?.table.as_ref());
+        let fitting = (TABLE_BYTES_MAX / tables.map(TableRow::bytes_max).sum::<usize>().max(1)).clamp(1, ENTITIES_MAX);
+        let mut in_flight: FuturesUnordered<_> = batches(groups, fitting)
             .into_iter()
             .map(|(holders, rows)| {
                 let query = RemoteQuery::of(read, &rows, accepts);

@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use featuregrid_actors::host::{OwnedPage, RangePages};
+use featuregrid_actors::shard::StoredKey;
 use featuregrid_actors::shard::{ActorFacts, AnswerTable, HotKey, ResultSelection, ViewReading};
 use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::codec::StoredRecord;
+use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::ids::{ControlIndex, ViewId};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
@@ -16,6 +18,7 @@ use featuregrid_protocol::time::Span;
 use serde::{Deserialize, Serialize};
 
 use super::{EntityLookup, ReadAnswers, ReadConsistency, ReadError, ReadRouter, RoutedRead};
+use super::{TableReply, TableRequest};
 
 /// Page bytes per reply: well below the message limit, even with one large page.
 const PAGES_BYTES_MAX: usize = 1 << 20;
@@ -35,7 +38,10 @@ pub struct RemoteQuery {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum RemoteRequest {
     /// Views of entities.
-    Read { index: ControlIndex, query: RemoteQuery },
+    Read {
+        index: ControlIndex,
+        query: RemoteQuery,
+    },
     /// The state of one entity in one view.
     Inspect {
         index: ControlIndex,
@@ -53,6 +59,14 @@ pub enum RemoteRequest {
     },
     /// The busiest keys of the node's ranges.
     Busy,
+    /// The rows of a table in a range that has reached `end`, after the first `skip`.
+    TableKeys {
+        view: ViewId,
+        range: RangeId,
+        end: Offset,
+        skip: usize,
+    },
+    Table(TableRequest),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -65,6 +79,9 @@ pub enum RemoteReply {
     /// By range; ranges without any are left out.
     Busy(BTreeMap<RangeId, Vec<HotKey>>),
     Refused(ReadError),
+    /// Some rows, and whether there are more.
+    TableKeys(Vec<StoredKey>, bool),
+    Table(TableReply),
 }
 
 impl StoredRecord for RemoteRequest {
@@ -128,7 +145,7 @@ impl RemoteReply {
         let (tokens, readings) = match self {
             Self::Readings(tokens, readings) => (tokens, readings),
             Self::Refused(why) => return Err(why),
-            Self::Facts(_) | Self::Pages(..) | Self::Busy(_) => return Err(ReadError::NoReplica),
+            _ => return Err(ReadError::NoReplica),
         };
         let tokens: Vec<Arc<OffsetVector>> = tokens.into_iter().map(Arc::new).collect();
         if readings.len() != entities * views || readings.iter().any(|(_, at)| *at >= tokens.len()) {
@@ -158,6 +175,11 @@ impl ReadRouter {
             }
             RemoteRequest::Pages { view, range, skip } => self.some_pages(view, range, skip).await,
             RemoteRequest::Busy => Ok(RemoteReply::Busy(self.busy_local().await)),
+            RemoteRequest::TableKeys { view, range, end, skip } => self.some_keys((view, range, end), skip).await,
+            RemoteRequest::Table(request) => match self.table_handler.get() {
+                Some(handler) => Ok(RemoteReply::Table(handler(request).await)),
+                None => Err(ReadError::Rebuilding),
+            },
         };
         answered.unwrap_or_else(RemoteReply::Refused)
     }

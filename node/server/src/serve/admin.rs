@@ -275,6 +275,12 @@ impl Admin for AdminService {
         let v1::ReplayDeadLettersRequest { filter, dry_run } = request.into_inner();
         let filter = filter.unwrap_or_default();
         let node = Arc::clone(&self.node);
+        let plan = node.plans.latest();
+        if filter.source.as_ref().and_then(|name| plan.source_id(name)).is_some_and(|source| plan.is_table(source)) {
+            return Err(Status::failed_precondition(
+                "the rows of a table are not replayed, because newer ones may exist; correct the source or the definitions",
+            ));
+        }
         let done = tokio::task::spawn_blocking(move || replay(&node, &filter, dry_run)).await;
         done.map_err(|_| Status::internal("the replay panicked"))?.map(Response::new).map_err(dead_letter_status)
     }
@@ -363,7 +369,9 @@ fn replay(
         let fresh =
             node.dead_letter_file.is_replayed(dead_letter.partition, dead_letter.offset).map(|replayed| !replayed);
         let step = || -> Result<(), DeadLetterError> {
-            if dead_letter.payload.is_none() || !matches(node, filter, &dead_letter) || !fresh? {
+            // An old row would replace a newer one.
+            let is_row = node.plans.latest().is_table(dead_letter.partition.source());
+            if is_row || dead_letter.payload.is_none() || !matches(node, filter, &dead_letter) || !fresh? {
                 return Ok(());
             }
             matched += 1;

@@ -23,6 +23,11 @@ use crate::node::Node;
 fn find_source(node: &Node, plan: &Plan, name: &str) -> Result<SourceId, Status> {
     let level = node.plans.format_level().require(FormatLevel::THREE, "an import");
     level.map_err(|too_low| Status::failed_precondition(too_low.to_string()))?;
+    if plan.source_id(name).is_some_and(|source| plan.is_table(source)) {
+        return Err(Status::invalid_argument(format!(
+            "`{name}` is a table, which gets its rows from its topic or its files"
+        )));
+    }
     plan.source_id(name)
         .ok_or_else(|| Status::not_found(format!("there is no source `{name}`; available: {}", plan.source_names())))
 }

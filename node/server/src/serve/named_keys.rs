@@ -13,12 +13,12 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
-use super::groups::group_by_join_keys;
-use super::joins::ReadConditions;
 use super::requested::RequestedResults;
 use super::response::{response, with_types};
 use super::service::{read_status_with_halt, sent};
 use crate::convert::encode;
+use crate::joins::ReadConditions;
+use crate::joins::group_by_join_keys;
 use crate::node::Node;
 
 pub(super) async fn read(
@@ -40,7 +40,8 @@ pub(super) async fn read(
         at.map_or(AsOf::Now { clock }, |micros| AsOf::At(Timestamp(micros)))
     };
     let conditions = ReadConditions {
-        node,
+        router: &node.router,
+        metrics: Some(&node.metrics),
         plan,
         times: &(0..rows).map(time).collect::<Vec<_>>(),
         at_least: &encode::offsets(request.at_least.clone()),
@@ -48,7 +49,7 @@ pub(super) async fn read(
         deadline,
     };
     let answers = conditions.read(&read, &groups, &sent).await.map_err(|error| read_status_with_halt(node, error))?;
-    node.sinks.log_read(plan, super::groups::served(&groups, &answers.direct));
+    node.sinks.log_answers(plan, &answers);
     let (selections, answers) = answers.columns();
     Ok(with_types(plan, response(node, plan, requested, &selections, &answers)))
 }

@@ -1,7 +1,8 @@
 //! The `Push` call: appends an event to its source's log and returns the features before and after it. The event is
 //! decoded first and rejected if it would become a dead letter for a reason other than lateness, or if its time is
-//! before 1980. `lateness` finds out afterwards whether it was late.
+//! before 1980. `lateness` finds out afterwards whether it was late. `table` pushes a row.
 
+mod table;
 mod lateness;
 
 use std::collections::BTreeMap;
@@ -27,12 +28,13 @@ use tonic::Status;
 
 use self::lateness::PushLateness;
 use super::append::append;
-use super::groups::ViewGroup;
-use super::joins::ReadConditions;
 use super::requested::RequestedResults;
+use super::response::with_plain_vectors;
 use super::response::{response, with_types};
 use super::service::{read_status, sent};
 use crate::convert::encode;
+use crate::joins::ReadConditions;
+use crate::joins::ViewGroup;
 use crate::node::Node;
 use crate::routing::ReadError;
 
@@ -54,6 +56,15 @@ pub(super) async fn push(
 ) -> Result<v1::PushResponse, Status> {
     let plan = node.router.plan();
     let source = find_source(&plan, &request.source)?;
+    if plan.is_table(source) {
+        return table::push(node, &plan, source, request, deadline).await;
+    }
+    if request.delete {
+        return Err(Status::invalid_argument(format!(
+            "`{}` has events, and only the rows of a table can be deleted",
+            request.source
+        )));
+    }
     let requested = match (request.views.is_empty(), request.service.is_empty()) {
         (true, true) => RequestedResults::default(),
         _ => RequestedResults::of(&plan, &request.views, &request.service)?,
@@ -227,6 +238,9 @@ async fn read(
     // A view that does not accept the event has no entity to read, nor has a joined view if the event lacks its keys.
     let has_entity = |selection: &ResultSelection| match plan.joined_view(selection.view) {
         Some(joined) => joined.keys.iter().all(|name| decoded.named_keys.contains_key(name)),
+        None if plan.views[selection.view].table.is_some() => {
+            plan.views[selection.view].keys.iter().all(|(name, _)| decoded.named_keys.contains_key(name))
+        }
         None => own_key(selection.view).is_some(),
     };
     let read = JoinedRead::new(plan, requested.selections().into_iter().filter(has_entity).collect());
@@ -246,7 +260,15 @@ async fn read(
         }
     }
     let times = &[decoded.oldest, decoded.ts + Span::TICK].map(AsOf::At);
-    let conditions = ReadConditions { node, plan, times, at_least: token, max_staleness: None, deadline };
+    let conditions = ReadConditions {
+        router: &node.router,
+        metrics: Some(&node.metrics),
+        plan,
+        times,
+        at_least: token,
+        max_staleness: None,
+        deadline,
+    };
     let answers = conditions.read(&read, &groups, &sent).await.map_err(read_failure_status)?;
     let (selections, answers) = answers.columns();
     if selections.is_empty() {
@@ -258,7 +280,11 @@ async fn read(
     let [before, after] = [0, 1].map(|entity| {
         let answers: Vec<_> = answers.iter().map(|column| vec![column[entity]]).collect();
         let reply = response(node, plan, requested, &selections, &answers);
-        if read.joined.is_empty() { reply } else { with_types(plan, reply) }
+        if read.joined.is_empty() && !requested.has_table(plan) {
+            reply
+        } else {
+            with_plain_vectors(with_types(plan, reply))
+        }
     });
     Ok((before, after))
 }

@@ -26,6 +26,7 @@ impl DeadLetterExaminer {
     pub(super) fn explain(&mut self, dead_letter: &DeadLetter) -> Option<String> {
         let partition = dead_letter.partition;
         let allowed = self.plan.source(partition.source())?.allowed_lateness;
+        let is_table = self.plan.is_table(partition.source());
         let create = || RecordDecoder::new(Arc::clone(&self.plan), partition, PartitionPosition::start(0)).of_log();
         let decoder = self.decoders.entry(partition).or_insert_with(create);
         let record = RawRecord {
@@ -33,7 +34,7 @@ impl DeadLetterExaminer {
             offset: dead_letter.offset.max(decoder.position().next),
             log_timestamp: dead_letter.timestamp,
             admit: true,
-            payload: Some(dead_letter.payload.as_deref()?),
+            payload: if is_table { dead_letter.payload.as_deref() } else { Some(dead_letter.payload.as_deref()?) },
             key: dead_letter.key.as_deref(),
             headers: RecordHeaders::new(&dead_letter.headers),
         };
@@ -53,6 +54,7 @@ impl DeadLetterExaminer {
             }
             _ if outcome.refusal().is_some() => decoder.explain(&record, outcome),
             "undated" => None,
+            _ if is_table => Some("the definitions in force accept the record".to_owned()),
             _ => Some("the definitions in force accept the record; `featuregrid dlq replay` applies it".to_owned()),
         }
     }

@@ -1,6 +1,7 @@
 //! Resolves the view, feature and service names of a request to results, in reply order.
 
 use featuregrid_actors::shard::ResultSelection;
+use featuregrid_protocol::limits::REPLY_VECTOR_BYTES_MAX;
 use featuregrid_protocol::limits::SERVICE_ENTRIES_MAX;
 use featuregrid_protocol::plan::ReadableView;
 use featuregrid_protocol::plan::{Plan, ServiceResult};
@@ -97,6 +98,25 @@ impl RequestedResults {
 
     pub(super) fn has_joined_view(&self, plan: &Plan) -> bool {
         self.results.iter().any(|result| result.view >= plan.views.len())
+    }
+
+    pub(super) fn has_table(&self, plan: &Plan) -> bool {
+        self.results.iter().any(|result| plan.views.get(result.view).is_some_and(|view| view.table.is_some()))
+    }
+
+    /// Refuses a read whose reply could have too many vectors.
+    pub(super) fn check_vectors(&self, plan: &Plan, rows: usize) -> Result<(), String> {
+        let of_tables =
+            self.results.iter().filter(|it| plan.views.get(it.view).is_none_or(|view| view.table.is_some()));
+        let row: usize = of_tables.map(|it| plan.readable(it.view).result_type(it.result).vector_bytes()).sum();
+        if row.saturating_mul(rows) <= REPLY_VECTOR_BYTES_MAX {
+            return Ok(());
+        }
+        let limit = REPLY_VECTOR_BYTES_MAX >> 20;
+        let fitting = REPLY_VECTOR_BYTES_MAX / row;
+        Err(format!(
+            "the vectors of {rows} entities exceed {limit} MiB, the limit of a reply; request at most {fitting}"
+        ))
     }
 
     /// Groups the results by view, in request order and without duplicates.

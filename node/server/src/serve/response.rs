@@ -115,6 +115,12 @@ pub(super) fn with_types(plan: &Plan, mut reply: v1::GetFeaturesResponse) -> v1:
     reply
 }
 
+/// For a client that has not asked for packed vectors.
+pub(super) fn with_plain_vectors(mut reply: v1::GetFeaturesResponse) -> v1::GetFeaturesResponse {
+    reply.features.iter_mut().for_each(v1::FeatureColumn::unpack_vectors);
+    reply
+}
+
 /// Collapses a list of equal items to one item.
 fn collapse_if_uniform<T: PartialEq>(mut items: Vec<T>) -> Vec<T> {
     if items.windows(2).all(|pair| pair[0] == pair[1]) {

@@ -16,11 +16,13 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Request, Response, Status};
 use tracing::{Instrument as _, field};
 
-use super::groups::route;
 use super::requested::RequestedResults;
 use super::response::response;
+use super::response::with_plain_vectors;
+use super::response::with_types;
 use super::{members, named_keys, push};
 use crate::convert::encode;
+use crate::joins::route;
 use crate::node::Node;
 use crate::routing::{EntityLookup, RETRY_INTERVAL, ReadError, RoutedRead};
 use crate::sinks::ServedViews;
@@ -99,7 +101,8 @@ impl FeatureGridService {
                 Err(status) if status.code() == Code::Aborted && Instant::now() + RETRY_INTERVAL < deadline => {
                     tokio::time::sleep(RETRY_INTERVAL).await;
                 }
-                answer => return answer,
+                answer if request.packed_vectors => return answer,
+                answer => return answer.map(with_plain_vectors),
             }
         }
     }
@@ -111,6 +114,8 @@ impl FeatureGridService {
         deadline: Instant,
     ) -> Result<v1::GetFeaturesResponse, Status> {
         let requested = RequestedResults::of_read(plan, request)?;
+        let rows = request.keys.first().map_or(request.entities.len(), |column| column.values.len());
+        requested.check_vectors(plan, rows).map_err(Status::invalid_argument)?;
         if !request.keys.is_empty() || requested.has_joined_view(plan) {
             return named_keys::read(&self.node, plan, request, &requested, deadline).await;
         }
@@ -128,13 +133,16 @@ impl FeatureGridService {
         let at_least = encode::offsets(request.at_least.clone());
         let selected = Arc::clone(&selections);
         let read = RoutedRead { index: plan.index, selections: selected, sent, entities, at_least, deadline };
-        let answers = route(&self.node, read, request.max_staleness_micros.map(Span)).await;
+        let answers =
+            route(&self.node.router, Some(&self.node.metrics), read, request.max_staleness_micros.map(Span)).await;
         let answers = answers.map_err(|error| read_status_with_halt(&self.node, error))?;
         self.node.sinks.log_read(
             plan,
             logged_keys.as_ref().map(|keys| ServedViews { selections: &selections, keys, answers: &answers }),
+            &[],
         );
-        Ok(response(&self.node, plan, &requested, &selections, &answers.columns().collect::<Vec<_>>()))
+        let reply = response(&self.node, plan, &requested, &selections, &answers.columns().collect::<Vec<_>>());
+        Ok(if requested.has_table(plan) { with_types(plan, reply) } else { reply })
     }
 }
 
@@ -223,7 +231,9 @@ pub(super) fn sent(
 pub(super) fn read_status(error: ReadError) -> Status {
     match error {
         ReadError::Behind | ReadError::Stale => Status::deadline_exceeded(error.to_string()),
-        ReadError::Rebuilding | ReadError::NoReplica => Status::unavailable(error.to_string()),
+        ReadError::Rebuilding | ReadError::NoReplica | ReadError::Loading { .. } => {
+            Status::unavailable(error.to_string())
+        }
         ReadError::Redefined => Status::aborted(error.to_string()),
     }
 }

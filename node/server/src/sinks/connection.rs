@@ -11,7 +11,7 @@ use hyper::header::{AUTHORIZATION, HeaderMap};
 
 use super::SinkSettings;
 
-pub const SCHEMES: [&str; 5] = ["http", "https", "redis", "rediss", "kafka"];
+pub const SCHEMES: [&str; 7] = ["http", "https", "redis", "rediss", "kafka", "s3", "file"];
 
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct ConnectionSettings {

@@ -1,26 +1,39 @@
-//! Runs the tasks of a sink in their shards, and reads the views of other entities wherever they are.
+//! Runs the tasks of a sink in their shards, and reads the views of other entities, tables and joined views.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::shard::{ResultSelection, ViewAnswer, ViewReading};
+use featuregrid_actors::joins::JoinedRead;
+use featuregrid_actors::shard::{ResultSelection, ViewReading};
 use featuregrid_actors::sinks::{RangeEvaluation, RangeTask, SinkEvaluator, TriggerOutcome, including_time};
 use featuregrid_actors::window::AsOf;
+use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_protocol::limits::DURATION_MAX;
 use featuregrid_protocol::plan::sink::SinkView;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::sinks::SinkRecord;
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::value::Value;
 use futures_util::future::join_all;
 
-use super::NodeSinks;
-use crate::routing::{EntityLookup, ReadError, ReadRouter, RoutedRead};
+use super::{NodeSinks, SinkContext};
+use crate::joins::{ReadConditions, group_by_join_keys};
+use crate::routing::{ReadError, ReadRouter};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// Keeps the reply of another node small.
 const JOINED_ENTITIES: usize = 512;
 
+/// One view of one record.
+struct JoinedReading {
+    reading: ViewReading,
+    /// The read index, the evaluation time and the offsets of the view and of each of its joins.
+    reads: Vec<(usize, Timestamp, Arc<OffsetVector>)>,
+}
+
 pub(super) async fn evaluate(
-    router: &ReadRouter,
+    SinkContext { router, loading, .. }: &SinkContext,
     evaluator: &Arc<SinkEvaluator>,
     mut tasks: Vec<RangeTask>,
 ) -> Vec<RangeEvaluation> {
@@ -38,14 +51,30 @@ pub(super) async fn evaluate(
         }
     });
     let mut evaluations: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
-    for view in evaluator.sink.views.iter().filter(|view| view.is_joined) {
-        let mut outcomes: Vec<_> = evaluations.iter_mut().flat_map(|it| &mut it.outcomes).collect();
-        for outcomes in outcomes.chunks_mut(JOINED_ENTITIES) {
-            if let Err(error) = join(router, evaluator, view, outcomes).await {
-                tracing::debug!(sink = evaluator.sink.name, view = view.name, %error, "the evaluation is repeated");
-                return Vec::new();
-            }
+    let sink = &evaluator.sink;
+    let mut outcomes: Vec<_> = evaluations.iter_mut().flat_map(|it| &mut it.outcomes).collect();
+    for outcome in outcomes.iter_mut().filter(|_| sink.tokens.is_some()) {
+        if let TriggerOutcome::Record(record) = outcome {
+            let offsets = record.offsets.clone();
+            sink.own_views().for_each(|view| evaluator.add_token(record, view.view, record.at, &offsets));
         }
+    }
+    for view in sink.views.iter().filter(|view| view.is_joined) {
+        for outcomes in outcomes.chunks_mut(JOINED_ENTITIES) {
+            let Err(error) = join(router, evaluator, view, outcomes).await else { continue };
+            tracing::debug!(sink = sink.name, view = view.name, %error, "the evaluation is repeated");
+            if let ReadError::Loading { table, .. } = error {
+                let mut loading = loading.lock();
+                let obstacle =
+                    loading.entry(sink.name.clone()).or_insert_with(|| ObstacleReporter::new(ObstacleCause::Sink));
+                obstacle
+                    .report(format!("table `{table}`, which sink `{}` reads", sink.name), "see `featuregrid tables`");
+            }
+            return Vec::new();
+        }
+    }
+    if sink.tokens.is_some() && !outcomes.is_empty() {
+        loading.lock().remove(&sink.name).inspect(ObstacleReporter::clear);
     }
     evaluations
 }
@@ -56,23 +85,25 @@ async fn join(
     view: &SinkView,
     outcomes: &mut [&mut TriggerOutcome],
 ) -> Result<(), ReadError> {
-    let lookup = |(at, outcome): (usize, &&mut TriggerOutcome)| {
-        let TriggerOutcome::Record(record) = outcome else { return None };
-        Some((at, EntityLookup { key: evaluator.key_in(view, record)?.into(), as_of: AsOf::At(record.at) }))
+    let with_keys = |(at, outcome): (usize, &&mut TriggerOutcome)| match outcome {
+        TriggerOutcome::Record(record) if has_keys(view, record) => Some((at, AsOf::At(record.at))),
+        _ => None,
     };
-    let mut open: Vec<_> = outcomes.iter().enumerate().filter_map(lookup).collect();
+    let mut open: Vec<_> = outcomes.iter().enumerate().filter_map(with_keys).collect();
     // A second round repeats the reads that were rounded down.
     while !open.is_empty() {
-        let records = open
+        let (places, times): (Vec<_>, Vec<_>) = std::mem::take(&mut open).into_iter().unzip();
+        let records = places
             .iter()
-            .filter_map(|(at, _)| if let TriggerOutcome::Record(it) = &*outcomes[*at] { Some(it) } else { None });
-        let entities = open.iter().map(|(_, entity)| entity.clone()).collect();
-        let readings = read(router, evaluator, view, &records.collect::<Vec<_>>(), entities).await?;
-        for ((at, entity), reading) in std::mem::take(&mut open).into_iter().zip(readings) {
+            .filter_map(|at| if let TriggerOutcome::Record(it) = &*outcomes[*at] { Some(it) } else { None });
+        let readings = read(router, evaluator, view, &records.collect::<Vec<_>>(), &times).await?;
+        for (at, JoinedReading { reading, reads }) in places.into_iter().zip(readings) {
             let TriggerOutcome::Record(record) = &mut *outcomes[at] else { continue };
-            if reading.evaluation_time < record.at {
-                open.push((at, EntityLookup { as_of: AsOf::At(including_time(record.at)), ..entity }));
-            } else if SinkEvaluator::fill(record, &view.current, reading).is_none() {
+            if reads.iter().any(|(_, time, _)| *time < record.at) {
+                open.push((at, AsOf::At(including_time(record.at))));
+            } else if SinkEvaluator::fill(record, &view.current, reading).is_some() {
+                reads.iter().for_each(|(read, time, token)| evaluator.add_token(record, *read, *time, token));
+            } else {
                 *outcomes[at] = TriggerOutcome::out_of_range(record);
             }
         }
@@ -80,40 +111,88 @@ async fn join(
     Ok(())
 }
 
+fn has_keys(view: &SinkView, record: &SinkRecord) -> bool {
+    view.keys.iter().all(|slot| matches!(record.values[*slot], Value::Text(_)))
+}
+
+/// Each record must have the keys of the view.
 async fn read(
     router: &ReadRouter,
     evaluator: &SinkEvaluator,
     view: &SinkView,
     records: &[&SinkRecord],
-    entities: Arc<[EntityLookup]>,
-) -> Result<Vec<ViewReading>, ReadError> {
-    let mut at_least = OffsetVector::default();
-    if evaluator.plan.views[view.view].source == evaluator.sink.source {
-        let events = records.iter().filter_map(|record| record.event);
-        events.for_each(|event| at_least.raise(&OffsetVector([(event.partition, event.offset + 1)].into())));
-    }
-    let read = RoutedRead {
-        index: evaluator.plan.index,
-        selections: [ResultSelection { view: view.view, results: view.current.results.as_slice().into() }].into(),
-        sent: [evaluator.request_values(view, records)].into(),
-        entities,
-        at_least,
+    times: &[AsOf],
+) -> Result<Vec<JoinedReading>, ReadError> {
+    let plan = &*evaluator.plan;
+    let read = JoinedRead::new(
+        plan,
+        vec![ResultSelection { view: view.view, results: view.current.results.as_slice().into() }],
+    );
+    let sent: Vec<_> = read.views().into_iter().map(|read| evaluator.request_values_of(view, read, records)).collect();
+    let Ok(groups) = group_by_join_keys(plan, read.direct.iter().cloned().zip(sent.iter().cloned()), |view, _| {
+        Ok::<_, Infallible>(
+            records.iter().map(|record| evaluator.key_in(view, record).unwrap_or_default().into()).collect(),
+        )
+    });
+    let (at_least, accepts_backlog) = needed_offsets(router, evaluator, view, records);
+    let conditions = ReadConditions {
+        router,
+        metrics: None,
+        plan,
+        times,
+        at_least: &at_least,
+        max_staleness: accepts_backlog.then_some(DURATION_MAX),
         deadline: Instant::now() + READ_TIMEOUT,
     };
-    // A replica in its first backlog does not serve yet, but has all that these events need.
-    let accepts_backlog = !read.at_least.0.is_empty() && !router.replicas().view().recovering.is_empty();
-    let answers = if accepts_backlog { router.read_fresh(read, DURATION_MAX).await } else { router.read(read).await };
-    Ok(answers?.iter().map(ViewAnswer::to_reading).collect())
+    let answers = conditions.read(&read, &groups, &sent).await?;
+    let (selections, columns) = answers.columns();
+    let of_row = |row: usize| {
+        let reads = selections.iter().zip(&columns).map(|(selection, column)| (selection.view, column[row]));
+        // A joined view comes after its joins.
+        let (_, own) = reads.clone().next_back()?;
+        let reads = reads.map(|(read, answer)| (read, answer.context.evaluation_time, Arc::clone(answer.token)));
+        Some(JoinedReading { reading: own.to_reading(), reads: reads.collect() })
+    };
+    Ok((0..records.len()).filter_map(of_row).collect())
+}
+
+/// Also returns whether a replica in its first backlog may answer. It does not serve yet, and may be waiting for this
+/// sink. It has all that these events need when it has them, and what other sources had at the start (trace J6).
+fn needed_offsets(
+    router: &ReadRouter,
+    evaluator: &SinkEvaluator,
+    view: &SinkView,
+    records: &[&SinkRecord],
+) -> (OffsetVector, bool) {
+    let SinkEvaluator { plan, sink, .. } = evaluator;
+    let reads = |source| plan.stored_views(view.view).any(|view| view.source == source);
+    let mut at_least = OffsetVector::default();
+    for event in records.iter().filter_map(|record| record.event).filter(|_| reads(sink.source)) {
+        at_least.raise(&OffsetVector([(event.partition, event.offset + 1)].into()));
+    }
+    let has_table = plan.stored_views(view.view).any(|view| view.table.is_some());
+    let accepts_backlog = (has_table || !at_least.0.is_empty()) && !router.replicas().view().recovering.is_empty();
+    if accepts_backlog {
+        let mut at_start = router.progress().reachable(router.progress().rebuild.target());
+        at_start.0.retain(|partition, _| partition.source() != sink.source && reads(partition.source()));
+        at_least.raise(&at_start);
+    }
+    (at_least, accepts_backlog)
 }
 
 impl NodeSinks {
     /// Adds the current features of all views for which the record has keys.
+    ///
+    /// # Errors
+    /// A read has failed.
     pub async fn fill_current(&self, evaluator: &SinkEvaluator, record: &mut SinkRecord) -> Result<(), ReadError> {
         for view in &evaluator.sink.views {
-            let Some(key) = evaluator.key_in(view, record) else { continue };
-            let entity = EntityLookup { key: key.into(), as_of: AsOf::Now { clock: record.at } };
-            for reading in read(&self.context.router, evaluator, view, &[record], [entity].into()).await? {
-                SinkEvaluator::fill(record, &view.current, reading);
+            if has_keys(view, record) {
+                for it in
+                    read(&self.context.router, evaluator, view, &[record], &[AsOf::Now { clock: record.at }]).await?
+                {
+                    SinkEvaluator::fill(record, &view.current, it.reading);
+                }
             }
         }
         Ok(())

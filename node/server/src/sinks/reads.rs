@@ -2,15 +2,18 @@
 
 use std::sync::Arc;
 
+use featuregrid_actors::shard::AnswerTable;
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::sinks::{SinkEngine, SinkEvaluator, TriggerOutcome};
 use featuregrid_base::{clock, entropy};
+use featuregrid_protocol::key;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::plan::sink::{ConditionStage, SinkPlan};
 use featuregrid_protocol::sinks::SinkRecord;
 use parking_lot::Mutex;
 
 use super::NodeSinks;
+use crate::joins::{RequestAnswers, ViewGroup};
 use crate::routing::ReadAnswers;
 
 /// The views of a read that have the same keys, with one key and one list of answers per row.
@@ -50,8 +53,20 @@ impl ReadLog {
 }
 
 impl NodeSinks {
-    /// Never waits for a sink.
-    pub fn log_read<'a>(&self, plan: &Plan, served: impl IntoIterator<Item = ServedViews<'a>>) {
+    pub(crate) fn log_answers(&self, plan: &Plan, answers: &RequestAnswers<'_>) {
+        let served = answers.groups.iter().zip(&answers.direct);
+        let served =
+            served.map(|(ViewGroup { selections, keys, .. }, answers)| ServedViews { selections, keys, answers });
+        self.log_read(plan, served, &answers.computed);
+    }
+
+    /// Never waits for a sink. `joined` has the results of joined views, by row.
+    pub fn log_read<'a>(
+        &self,
+        plan: &Plan,
+        served: impl IntoIterator<Item = ServedViews<'a>>,
+        joined: &[(ResultSelection, AnswerTable)],
+    ) {
         if !plan.logs_reads() {
             return;
         }
@@ -59,7 +74,7 @@ impl NodeSinks {
         let read = entropy::number();
         for evaluator in self.reads.evaluators(plan) {
             let rows = 0..served.first().map_or(0, |views| views.keys.len());
-            let outcomes = rows.filter_map(|row| record(&evaluator, &served, read, row)).map(|record| {
+            let outcomes = rows.filter_map(|row| record(&evaluator, (&served, joined), read, row)).map(|record| {
                 let passes = [ConditionStage::Event, ConditionStage::Features]
                     .into_iter()
                     .all(|it| evaluator.passes(&record, it));
@@ -72,25 +87,52 @@ impl NodeSinks {
 }
 
 /// `None` if the read has none of the sink's features. Those that it lacks are null.
-fn record(evaluator: &SinkEvaluator, served: &[ServedViews<'_>], read: u64, row: usize) -> Option<SinkRecord> {
+fn record(
+    evaluator: &SinkEvaluator,
+    (served, joined): (&[ServedViews<'_>], &[(ResultSelection, AnswerTable)]),
+    read: u64,
+    row: usize,
+) -> Option<SinkRecord> {
+    let direct = served.iter().flat_map(|views| {
+        views
+            .selections
+            .iter()
+            .zip(views.answers.of_entity(row))
+            .map(|(selection, answer)| (selection, answer, &views.keys[row]))
+    });
+    let direct: Vec<_> = direct.collect();
+    let key_part = |name: &String| {
+        direct.iter().find_map(|(selection, _, key)| {
+            let mut keys = evaluator.plan.views[selection.view].keys.iter().zip(key::parts(key));
+            keys.find_map(|((own, _), part)| (own == name).then_some(part))
+        })
+    };
     let mut record = None;
-    for (view, views) in evaluator.sink.views.iter().flat_map(|view| served.iter().map(move |views| (view, views))) {
-        let mut answers = views.selections.iter().zip(views.answers.of_entity(row));
-        let Some((selection, answer)) = answers.find(|(selection, _)| selection.view == view.view) else {
-            continue;
+    for view in &evaluator.sink.views {
+        let of_joined_view = || {
+            let (selection, table) = joined.iter().find(|(selection, _)| selection.view == view.view)?;
+            let parts: Vec<String> = evaluator.plan.joined_view(view.view)?.keys.iter().filter_map(key_part).collect();
+            let mut key = Vec::new();
+            key::encode(parts.iter().map(String::as_str), &mut key);
+            Some((selection, table.row(row), key))
         };
+        let found = direct.iter().find(|(selection, ..)| selection.view == view.view);
+        let found = found.map(|(selection, answer, key)| (*selection, *answer, key.to_vec()));
+        let Some((selection, answer, key)) = found.or_else(of_joined_view) else { continue };
         let wanted = view.current.results.iter().zip(&view.current.slots);
         let values: Vec<_> = wanted.filter_map(|(result, slot)| Some((*slot, selection.index_of(*result)?))).collect();
         if values.is_empty() {
             continue;
         }
         let record = record.get_or_insert_with(|| SinkRecord {
-            key: views.keys[row].to_vec(),
+            key: key.clone(),
             offsets: (**answer.token).clone(),
             ..evaluator.new_record(format!("{read:016x}/{row}"), Vec::new(), answer.context.evaluation_time)
         });
-        SinkEvaluator::fill_keys(&mut record.values, view, &views.keys[row]);
-        values.into_iter().for_each(|(slot, at)| record.values[slot] = answer.readings.at(at).value.to_value());
+        SinkEvaluator::fill_keys(&mut record.values, view, &key);
+        values.into_iter().for_each(|(slot, at)| {
+            record.values[slot] = SinkEvaluator::slot_value(answer.readings.at(at).value.to_value())
+        });
     }
     record
 }

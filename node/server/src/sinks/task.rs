@@ -189,7 +189,7 @@ impl Driver {
                 })
             }
             SinkCommand::Evaluate { ticket, evaluator, tasks } => self.running.spawn(async move {
-                SinkReply::Evaluated(ticket, evaluation::evaluate(&context.router, &evaluator, tasks).await)
+                SinkReply::Evaluated(ticket, evaluation::evaluate(&context, &evaluator, tasks).await)
             }),
             SinkCommand::Predict(ticket, batch) => {
                 // The predictor may have earlier definitions, with another destination.

@@ -14,6 +14,9 @@ use tokio::sync::Notify;
 
 use super::rebuild::RebuildProgress;
 
+/// For each table whose first load has ended, the offset after it.
+pub type FirstLoads = RwLock<BTreeMap<SourceId, Offset>>;
+
 #[derive(Debug, Default)]
 pub struct IngestProgress {
     known: RwLock<KnownPartitions>,
@@ -23,6 +26,7 @@ pub struct IngestProgress {
     pub sampled: Notify,
     /// Progress of the initial replay.
     pub rebuild: RebuildProgress,
+    pub first_loads: Arc<FirstLoads>,
     /// Whether any partition has halted.
     halted: AtomicBool,
     /// Reading threads that have paused consumption.

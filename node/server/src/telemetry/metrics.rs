@@ -31,6 +31,7 @@ use super::ingested::{PartitionMeter, SourceMeters};
 use super::input_problems::InputProblems;
 use super::names::{MEMBER_STATES, MetricDescriptor};
 use super::sinks::SinkMeters;
+use super::tables::TableMeters;
 use super::traces::TracedRecords;
 use super::{feature_status, names};
 
@@ -100,6 +101,7 @@ pub struct NodeMetrics {
     pub(super) sources: SourceMeters,
     pub input_problems: InputProblems,
     pub sinks: SinkMeters,
+    pub tables: TableMeters,
     partitions: Mutex<BTreeMap<PartitionId, Arc<PartitionMeter>>>,
     /// From event time until visible to reads, measured after the initial catch-up.
     pub event_to_feature: AtomicHistogram,
@@ -253,6 +255,7 @@ impl NodeMetrics {
             sources,
             input_problems,
             sinks: SinkMeters::new(to),
+            tables: TableMeters::new(to),
             partitions: Mutex::default(),
             event_to_feature,
             stages: STAGES.map(|stage| of(&stages, &names::STAGE, &[stage])),

@@ -424,6 +424,17 @@ pub const SINK_HOLDS_INGEST: MetricDescriptor =
     gauge("featuregrid_sink_holds_ingest", &["sink"], "1 while events of a backlog wait for a sink");
 pub const MODEL: MetricDescriptor = seconds("featuregrid_model_seconds", &["sink"], "Duration of a request to a model");
 
+pub const TABLE_STATE: MetricDescriptor = gauge(
+    "featuregrid_table_state",
+    &["table", "state"],
+    "1 for the state of a loader that this node runs: `loading`, `ready`, `waiting` or `refused`",
+);
+pub const TABLE_LAG: MetricDescriptor = gauge(
+    "featuregrid_table_lag_seconds",
+    &["table"],
+    "How long ago that loader was at the end of its source, without the `check` of files",
+);
+
 /// The table of the manual.
 pub fn markdown() -> String {
     let row = |metric: &&MetricDescriptor| {
@@ -495,6 +506,8 @@ pub const ALL: &[&MetricDescriptor] = &[
     &SINK_STOPPED,
     &SINK_HOLDS_INGEST,
     &MODEL,
+    &TABLE_STATE,
+    &TABLE_LAG,
     &ACCOUNTING_HOLDS,
     &START_TIME,
     &BUILD_INFO,

@@ -64,13 +64,21 @@ pub struct CompletenessCheck<'a> {
     spine: &'a Spine,
     mode: TrainingMode,
     reader: &'a HistoryReader,
+    /// The tables whose history is not read.
+    replaced: &'a [SourceId],
     coverage: HistoryCoverage,
 }
 
 impl<'a> CompletenessCheck<'a> {
     #[must_use]
-    pub fn new(plan: &'a Plan, spine: &'a Spine, mode: TrainingMode, reader: &'a HistoryReader) -> Self {
-        Self { plan, spine, mode, reader, coverage: HistoryCoverage::default() }
+    pub fn new(
+        plan: &'a Plan,
+        spine: &'a Spine,
+        mode: TrainingMode,
+        reader: &'a HistoryReader,
+        replaced: &'a [SourceId],
+    ) -> Self {
+        Self { plan, spine, mode, reader, replaced, coverage: HistoryCoverage::default() }
     }
 
     /// Must precede the reading of events, so that all files that it counts on are read.
@@ -103,7 +111,8 @@ impl<'a> CompletenessCheck<'a> {
 
     fn compare(&self) -> anyhow::Result<IncompleteRows> {
         self.spine.views(self.plan)?;
-        let reads = self.spine.reads(self.plan);
+        let mut reads = self.spine.reads(self.plan);
+        reads.retain(|_, view| !self.replaced.contains(&self.plan.views[*view].source));
         let nothing = SourceCoverage::default();
         let mut incomplete = IncompleteRows::default();
         for (number, row) in self.spine.rows.iter().enumerate() {

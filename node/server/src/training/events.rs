@@ -14,7 +14,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::bail;
+use featuregrid_actors::training::EventOrder;
 use featuregrid_actors::training::{DraftBatch, RecordDrafter};
+use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::Plan;
 
@@ -47,6 +49,15 @@ impl EventInput {
     }
 }
 
+/// The tables for which there are files. Those take the place of their history.
+#[must_use]
+pub fn replaced_tables(plan: &Plan, inputs: &[EventInput]) -> Vec<SourceId> {
+    let named = |input: &EventInput| {
+        if let EventInput::File(argument) = input { source_of(plan, argument).ok().map(|(id, _)| id) } else { None }
+    };
+    inputs.iter().filter_map(named).filter(|source| plan.is_table(*source)).collect()
+}
+
 /// More threads would wait for the two that read the input and add the results.
 const DECODING_THREADS_MAX: usize = 8;
 
@@ -69,11 +80,17 @@ pub(super) fn read(inputs: &[EventInput], options: &TrainingOptions, sink: &mut 
             };
             inputs.iter().try_for_each(|events| match events {
                 EventInput::History(reader) => {
+                    feed.order = options.order;
                     feed.schemas = schemas(Some(Arc::clone(reader.store().0)));
-                    stored::read(reader, queries, feed)
+                    stored::read(reader, queries, &replaced_tables(plan, inputs), feed)
                 }
                 EventInput::File(argument) => {
                     let (id, path) = source_of(plan, argument)?;
+                    if plan.is_table(id) {
+                        feed.register_partition(PartitionId::of_table(id))?;
+                    }
+                    // The later of two rows counts, in the order of the files.
+                    feed.order = if plan.is_table(id) { Some(EventOrder::Arrival) } else { options.order };
                     input::list_files(path)?.into_iter().try_for_each(|file| EventFile::new(plan, id, file).read(feed))
                 }
             })

@@ -54,6 +54,8 @@ pub enum TrainingValues {
     Timestamp(Vec<i64>),
     /// Texts, lists and counts.
     Heap(Vec<Value>),
+    /// With the bytes of each.
+    Vector(Vec<Value>, usize),
 }
 
 /// The status (low three bits) and the [`FeatureColumn`] flags (high four bits) of a value.
@@ -136,6 +138,7 @@ impl TrainingResults {
             TrainingValues::Decimal { .. } => size_of::<i128>(),
             TrainingValues::Bool(_) => size_of::<bool>(),
             TrainingValues::Heap(_) => size_of::<Value>() + HEAP_VALUE_BYTES,
+            TrainingValues::Vector(_, bytes) => size_of::<Value>() + bytes,
         };
         let none = Self::of_rows(plan, spine, 0);
         let row: usize = none.columns.iter().map(|column| value(column) + size_of::<StatusAndFlags>()).sum();
@@ -258,7 +261,7 @@ impl TrainingColumn {
             TrainingValues::Float(values) => Value::Float(values[row]),
             TrainingValues::Bool(values) => Value::Bool(values[row]),
             TrainingValues::Timestamp(values) => Value::Timestamp(Timestamp(values[row])),
-            TrainingValues::Heap(values) => values[row].clone(),
+            TrainingValues::Heap(values) | TrainingValues::Vector(values, _) => values[row].clone(),
         }
     }
 }
@@ -278,7 +281,7 @@ impl TrainingValues {
             Self::Decimal { unscaled, .. } => arrange(unscaled, order, vec![0; rows]),
             Self::Float(values) => arrange(values, order, vec![0.0; rows]),
             Self::Bool(values) => arrange(values, order, vec![false; rows]),
-            Self::Heap(values) => arrange(values, order, vec![Value::Null; rows]),
+            Self::Heap(values) | Self::Vector(values, _) => arrange(values, order, vec![Value::Null; rows]),
         }
     }
 
@@ -316,8 +319,8 @@ impl TrainingValues {
                 values.push(micros.unwrap_or_default());
                 micros.is_some()
             }
-            Self::Heap(values) => {
-                let is_whole = matches!(value, Value::Text(_) | Value::List(_) | Value::Counts(_));
+            Self::Heap(values) | Self::Vector(values, _) => {
+                let is_whole = matches!(value, Value::Text(_) | Value::List(_) | Value::Counts(_) | Value::Vector(_));
                 values.push(if is_whole { value.clone() } else { Value::Null });
                 is_whole
             }
@@ -336,6 +339,7 @@ fn empty(of: plan::ResultType, rows: usize) -> TrainingValues {
         plan::ResultType::Scalar(ValueType::Float) => TrainingValues::Float(Vec::with_capacity(rows)),
         plan::ResultType::Scalar(ValueType::Bool) => TrainingValues::Bool(Vec::with_capacity(rows)),
         plan::ResultType::Scalar(ValueType::Timestamp) => TrainingValues::Timestamp(Vec::with_capacity(rows)),
+        plan::ResultType::Vector(_) => TrainingValues::Vector(Vec::with_capacity(rows), of.vector_bytes()),
         plan::ResultType::Scalar(ValueType::Text) | plan::ResultType::List(_) | plan::ResultType::Counts(_) => {
             TrainingValues::Heap(Vec::with_capacity(rows))
         }

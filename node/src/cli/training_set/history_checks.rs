@@ -8,7 +8,9 @@ use featuregrid_actors::training::TrainingMode;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_server::training::completeness::{CompletenessCheck, IncompleteRows};
 use featuregrid_server::training::events::EventInput;
+use featuregrid_server::training::events::replaced_tables;
 use featuregrid_server::training::spine::Spine;
+use featuregrid_server::training::table_loads::TableLoads;
 use featuregrid_server::training::versions::rows_of_other_definitions;
 use serde_json::{Value as Json, json};
 
@@ -45,7 +47,7 @@ pub(super) struct HistoryFindings {
 }
 
 impl HistoryCheckArguments {
-    /// Returns `None` unless the events are one history. A refusal has an [`IncompleteRows`] as its cause.
+    /// Returns `None` unless the events are one history, and files of tables. A refusal has an [`IncompleteRows`] as its cause.
     pub(super) fn check(
         &self,
         plan: &Plan,
@@ -53,13 +55,16 @@ impl HistoryCheckArguments {
         events: &[EventInput],
         mode: TrainingMode,
     ) -> anyhow::Result<Option<HistoryFindings>> {
-        let [EventInput::History(reader)] = events else {
+        let replaced = replaced_tables(plan, events);
+        let history =
+            events.iter().find_map(|input| if let EventInput::History(reader) = input { Some(reader) } else { None });
+        let Some(reader) = history.filter(|_| events.len() == replaced.len() + 1) else {
             if events.iter().any(|input| matches!(input, EventInput::History(_))) {
                 eprintln!("warning: with several --events, nothing checks that the event history covers the spine");
             }
             return Ok(None);
         };
-        let incomplete = self.wait_for(CompletenessCheck::new(plan, spine, mode, reader))?;
+        let incomplete = self.wait_for(CompletenessCheck::new(plan, spine, mode, reader, &replaced))?;
         let refused = match self.incomplete {
             IncompletePolicy::Auto => incomplete.by_token,
             IncompletePolicy::Refuse => incomplete.count(),
@@ -80,6 +85,15 @@ impl HistoryCheckArguments {
             );
         }
         Ok(Some(HistoryFindings { incomplete, other_definitions }))
+    }
+
+    pub(super) fn check_tables(&self, plan: &Plan, spine: &Spine, loads: &TableLoads) -> anyhow::Result<()> {
+        let expired = loads.expired_rows(plan, spine);
+        if !expired.is_empty() && self.incomplete != IncompletePolicy::Allow {
+            anyhow::bail!("{}, or --incomplete allow", expired.join("\n"));
+        }
+        expired.iter().chain(&loads.early_rows(plan, spine)).for_each(|line| eprintln!("warning: {line}"));
+        Ok(())
     }
 
     fn wait_for(&self, mut check: CompletenessCheck<'_>) -> anyhow::Result<IncompleteRows> {

@@ -9,7 +9,7 @@ from ._decoding import decode
 from ._nodes import NodePool
 from ._requests import PushRequest, ReadRequest
 from ._waiting import CallContext, Steps
-from ._wire import DESCRIBE, GET_DEFINITIONS, GET_FEATURES, PUSH, WAIT_DURABLE, Message
+from ._wire import DESCRIBE, GET_DEFINITIONS, GET_FEATURES, PUSH, SYNC_TABLE, WAIT_DURABLE, Message
 from .errors import Error, InvalidRequest, NotFound, PermissionDenied, Unauthenticated, Unavailable, UnsupportedNode
 from .results import PushResult, Row
 
@@ -24,6 +24,7 @@ class Backend(Protocol):
     def write_history(self, context: CallContext) -> Steps[None]: ...
     def read(self, request: ReadRequest, context: CallContext) -> Steps[Batch]: ...
     def push(self, request: PushRequest, context: CallContext) -> Steps[PushResult]: ...
+    def sync_table(self, table: str, compare: bool, accept: bool, context: CallContext) -> Steps[None]: ...
     def close(self) -> None: ...
 
 
@@ -57,6 +58,10 @@ class ClusterBackend:
     def write_history(self, context: CallContext) -> Steps[None]:
         request = WAIT_DURABLE.request(history=True)
         yield from ClusterCall(self._nodes, context, WAIT_DURABLE, request, repeatable=False).run()
+
+    def sync_table(self, table: str, compare: bool, accept: bool, context: CallContext) -> Steps[None]:
+        request = SYNC_TABLE.request(table=table, compare=compare, accept=accept)
+        yield from ClusterCall(self._nodes, context, SYNC_TABLE, request, repeatable=False).run()
 
     def read(self, request: ReadRequest, context: CallContext) -> Steps[Batch]:
         catalog = self._catalog or (yield from self.fetch_catalog(context))

@@ -28,6 +28,7 @@ class Source:
     fields: dict[str, Field]
     event_timestamp: Field
     event_id: Field | None
+    is_table: bool
 
 
 @dataclass(frozen=True, eq=False)
@@ -110,7 +111,7 @@ def _view(view: Message, sources: dict[str, Source]) -> View:
 def _source(source: Message) -> Source:
     fields = {field.name: _field(field.name, field) for field in source.fields}
     event_id = _field("event_id", source.event_id) if source.HasField("event_id") else None
-    return Source(source.name, source.id, fields, _field("event_timestamp", source.event_timestamp), event_id)
+    return Source(source.name, source.id, fields, _field("event_timestamp", source.event_timestamp), event_id, source.is_table)
 
 
 def _field(name: str, field: Message) -> Field:

@@ -24,6 +24,8 @@ class Column:
 
     def to_pandas(self) -> Any:
         item, values = self._typed()
+        if self.type.dimension:
+            values = [vector and optional_import("numpy").array(vector, "float32") for vector in values]
         dtype = _PANDAS_TYPES.get(item, "object") if self.type.shape == "scalar" else "object"
         return optional_import("pandas").Series(values, dtype=dtype)
 
@@ -32,6 +34,8 @@ class Column:
         item, values = self._typed()
         if self.type.shape == "counts":
             return pa.array(values, pa.map_(pa.string(), pa.int64()))
+        if self.type.dimension:
+            return pa.array(values, pa.list_(pa.float32()))
         if item == "timestamp":
             return pa.array(values, pa.timestamp("us", "UTC"))
         kind = (
@@ -41,7 +45,10 @@ class Column:
         )
         return pa.array(values, pa.list_(kind) if self.type.shape == "list" else kind)
 
-    def to_floats(self) -> list[float]:
+    def to_floats(self) -> list[float] | list[list[float]]:
+        if self.type.dimension:
+            null = [float("nan")] * self.type.dimension
+            return [vector or null for vector in self.values]
         if self.type.item in ("text", "timestamp") or self.type.shape != "scalar":
             raise InvalidRequest(f"feature `{self.name}` is not a number; select other features, or use `to_pandas()`")
         return [float("nan") if value is None else float(value) for value in self.values]

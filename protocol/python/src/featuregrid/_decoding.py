@@ -66,6 +66,9 @@ def _values(column: ServedColumn, feature: Message, rows: int) -> list[Any]:
             return [from_micros(micros) for micros in feature.ints.values]
         case "ints" if column.type.item != "int":
             return scaled(feature.ints.values[:], 0, column.type, column.exact)
+        case "vectors":
+            numbers, step = feature.vectors.values, feature.vectors.dimension
+            return [numbers[start : start + step] for start in range(0, len(numbers), step)]
         case "mixed":
             return [_value(column, value) for value in feature.mixed.values]
         case kind:

@@ -18,6 +18,7 @@ Event: TypeAlias = Mapping[str, Any] | str | bytes
 
 _ENTITIES_MAX = 4096
 _REQUEST_VALUES_MAX = 262_144
+_VECTOR_NUMBERS_MAX = 8 << 20
 
 
 @dataclass(frozen=True)
@@ -46,6 +47,9 @@ class ReadRequest:
         """A call has a limited number of rows."""
         options = self._options()
         step = min(_ENTITIES_MAX, _REQUEST_VALUES_MAX // len(batch.inputs))
+        if numbers := sum(column.type.dimension for column in batch.columns.values()):
+            options["packed_vectors"] = True
+            step = min(step, _VECTOR_NUMBERS_MAX // numbers)
         for start in range(0, batch.size, step):
             inputs = {name: values[start : start + step] for name, values in batch.inputs.items()}
             keys = [{"name": key, "values": inputs[key]} for key in batch.selection.keys]
@@ -74,6 +78,7 @@ class PushRequest:
     request: Mapping[str, Any] | None = None
     key: str | bytes | None = None
     headers: Mapping[str, str | bytes] | None = None
+    deletes: bool = False
 
     def empty_batch(self, catalog: Catalog, exact: bool) -> Batch:
         selection = catalog.select(self.features)
@@ -85,6 +90,7 @@ class PushRequest:
             source=catalog.source(self.source).name,
             payload=self.payload(),
             key=_bytes(self.key),
+            delete=self.deletes,
             headers=[{"name": name, "value": _bytes(value)} for name, value in (self.headers or {}).items()],
             views=[view.name for view in batch.selection.views],
             request=_request_columns(batch.selection, batch.inputs),

@@ -18,6 +18,8 @@ class ResultType:
     item: Item
     shape: Shape = "scalar"
     scale: int = 0
+    dimension: int = 0
+    """The length of a vector, which is a list of floats of 32 bits; 0 for other types."""
 
 
 def types_by_name(entries: list[Message]) -> dict[str, ResultType]:
@@ -25,5 +27,6 @@ def types_by_name(entries: list[Message]) -> dict[str, ResultType]:
     for entry in entries:
         if entry.type.kind not in _ITEMS or entry.type.shape not in _SHAPES:
             raise UnsupportedNode(f"`{entry.name}` has an unknown type; install the package of the node's release")
-        types[entry.name] = ResultType(_ITEMS[entry.type.kind], _SHAPES[entry.type.shape], entry.type.scale)
+        of = entry.type
+        types[entry.name] = ResultType(_ITEMS[of.kind], _SHAPES[of.shape], of.scale, of.dimension)
     return types

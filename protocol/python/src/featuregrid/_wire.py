@@ -44,6 +44,7 @@ PUSH = _method("FeatureGrid", "Push")
 DESCRIBE = _method("FeatureGrid", "Describe")
 GET_DEFINITIONS = _method("Admin", "GetDefinitions")
 WAIT_DURABLE = _method("Admin", "WaitDurable")
+SYNC_TABLE = _method("Tables", "SyncTable")
 
 _ERRORS: dict[StatusCode, type[errors.Error]] = {
     StatusCode.INVALID_ARGUMENT: errors.InvalidRequest,

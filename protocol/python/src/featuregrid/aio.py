@@ -45,6 +45,14 @@ class AsyncClient(ClientBase):
         operation = partial(self._backend.push, PushRequest(source, event, features, request, key, headers))
         return await run_async(operation, self._seconds(timeout))
 
+    async def delete_row(self, table: str, key: str | bytes, *, timeout: Duration | None = None) -> None:
+        """See `Client.delete_row`."""
+        await run_async(partial(self._backend.push, PushRequest(table, b"", key=key, deletes=True)), self._seconds(timeout))
+
+    async def sync_table(self, table: str, *, compare: bool = False, accept: bool = False, timeout: Duration = 60) -> None:
+        """See `Client.sync_table`."""
+        await run_async(partial(self._backend.sync_table, table, compare, accept), self._seconds(timeout))
+
     async def definitions(self) -> str:
         """Returns the active definitions of the cluster, as YAML."""
         versions = await run_async(self._backend.fetch_versions, self._timeout)

@@ -65,6 +65,23 @@ class Client(ClientBase):
         operation = partial(self._backend.push, PushRequest(source, event, features, request, key, headers))
         return run_blocking(operation, self._seconds(timeout))
 
+    def delete_row(self, table: str, key: str | bytes, *, timeout: Duration | None = None) -> None:
+        """Appends a tombstone with this record key to the topic of a table. `push` appends a row."""
+        run_blocking(partial(self._backend.push, PushRequest(table, b"", key=key, deletes=True)), self._seconds(timeout))
+
+    def sync_table(self, table: str, *, compare: bool = False, accept: bool = False, timeout: Duration = 60) -> None:
+        """Waits until all nodes serve what the source of a table has now.
+
+        Raises `Error` if the source is refused, and `DeadlineExceeded` if the load goes on.
+
+        Args:
+            table: Its name.
+            compare: Whether to compare the whole source with the table.
+            accept: Whether to compare, and to delete all rows that the source lacks.
+            timeout: Seconds.
+        """
+        run_blocking(partial(self._backend.sync_table, table, compare, accept), self._seconds(timeout))
+
     def definitions(self) -> str:
         """Returns the active definitions of the cluster, as YAML."""
         versions = self._versions()

@@ -132,11 +132,16 @@ class Rows(_BatchSlice):
         return optional_import("polars").from_arrow(self.to_arrow())
 
     def to_numpy(self, dtype: Any = "float64") -> Any:
-        """A matrix of rows by features, with NaN for null. Only numbers and booleans are accepted."""
+        """A matrix of rows by features, with NaN for null. A vector takes a column for each number.
+
+        Only numbers, booleans and vectors are accepted.
+        """
         numpy = optional_import("numpy")
         if numpy.dtype(dtype).kind != "f":
             raise InvalidRequest(f"the dtype {dtype} cannot represent null; use float32 or float64")
-        return numpy.column_stack([column.to_floats() for column in self._batch.columns.values()]).astype(dtype)
+        columns = self._batch.columns.values()
+        parts = [numpy.array(it.to_floats(), "float64").reshape(len(self), it.type.dimension or 1) for it in columns]
+        return numpy.hstack(parts).astype(dtype)
 
 
 @dataclass(frozen=True)

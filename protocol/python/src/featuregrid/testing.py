@@ -60,6 +60,9 @@ class _FakeBackend:
     def write_history(self, context: CallContext) -> Steps[None]:
         yield 0
 
+    def sync_table(self, table: str, compare: bool, accept: bool, context: CallContext) -> Steps[None]:
+        (yield from self.fetch_catalog(context)).source(table)
+
     def read(self, request: ReadRequest, context: CallContext) -> Steps[Batch]:
         batch = request.empty_batch((yield from self.fetch_catalog(context)), self.exact)
         as_of = time.time_ns() // 1000 if request.as_of is None else to_micros(request.as_of, "as_of")
@@ -85,7 +88,7 @@ class _FakeBackend:
             read = ReadRequest(request.features, InputTable([keys], "event"), request.request)
             batch = yield from self.read(read, context)
         offset = len(self.pushed)
-        self.pushed.append((request.source, json.loads(request.payload())))
+        self.pushed.append((request.source, None if request.deletes else json.loads(request.payload())))
         return PushResult(Row(batch, 0), Row(batch, 0), {0: offset + 1}, 0, offset)
 
 
@@ -114,7 +117,7 @@ class _FakeControls(ClientBase):
 
     @property
     def pushed(self) -> list[tuple[str, Any]]:
-        """The source and the parsed JSON of each pushed event."""
+        """The source and the parsed JSON of each pushed event; None for a deleted row."""
         return list(self._fake.pushed)
 
 

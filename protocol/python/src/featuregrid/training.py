@@ -51,7 +51,8 @@ def training_set(
         events: The event history (`s3://BUCKET/PREFIX`, `file:///FOLDER`), one or several files, or a frame; with
             several sources, a dict of files or frames by source. A frame has a column for each field, the event time
             and the event id, named as the field or as its path. Columns may be nested, and rows be in any
-            order. A frame with `payload` and `offset` holds records, as in docs/reference/files.md.
+            order. A frame with `payload` and `offset` holds records, as in docs/reference/files.md. A table is a
+            source too; in a list, `TABLE=PATH` after the event history replaces the history of that table.
         spine: A frame of pandas, Polars, DuckDB or Arrow, or a list of dicts, with join keys and `as_of`. Optional
             columns are request values, `known_at`, `token`, and `tokens` of `Rows.spine()`, which replaces the times.
             Each row needs the keys of one view; views whose key is null have no value and no status. Whole numbers

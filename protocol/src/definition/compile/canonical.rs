@@ -11,6 +11,7 @@ use crate::expression::{Expression, canonical};
 use crate::ids::ControlIndex;
 use crate::ids::{ColumnId, ViewId};
 use crate::number::NumericDomain;
+use crate::plan::{DatedRows, TablePlan, TableRow, TableValue};
 use crate::plan::{FieldPlan, FieldRules, FieldSlot, JoinKey, MeasureType, PathStep, ReadingVersion, RecordPart};
 
 pub(super) fn view_id(project: &str, view: &str, entity: &str) -> ViewId {
@@ -48,6 +49,27 @@ pub(super) fn column_id(
     let value = value.map_or_else(|| "none".to_owned(), |(value, of)| expression_text(value, fields) + &items(*of));
     let rank = rank.map_or_else(String::new, |rank| format!(" by {}", expression_text(rank, fields)));
     ColumnId(xxh3_64(format!("{rows} where {} value {value}{rank}", condition(filter, fields)).as_bytes()))
+}
+
+/// The id of everything that the stored rows of a table depend on.
+pub(super) fn table_id(
+    name: &str,
+    keys: &[(String, JoinKey)],
+    (row, table, timestamp): (&TableRow, &TablePlan, &FieldPlan),
+    fields: &FieldResolver<'_>,
+) -> ColumnId {
+    let values = row.fields.iter().map(|field| match &field.value {
+        TableValue::Scalar(value) => text(&format!("{} {}", expression_text(value, fields), value.of)),
+        TableValue::Vector(slot, dimension) => text(&format!("{} vector({dimension})", path(*slot, fields))),
+    });
+    let dated = table.dated.map_or_else(String::new, |DatedRows { delay, ttl }| {
+        let field = text(&(timestamp.place_settings() + &timestamp.rules.settings()));
+        format!("{field} delay {} ttl {}", delay.0, ttl.map_or(0, |ttl| ttl.0))
+    });
+    let rows = rows(name, keys, row.delete_if.as_ref(), fields);
+    let deletes = row.delete_if.is_some();
+    let all = format!("table {rows} {deletes} values({}) keep {} {dated}", values.collect::<String>(), table.keep.0);
+    ColumnId(xxh3_64(all.as_bytes()))
 }
 
 fn text(text: &str) -> String {

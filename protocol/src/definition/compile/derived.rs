@@ -133,9 +133,8 @@ impl<'d> DerivedResolver<'d> {
         self.resolve_dependencies(formula, path, errors)?;
         let (formula, of) = match &formula.shape {
             SyntaxKind::Name(name) if view.is_joined => {
-                let (input, of @ (ResultType::Scalar(item) | ResultType::List(item) | ResultType::Counts(item))) =
-                    self.find(name)?;
-                (Expression::input(input, item), of)
+                let (input, of) = self.find(name)?;
+                (Expression::input(input, of.item()), of)
             }
             _ => {
                 let formula = expression::check(formula, (!view.is_joined).then_some(TypeClass::Number), self, errors)?;
@@ -229,13 +228,17 @@ impl NameResolver for DerivedResolver<'_> {
     fn class(&self, name: &str) -> Option<TypeClass> {
         match self.find(name)? {
             (_, ResultType::Scalar(of)) => Some(ValueType::class(of)),
-            (_, ResultType::List(_) | ResultType::Counts(_)) => None,
+            _ => None,
         }
     }
 
     fn resolve(&mut self, word: &LocatedText, _: Option<TypeClass>, errors: &mut ErrorCollector) -> Option<Expression> {
         match self.find(&word.value)? {
             (at, ResultType::Scalar(of)) => Some(Expression::input(at, of)),
+            (_, ResultType::Vector(_)) => {
+                let advice = "an expression needs a single value, so return it as it is";
+                reject(errors, word.at, format!("{} is a vector; {advice}", quoted(&word.value)))
+            }
             (_, ResultType::List(_) | ResultType::Counts(_)) => {
                 let message = format!("{} has several values; an expression needs a single value", quoted(&word.value));
                 reject(errors, word.at, message)

@@ -79,6 +79,10 @@ impl<'d> FieldResolver<'d> {
         self.by_name.contains_key(name) || self.computed.contains_key(name)
     }
 
+    pub(super) fn slot(&self, name: &str) -> Option<FieldSlot> {
+        self.by_name.get(name).copied()
+    }
+
     pub(super) fn field(&self, slot: FieldSlot) -> Option<&'d FieldPlan> {
         self.list.as_ref()?.get(slot).map(|(_, field)| *field)
     }
@@ -107,6 +111,13 @@ impl<'d> FieldResolver<'d> {
         };
         if self.declared(slot) == DeclaredType::Kind(FieldKind::Bool) {
             return reject(errors, word.at, format!("{name} is a boolean and cannot be a join key"));
+        }
+        if matches!(self.declared(slot), DeclaredType::Kind(FieldKind::Float | FieldKind::Vector(_))) {
+            return reject(
+                errors,
+                word.at,
+                format!("{name} is a join key, which must be text or an exact number; change its `type`"),
+            );
         }
         Some(JoinKey::Field(slot))
     }
@@ -151,6 +162,9 @@ impl NameResolver for FieldResolver<'_> {
         let name = quoted(&word.value);
         let of = match self.declared(slot) {
             DeclaredType::Invalid => return None,
+            DeclaredType::Kind(FieldKind::Vector(_)) => {
+                return reject(errors, word.at, format!("{name} is a vector; an expression needs a single value"));
+            }
             DeclaredType::Kind(kind) => kind.into(),
             DeclaredType::Undeclared => {
                 let known = self.used.get(&slot).copied();

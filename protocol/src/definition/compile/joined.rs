@@ -67,8 +67,8 @@ fn resolve(
 }
 
 fn check_shape(draft: &JoinedViewDraft, file: &DefinitionsDraft, errors: &mut ErrorCollector) -> Option<()> {
-    let problem = if file.views.iter().flatten().any(|view| view.name.value == draft.name.value) {
-        "has the name of a feature view; rename one of them".to_owned()
+    let problem = if file.view_names().any(|name| name == draft.name.value) {
+        "has the name of a feature view or table; rename one of them".to_owned()
     } else if draft.joins.iter().all(|join| join.key.is_some()) {
         "needs a join without `key`, whose join keys a read sends; add one".to_owned()
     } else if draft.derived.is_empty() || draft.derived.len() > FEATURES_PER_VIEW_MAX {
@@ -87,7 +87,7 @@ fn find_view(
     errors: &mut ErrorCollector,
 ) -> Option<usize> {
     let LocatedText { at, value: name } = &join.view;
-    let declared = || file.views.iter().flatten().map(|view| view.name.value.as_str());
+    let declared = || file.view_names();
     let owner = format!("join {}", quoted(&join.name.value));
     if declared().any(|known| known == name) || file.views.is_none() {
         return views.iter().position(|view| view.name == *name);
@@ -95,7 +95,7 @@ fn find_view(
     if file.joined_views.iter().any(|view| view.name.value == *name) {
         return reject(errors, *at, format!("{owner}: {} is a joined view; join its feature views", quoted(name)));
     }
-    errors.add_unknown(*at, format!("{owner}: there is no feature view {}", quoted(name)), name, declared());
+    errors.add_unknown(*at, format!("{owner}: there is no feature view or table {}", quoted(name)), name, declared());
     None
 }
 

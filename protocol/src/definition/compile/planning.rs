@@ -110,6 +110,7 @@ pub(super) fn plan(
         measures: view.measures,
         ladders,
         backfilled,
+        table: None,
     }
 }
 

@@ -9,9 +9,11 @@ use crate::plan::{Plan, ServicePlan, ServiceResult};
 
 /// Reports entries that name an unknown view.
 pub(super) fn check_views(draft: &DefinitionsDraft, errors: &mut ErrorCollector) {
-    let Some(views) = &draft.views else { return };
-    let names = views.iter().map(|view| &view.name).chain(draft.joined_views.iter().map(|view| &view.name));
-    let names: Vec<&str> = names.map(|name| name.value.as_str()).collect();
+    if draft.views.is_none() {
+        return;
+    }
+    let joined = draft.joined_views.iter().map(|view| view.name.value.as_str());
+    let names: Vec<&str> = draft.view_names().chain(joined).collect();
     for entry in draft.services.iter().flat_map(|service| &service.entries) {
         let (view, _) = split(entry);
         if !names.contains(&view) {

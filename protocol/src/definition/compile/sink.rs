@@ -80,11 +80,12 @@ fn resolve(
     for entry in &record.features {
         features.extend(results(entry, plan, errors).into_iter().map(|result| (entry.at, result)));
     }
-    if let Some((at, joined)) = features.iter().find_map(|(at, result)| Some((*at, plan.joined_view(result.view)?))) {
-        let message = format!("a sink cannot use the joined view {}; list features of its joins", quoted(&joined.name));
-        return reject(errors, at, message);
-    }
-    let first = &plan.views[features.first()?.1.view];
+    let (at, ServiceResult { view: first, .. }) = *features.first()?;
+    let Some(first) = plan.views.get(first).filter(|view| view.table.is_none()) else {
+        let name = quoted(plan.readable(first).name());
+        let advice = "list a feature view first, whose events trigger the sink";
+        return reject(errors, at, format!("{name} is a table or a joined view, which has no events; {advice}"));
+    };
     let source = plan.source_of(first);
     let wait_max = if enabled(Mutation::S18WaitWholeSlack) { source.slack } else { Span(source.slack.0 / 2) };
     let wait = record.wait.as_ref().map_or(source.allowed_lateness.min(wait_max), |wait| wait.value);
@@ -104,6 +105,7 @@ fn resolve(
         conditions: Vec::new(),
         model: None,
         destination: chain[0].destination.value.clone(),
+        tokens: None,
         pauses_ingest: chain[0].pauses_ingest,
     };
     // A copy, so that the types that one sink infers do not bind another.
@@ -125,9 +127,9 @@ fn results(entry: &LocatedText, plan: &Plan, errors: &mut ErrorCollector) -> Vec
     }
     let name = entry.value.split(':').next().unwrap_or_default();
     if plan.readable_index(name).is_none() {
-        let known = plan.services.iter().map(|it| &it.name).chain(plan.views.iter().map(|it| &it.name));
+        let known = plan.services.iter().map(|it| it.name.as_str()).chain(plan.readable_views().map(|it| it.name()));
         let message = format!("there is no feature service or view {}", quoted(name));
-        errors.add_unknown(entry.at, message, name, known.map(String::as_str));
+        errors.add_unknown(entry.at, message, name, known);
     }
     let single = crate::definition::draft::ServiceDraft { entries: vec![entry.clone()], name: entry.clone() };
     super::service::resolve(&single, plan, errors).results

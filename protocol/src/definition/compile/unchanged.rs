@@ -20,10 +20,36 @@ pub(super) fn check(
 ) {
     require_unchanged(project.at, "project", &quoted(&previous.project), project.value == previous.project, errors);
     for (draft, before) in sources.iter().zip(&previous.sources) {
-        if let Some(draft) = draft {
-            check_source(draft, before, errors);
+        match draft {
+            Some(draft) if draft.table.is_some() || before.table.is_some() => {
+                check_table(draft, before, previous, errors)
+            }
+            Some(draft) => check_source(draft, before, errors),
+            None => {}
         }
     }
+}
+
+/// Its table log stays, also while the table is removed.
+fn check_table(draft: &SourceDraft, before: &SourcePlan, previous: &Plan, errors: &mut ErrorCollector) {
+    let entity = previous.view(&before.name).map(|view| &view.entity);
+    let was = match (&draft.table, &before.table) {
+        (_, None) => "a source".to_owned(),
+        (None, _) => "a table".to_owned(),
+        (Some(now), Some(was)) if now.plan.dated.is_some() != was.dated.is_some() => {
+            format!("a table {} a `timestamp`", if was.dated.is_some() { "with" } else { "without" })
+        }
+        _ if draft.format.as_ref().is_some_and(|format| format.value.name() != before.format.name()) => {
+            format!("a table in the format {}", before.format.name())
+        }
+        (Some(now), _) => match now.entity.as_ref().zip(entity).filter(|(now, was)| now.value != **was) {
+            Some((_, was)) => format!("a table of the entity {}", quoted(was)),
+            None => return,
+        },
+    };
+    let name = quoted(&before.name);
+    errors
+        .add(draft.name.at, format!("{name} is {was} in the running cluster, and that cannot change; use a new name"));
 }
 
 /// Skips invalid settings, which have already been reported.

@@ -57,7 +57,8 @@ pub(super) fn resolve(
     fields: &mut FieldResolver<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<ResolvedView> {
-    let keys = view.entity.as_ref().and_then(|entity| keys(draft, view, entity, fields, errors));
+    let owner = format!("feature view {}", quoted(&view.name.value));
+    let keys = view.entity.as_ref().and_then(|entity| keys(draft, &owner, entity, fields, errors));
     let filter = optional_filter(view.filter.as_ref(), fields, errors);
     let features: Vec<_> = view.features.iter().map(|feature| (feature, measured(feature, fields, errors))).collect();
     check_names(view, errors);
@@ -159,20 +160,16 @@ impl MeasureSet {
     }
 }
 
-fn keys(
+pub(super) fn keys(
     draft: &DefinitionsDraft,
-    view: &ViewDraft,
+    owner: &str,
     entity: &LocatedText,
     fields: &FieldResolver<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<Vec<(String, JoinKey)>> {
     let entities = draft.entities.as_ref()?;
     let Some(found) = entities.iter().find(|known| known.name.value == entity.value) else {
-        let message = format!(
-            "feature view {}, `entity`: there is no entity {}",
-            quoted(&view.name.value),
-            quoted(&entity.value)
-        );
+        let message = format!("{owner}, `entity`: there is no entity {}", quoted(&entity.value));
         errors.add_unknown(entity.at, message, &entity.value, entities.iter().map(|known| known.name.value.as_str()));
         return None;
     };
@@ -241,6 +238,9 @@ fn measured(
 
 /// Parses a default, which must have the feature's result type.
 pub(super) fn default(word: &LocatedText, answers: ResultType, errors: &mut ErrorCollector) -> Option<ConstantValue> {
+    if let ResultType::Vector(_) = answers {
+        return reject(errors, word.at, "`default`: a vector has none; remove `default`");
+    }
     let ResultType::Scalar(of) = answers else {
         return reject(errors, word.at, "`default`: this feature is never null; remove `default`");
     };

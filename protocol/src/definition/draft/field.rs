@@ -32,11 +32,15 @@ pub(super) fn declared(
     name: LocatedText,
     node: &YamlNode,
     reading: ReadingVersion,
+    is_table: bool,
     text: &SourceText<'_>,
     errors: &mut ErrorCollector,
 ) -> FieldDraft {
     let owner = format!("field {}", quoted(&name.value));
     let mut field = FieldPlan { name: name.value.clone(), rules: FieldRules::of(reading), ..FieldPlan::default() };
+    if is_table {
+        field.rules.on_error = ErrorPolicy::Reject;
+    }
     let mut declared = DeclaredType::Undeclared;
     if !matches!(node.value, YamlValue::Map(_)) {
         field.path = path_of(node, &owner, errors).map(|path| path.value).unwrap_or_default();
@@ -49,12 +53,12 @@ pub(super) fn declared(
             let tree = expression(node, &section.label("expr"), text, errors);
             return FieldDraft { name, origin: FieldOrigin::Computed(tree), declared };
         }
-        declared = read_settings(&section, &mut field, errors);
+        declared = read_settings(&section, &mut field, is_table, errors);
     }
     FieldDraft { name, origin: FieldOrigin::Path(field), declared }
 }
 
-/// Parses the key `event_timestamp` or `event_id` of a source.
+/// Parses the key `event_timestamp` or `event_id` of a source, or the `timestamp` of a table.
 pub(super) fn of_event(
     source: &YamlSection<'_>,
     key: &str,
@@ -63,13 +67,13 @@ pub(super) fn of_event(
 ) -> Option<LocatedValue<FieldPlan>> {
     let node = source.get(key)?;
     let what = source.label(key);
-    let is_time = key == "event_timestamp";
+    let is_time = key != "event_id";
     let kind = is_time.then_some(FieldKind::Timestamp);
     let mut field = FieldPlan { name: key.to_owned(), kind, rules: FieldRules::of(reading), ..FieldPlan::default() };
     if matches!(node.value, YamlValue::Map(_)) {
         errors.require_level(FormatLevel::TWO, node.at, format!("`{key}` with settings"));
         let keys = if is_time { &EVENT_TIMESTAMP } else { &EVENT_ID };
-        read_settings(&YamlSection::with_keys(node, node.at, what.clone(), keys, errors)?, &mut field, errors);
+        read_settings(&YamlSection::with_keys(node, node.at, what.clone(), keys, errors)?, &mut field, false, errors);
     } else {
         field.path = path_of(node, &what, errors)?.value;
     }
@@ -115,7 +119,12 @@ pub(super) fn one_of<T: Copy>(
     Some(LocatedValue { at: word.at, value: found? })
 }
 
-fn read_settings(section: &YamlSection<'_>, field: &mut FieldPlan, errors: &mut ErrorCollector) -> DeclaredType {
+fn read_settings(
+    section: &YamlSection<'_>,
+    field: &mut FieldPlan,
+    is_table: bool,
+    errors: &mut ErrorCollector,
+) -> DeclaredType {
     for (key, _) in section.entries {
         if FIELD.known.contains(&key.value.as_str()) && !LEVEL_ONE_KEYS.contains(&key.value.as_str()) {
             errors.require_level(FormatLevel::TWO, key.at, quoted(&key.value));
@@ -126,7 +135,7 @@ fn read_settings(section: &YamlSection<'_>, field: &mut FieldPlan, errors: &mut 
         field.rules.on_error = policy.value;
     }
     if section.get("type").is_some() {
-        let Some(kind) = read_type(section, &mut field.rules, errors) else { return DeclaredType::Invalid };
+        let Some(kind) = read_type(section, &mut field.rules, is_table, errors) else { return DeclaredType::Invalid };
         field.kind = Some(kind);
     }
     if field.from == RecordPart::Record {
@@ -154,7 +163,7 @@ fn read_settings(section: &YamlSection<'_>, field: &mut FieldPlan, errors: &mut 
                 return DeclaredType::Invalid;
             }
         }
-        if matches!(field.kind, None | Some(FieldKind::Bool)) {
+        if matches!(field.kind, None | Some(FieldKind::Bool | FieldKind::Float | FieldKind::Vector(_))) {
             let advice = "add the type of the encoded value, for example `type: decimal(2)` or `type: text`";
             errors.add(encoding.at, format!("{}: {advice}", section.label("encoding")));
             return DeclaredType::Invalid;
@@ -184,9 +193,25 @@ fn read_place(section: &YamlSection<'_>, field: &mut FieldPlan, errors: &mut Err
     field.path = path.value;
 }
 
-fn read_type(section: &YamlSection<'_>, rules: &mut FieldRules, errors: &mut ErrorCollector) -> Option<FieldKind> {
+fn read_type(
+    section: &YamlSection<'_>,
+    rules: &mut FieldRules,
+    is_table: bool,
+    errors: &mut ErrorCollector,
+) -> Option<FieldKind> {
     let word = section.text("type", errors)?;
     let what = section.label("type");
+    if is_table && word.value == "float" {
+        return Some(FieldKind::Float);
+    }
+    if let Some(rest) = word.value.strip_prefix("vector").filter(|_| is_table) {
+        let length = rest.trim().strip_prefix('(').and_then(|rest| rest.strip_suffix(')')?.trim().parse().ok());
+        let advice = format!("write 1 to {} numbers, for example vector(768)", limits::VECTOR_NUMBERS_MAX);
+        return match length {
+            Some(length @ 1..=limits::VECTOR_NUMBERS_MAX) => Some(FieldKind::Vector(length)),
+            _ => reject(errors, word.at, format!("{what}: {} is not valid; {advice}", quoted(&word.value))),
+        };
+    }
     let Some(unit) = word.value.strip_prefix("timestamp(").and_then(|rest| rest.strip_suffix(')')) else {
         return kind(&word, &what, errors);
     };

@@ -8,6 +8,7 @@ use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
 use crate::format_level::FormatLevel;
 use crate::limits;
 use crate::number::{NumericDomain, SCALE_MAX, WIDE_DIGITS};
+use crate::plan::RecordFormat;
 use crate::plan::{FieldKind, LatePolicy, LatenessClock, PathStep, ReadingVersion, UndatedPolicy};
 use crate::time::Span;
 use crate::yaml::{YamlNode, YamlValue};
@@ -53,19 +54,15 @@ pub(super) fn read(
 ) -> Option<SourceDraft> {
     let owner = format!("source {}", quoted(&name.value));
     let section = YamlSection::with_keys(node, name.at, owner, &SOURCE, errors)?;
-    let topic = section.require("kafka", "kafka: { topic: transactions }", errors).and_then(|kafka| {
-        let inner = YamlSection::with_keys(kafka, kafka.at, section.label("kafka"), &KAFKA, errors)?;
-        inner.require("topic", "topic: transactions", errors)?.word(&inner.label("topic"), errors)
-    });
-    let format = section.require("format", "format: json", errors);
-    let format = format.and_then(|node| format::read(node, &section.label("format"), errors));
+    let topic = topic(&section, errors);
+    let format = format_of(&section, errors);
     let reading = one_of(&section, "reading", &ReadingVersion::ALL, ReadingVersion::name, errors);
     if let Some(reading) = &reading {
         errors.require_level(FormatLevel::TWO, reading.at, "`reading`");
     }
     let reading = reading.unwrap_or(LocatedValue { at: name.at, value: ReadingVersion::One });
     let fields = section.require("fields", "fields: { user_id: payload.user_id }", errors);
-    let fields = fields.and_then(|node| fields_of(node, &section.label("fields"), reading.value, text, errors));
+    let fields = fields.and_then(|node| fields_of(node, &section.label("fields"), reading.value, false, text, errors));
     section.require("event_timestamp", "event_timestamp: metadata.timestamp", errors);
     let event_timestamp = field::of_event(&section, "event_timestamp", reading.value, errors);
     let event_id = field::of_event(&section, "event_id", reading.value, errors);
@@ -120,15 +117,27 @@ pub(super) fn read(
         lateness_clock,
         late_policy,
         undated,
+        table: None,
     };
     format::check_paths(&source, errors);
     Some(source)
 }
 
-fn fields_of(
+pub(super) fn topic(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<LocatedText> {
+    let kafka = section.require("kafka", "kafka: { topic: transactions }", errors)?;
+    let inner = YamlSection::with_keys(kafka, kafka.at, section.label("kafka"), &KAFKA, errors)?;
+    inner.require("topic", "topic: transactions", errors)?.word(&inner.label("topic"), errors)
+}
+
+pub(super) fn format_of(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<LocatedValue<RecordFormat>> {
+    format::read(section.require("format", "format: json", errors)?, &section.label("format"), errors)
+}
+
+pub(super) fn fields_of(
     node: &YamlNode,
     what: &str,
     reading: ReadingVersion,
+    is_table: bool,
     text: &SourceText<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<Vec<FieldDraft>> {
@@ -138,7 +147,7 @@ fn fields_of(
     }
     let fields = section.entries.iter().map(|(name, node)| {
         check_name(name, "a field", errors);
-        field::declared(name.clone(), node, reading, text, errors)
+        field::declared(name.clone(), node, reading, is_table, text, errors)
     });
     Some(fields.collect())
 }
@@ -185,6 +194,9 @@ pub(super) fn kind(word: &LocatedText, what: &str, errors: &mut ErrorCollector) 
             word.at,
             format!("{what}: the number of digits after the point is missing; write, for example, decimal(2)"),
         ),
+        ("vector", _) => {
+            reject(errors, word.at, format!("{what}: only the fields of a table can be vectors; use `tables`"))
+        }
         (later, _) if UNSUPPORTED_TYPES.contains(&later) => reject(
             errors,
             word.at,

@@ -10,7 +10,7 @@ use super::*;
 const PAGE: &str = include_str!("../../../../docs/reference/definitions.md");
 
 /// A table of the page and, in the schema, the section that it describes.
-const TABLES: [(&str, &str); 9] = [
+const TABLES: [(&str, &str); 10] = [
     ("File", "file"),
     ("Entities", "entity"),
     ("Sources", "source"),
@@ -18,6 +18,7 @@ const TABLES: [(&str, &str); 9] = [
     ("Feature views", "view"),
     ("Derived features", "derived"),
     ("Features", "feature"),
+    ("Tables", "table"),
     ("Joined views", "joined_view"),
     ("Joins", "join"),
 ];
@@ -36,7 +37,7 @@ sources:
       type: { path: type, type: text }
       country: country
       amount: { path: amount, type: decimal(2) }
-        event_timestamp: created_at
+    event_timestamp: created_at
     event_id: id
 feature_views:
   spend:
@@ -137,6 +138,19 @@ fn each_example_compiles_and_defaults_are_as_described() {
         keys.retain(|key| *key == codes(row[4])[0] || !key.starts_with(codes(row[0])[0]));
         keys.dedup();
         plan(&format!("{joined}    {}", keys.join("\n    ")));
+    }
+    for row in rows("Tables") {
+        let example = codes(row[4])[0];
+        let is_topic = example.starts_with("kafka") || example.starts_with("format");
+        let origin = if is_topic {
+            ["kafka: { topic: users }", "format: json"]
+        } else {
+            ["files: { connection: c, path: p }", "timestamp: at"]
+        };
+        let others =
+            ["entity: user", "fields: { user_id: id, op: { path: op, type: text } }"].into_iter().chain(origin);
+        let others = others.filter(|other| other.split(':').next() != example.split(':').next());
+        plan(&format!("{TEMPLATE}tables:\n  users:\n    {example}\n    {}", others.collect::<Vec<_>>().join("\n    ")));
     }
     for row in rows("Joins") {
         plan(&format!(

@@ -34,8 +34,7 @@ fn every_reference_resolves() {
         match part {
             Value::Object(entries) => {
                 if let Some(to) = entries.get("$ref").and_then(Value::as_str) {
-                    let name = to.strip_prefix("#/$defs/").unwrap_or_else(|| panic!("{to}"));
-                    assert!(schema["$defs"].get(name).is_some(), "{to}");
+                    assert!(to.strip_prefix('#').and_then(|pointer| schema.pointer(pointer)).is_some(), "{to}");
                 }
                 entries.values().for_each(|value| check(value, schema));
             }

@@ -41,6 +41,7 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
         level: Default::default(),
         dedup_window: None,
         past: Default::default(),
+        table: None,
     };
     let mut features = Vec::new();
     let ladders = ladders.iter().enumerate().map(|(at, (since, list))| {
@@ -62,6 +63,7 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
         ladders,
         features,
         backfilled: None,
+        table: None,
     };
     Plan {
         index: ControlIndex(0),

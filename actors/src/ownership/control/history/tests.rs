@@ -24,6 +24,7 @@ fn plan(index: u64) -> Arc<Plan> {
         level: Default::default(),
         dedup_window: None,
         past: Default::default(),
+        table: None,
     };
     let index = ControlIndex(index);
     Arc::new(Plan {

@@ -18,7 +18,11 @@ pub(super) const SETTINGS: &[SettingSpec] = &[SettingSpec {
 
 /// Key, kind and meaning.
 pub(in crate::config) const CONNECTION_KEYS: [(&str, SettingKind, &str); 9] = [
-    ("url", SettingKind::Secret, "http://, https://, redis://, rediss:// or kafka://HOST:PORT,HOST:PORT"),
+    (
+        "url",
+        SettingKind::Secret,
+        "http://, https://, redis://, rediss:// or kafka://HOST:PORT,HOST:PORT; for tables, s3:// or file://",
+    ),
     ("user", SettingKind::Text, "For HTTP basic authentication, or for Redis"),
     ("password", SettingKind::Secret, "That of the user"),
     ("token", SettingKind::Secret, "For HTTP and gRPC: a bearer token"),

@@ -67,7 +67,7 @@ impl DeadLetterTopic {
     fn headers(&self, dead_letter: &DeadLetter, omitted: Omissions) -> Vec<RecordHeader> {
         let plan = self.plans.latest();
         let (source, topic) =
-            plan.source(dead_letter.partition.source()).map_or(("", ""), |it| (&*it.name, &*it.topic));
+            plan.source(dead_letter.partition.source()).map(|it| (&*it.name, it.log_name())).unwrap_or_default();
         let (stage, message) = explain(&dead_letter.reason);
         let mut headers = if omitted.key_and_headers { Vec::new() } else { dead_letter.headers.clone() };
         let mut add = |name: String, value: String| {
@@ -77,7 +77,7 @@ impl DeadLetterTopic {
             }
         };
         let connect = [
-            (TOPIC, topic.to_owned()),
+            (TOPIC, topic),
             (PARTITION, dead_letter.partition.number().to_string()),
             (OFFSET, dead_letter.offset.to_string()),
             (SOURCE, source.to_owned()),
@@ -195,7 +195,7 @@ impl DeadLetterTopic {
             String::from_utf8(value.clone()?).ok()
         };
         let topic = text(&format!("{PREFIX}{TOPIC}"))?;
-        let source = self.plans.latest().sources.iter().position(|source| source.topic == topic)?;
+        let source = self.plans.latest().sources.iter().position(|source| source.log_name() == topic)?;
         let number = text(&format!("{PREFIX}{PARTITION}"))?.parse().ok()?;
         let partition = PartitionId::of(SourceId(source as u16), number)?;
         Some((partition, text(&format!("{PREFIX}{OFFSET}"))?.parse().ok()?, text(CODE)?))

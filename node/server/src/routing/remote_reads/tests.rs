@@ -156,8 +156,12 @@ fn rows_with_the_same_replicas_share_a_request() {
         let mut next = 0..;
         holders.into_iter().zip(sizes).map(|(it, size)| (it, next.by_ref().take(size).collect())).collect()
     };
-    let asked =
-        |sizes| batches(groups(sizes)).into_iter().map(|(holders, rows)| (holders, rows.len())).collect::<Vec<_>>();
+    let asked = |sizes| {
+        batches(groups(sizes), ENTITIES_MAX)
+            .into_iter()
+            .map(|(holders, rows)| (holders, rows.len()))
+            .collect::<Vec<_>>()
+    };
     assert_eq!(asked([2, 3, 1]), [(nodes(&[2, 1]), 5), (nodes(&[2]), 1)]);
     let many = ENTITIES_MAX + 1;
     assert_eq!(asked([1, many, 0]), [(nodes(&[2, 1]), ENTITIES_MAX), (nodes(&[2, 1]), 1), (nodes(&[1, 2]), 1)]);

@@ -27,9 +27,9 @@ use tracing::{Instrument as _, field};
 use super::error::FeastError;
 use super::reply;
 use super::request::{FeastQuery, parse_query};
+use crate::joins::{ReadConditions, RequestAnswers};
 use crate::node::Node;
 use crate::routing::{RETRY_INTERVAL, ReadError};
-use crate::serve::joins::{ReadConditions, RequestAnswers};
 use crate::telemetry::{ClientLibrary, RequestOutcome, feature_status, traceparent, traces};
 
 const EVALUATION_TIME_HEADER: HeaderName = HeaderName::from_static("featuregrid-instant");
@@ -144,7 +144,7 @@ async fn answer(state: &HandlerState, request: Request, deadline: Instant) -> Re
             }
             answered => answered?,
         };
-        state.node.sinks.log_read(&plan, crate::serve::groups::served(&query.groups, &answers.direct));
+        state.node.sinks.log_answers(&plan, &answers);
         let (selections, answers) = answers.columns();
         count(&state.node.metrics.feature_status(&plan), &query, &selections, &answers);
         return Ok((evaluation_time, reply::encode(&query, &selections, &answers)));
@@ -193,7 +193,14 @@ async fn read<'q>(
     deadline: Instant,
 ) -> Result<RequestAnswers<'q>, ReadError> {
     let times = &vec![as_of; query.groups.first().map_or(0, |group| group.keys.len())];
-    let conditions =
-        ReadConditions { node, plan, times, at_least: &OffsetVector::default(), max_staleness: None, deadline };
+    let conditions = ReadConditions {
+        router: &node.router,
+        metrics: Some(&node.metrics),
+        plan,
+        times,
+        at_least: &OffsetVector::default(),
+        max_staleness: None,
+        deadline,
+    };
     conditions.read(&query.read, &query.groups, &query.sent).await
 }

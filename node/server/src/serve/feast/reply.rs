@@ -86,7 +86,12 @@ fn value(text: &mut String, value: &Value) {
         Value::Float(float) => return number(text, *float),
         Value::Timestamp(at) => return quote(text, &format_timestamp(*at)),
         Value::List(values) => return list(text, values.iter(), self::value),
-        Value::Bool(_) | Value::Int(_) | Value::Decimal { .. } | Value::Text(_) | Value::Counts(_) => {}
+        Value::Bool(_)
+        | Value::Int(_)
+        | Value::Decimal { .. }
+        | Value::Text(_)
+        | Value::Counts(_)
+        | Value::Vector(_) => {}
     }
     // Writing to a string cannot fail.
     let _ = write!(text, "{value}");

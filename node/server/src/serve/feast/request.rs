@@ -18,7 +18,7 @@ use serde_json::value::RawValue;
 
 use super::error::FeastError;
 use crate::convert::json;
-use crate::serve::groups::{ViewGroup, group_by_join_keys};
+use crate::joins::{ViewGroup, group_by_join_keys};
 use crate::serve::requested::RequestedResults;
 
 /// The body that Feast's clients send. Other fields are ignored.
@@ -56,6 +56,7 @@ pub(super) fn parse_query<'a>(plan: &'a Plan, body: &'a [u8]) -> Result<FeastQue
     let requested = requested(plan, service, body.features.as_deref().unwrap_or_default())?;
     let names = names(plan, &requested, body.full_feature_names)?;
     let rows = rows(&body.entities, requested.results.len())?;
+    requested.check_vectors(plan, rows).map_err(FeastError::bad_request)?;
     let read = JoinedRead::new(plan, requested.selections());
     let sent = request_values(plan, &read.views(), rows, &body.entities)?;
     let mut used: Vec<&str> = Vec::new();

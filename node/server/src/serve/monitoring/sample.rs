@@ -9,6 +9,7 @@ use featuregrid_base::clock;
 use featuregrid_base::log::LogError;
 use featuregrid_object_store::snapshot_cache::SnapshotCacheStats;
 use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::position::{PartitionPositions, offsets, t_max};
 use featuregrid_protocol::time::{Span, Timestamp};
 
@@ -16,6 +17,7 @@ use crate::cluster::peers::ClusterMember;
 use crate::cluster::snapshots::SnapshotStats;
 use crate::node::Node;
 use crate::node::status::{NodeStatus, status};
+use crate::routing::LoaderStatus;
 use crate::telemetry::metrics::{ROW_OUTCOMES, SampledMetrics, labels, of, raise, seconds};
 use crate::telemetry::names;
 use crate::telemetry::names::MEMBER_STATES;
@@ -32,6 +34,8 @@ pub(super) async fn sample(node: &Node) {
     let state = status(node).await;
     node.metrics.sampled.set(node, &state);
     node.metrics.sinks.set(&node.sinks.statuses());
+    let loaders = node.tables.statuses();
+    node.metrics.tables.set(LoaderStatus::STATES, loaders.iter().map(|it| (&*it.table, it.state().0, it.lag)));
 }
 
 async fn refresh_log_ends(node: &Node) -> Result<(), LogError> {
@@ -59,7 +63,7 @@ impl SampledMetrics {
         let positions: PartitionPositions =
             state.partitions.iter().map(|partition| (partition.partition, partition.position.clone())).collect();
         let now = clock::wall();
-        for view in &plan.views {
+        for view in plan.views.iter().filter(|view| view.table.is_none()) {
             let newest = t_max(&positions, view.source);
             if newest > Timestamp::MIN {
                 let labels = labels(&names::FEATURE_FRESHNESS, &[&view.name]);
@@ -67,10 +71,10 @@ impl SampledMetrics {
             }
         }
         for partition in &state.partitions {
-            let topic = plan.source(partition.partition.source()).map_or("", |source| source.topic.as_str());
+            let topic = plan.source(partition.partition.source()).map(SourcePlan::log_name).unwrap_or_default();
             let number = partition.partition.number().to_string();
             let lag = partition.log_end.saturating_sub(partition.position.next);
-            self.lag.get_or_create(&labels(&names::CONSUMER_LAG, &[topic, &number])).set(lag);
+            self.lag.get_or_create(&labels(&names::CONSUMER_LAG, &[&topic, &number])).set(lag);
         }
         self.halted.set(state.partitions.iter().filter(|partition| partition.halted.is_some()).count() as u64);
         for (gauge, count) in self.schemas.iter().zip(node.schemas.census().counts()) {
@@ -148,9 +152,9 @@ impl SampledMetrics {
             raise(&self.history_bytes, history.bytes);
             raise(&self.history_missing, history.missing);
             for (partition, lag) in &history.lag {
-                let topic = plan.source(partition.source()).map_or("", |source| source.topic.as_str());
+                let topic = plan.source(partition.source()).map(SourcePlan::log_name).unwrap_or_default();
                 let number = partition.number().to_string();
-                self.history_lag.get_or_create(&labels(&names::HISTORY_LAG, &[topic, &number])).set(*lag);
+                self.history_lag.get_or_create(&labels(&names::HISTORY_LAG, &[&topic, &number])).set(*lag);
             }
         }
         self.backfill_running.set(u64::from(plan.backfill().is_some()));

@@ -223,8 +223,8 @@ async fn running_node_exports_every_metric() {
 
     let samples = parse(&get(metrics.address(), "/metrics").await);
     let mut unexpected = Vec::new();
-    // tests/scenarios/sinks/test_destinations.py has a node with sinks.
-    for name in ALL.iter().filter(|name| !name.labels.contains(&"sink")) {
+    // tests/scenarios/sinks/test_destinations.py has a node with sinks, and the topic `tables` one with tables.
+    for name in ALL.iter().filter(|name| !name.labels.contains(&"sink") && !name.labels.contains(&"table")) {
         let family = match name.kind {
             MetricKind::Histogram => format!("{}_count", name.name),
             MetricKind::Counter | MetricKind::Gauge | MetricKind::Info => name.name.to_owned(),

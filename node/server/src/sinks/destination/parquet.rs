@@ -24,6 +24,7 @@ use parquet::arrow::ArrowWriter;
 use parquet::basic::Compression;
 use parquet::file::properties::WriterProperties;
 
+use crate::convert::arrow::vectors;
 use crate::sinks::{SinkContext, duration};
 
 pub(super) async fn send(context: &SinkContext, batch: SinkBatch) -> anyhow::Result<Vec<DeliveryOutcome>> {
@@ -77,6 +78,9 @@ fn encode(sink: &SinkPlan, records: &[Arc<SinkRecord>], now: Timestamp) -> anyho
 }
 
 fn array<'v>(of: ResultType, values: impl Iterator<Item = &'v Value>) -> anyhow::Result<ArrayRef> {
+    if let ResultType::Vector(_) = of {
+        return Ok(vectors(values));
+    }
     let values = values.map(|value| Some(value).filter(|value| **value != Value::Null));
     let unscaled = |value: Option<&Value>| {
         if let Value::Int(int) | Value::Decimal { unscaled: int, .. } = value? { Some(*int) } else { None }

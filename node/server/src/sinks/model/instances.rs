@@ -3,7 +3,9 @@
 use std::fmt::Write;
 
 use featuregrid_actors::sinks::SinkBatch;
+use featuregrid_protocol::plan::ResultType;
 use featuregrid_protocol::plan::sink::ModelPlan;
+use featuregrid_protocol::value::Value;
 use serde_json::Value as Json;
 
 use super::{choose_output, flatten};
@@ -15,10 +17,11 @@ pub(super) fn request(model: &ModelPlan, batch: &SinkBatch) -> String {
         let mut text = String::new();
         for slot in &model.inputs {
             let value = &record.values[*slot];
-            let _ = if is_named {
-                write!(text, ",\"{}\":{value}", batch.sink.slots[*slot].name)
-            } else {
-                write!(text, ",{value}")
+            let _ = match batch.sink.slots[*slot].of {
+                _ if is_named => write!(text, ",\"{}\":{value}", batch.sink.slots[*slot].name),
+                ResultType::Vector(length) if *value == Value::Null => text.write_str(&",null".repeat(length.into())),
+                ResultType::Vector(_) => write!(text, ",{}", value.to_string().trim_matches(['[', ']'])),
+                _ => write!(text, ",{value}"),
             };
         }
         let members = text.trim_start_matches(',');

@@ -57,11 +57,18 @@ impl ModelTensor {
     }
 }
 
-/// One row per record. Null is NaN or the empty text.
+/// One row per record. Null is NaN or the empty text, and a vector takes a place for each number.
 pub(super) fn inputs(model: &ModelPlan, batch: &SinkBatch) -> Vec<ModelTensor> {
     let tensor = |name: &str, slots: &[usize]| {
         let values = batch.records.iter().flat_map(|record| slots.iter().map(|slot| &record.values[*slot]));
-        let numbers = values.clone().map(|value| to_float(value).unwrap_or(f64::NAN));
+        let width =
+            |slot: &usize| if let ResultType::Vector(length) = batch.sink.slots[*slot].of { length.into() } else { 1 };
+        let numbers = values.clone().zip(slots.iter().map(width).cycle()).flat_map(|(value, width)| {
+            (0..width).map(move |at: usize| match value {
+                Value::Vector(numbers) => numbers[at].into(),
+                value => to_float(value).unwrap_or(f64::NAN),
+            })
+        });
         let text = |value: &Value| if let Value::Text(text) = value { text.as_bytes().to_vec() } else { Vec::new() };
         let empty = TensorContents::default();
         let (datatype, contents) = match (batch.sink.slots[slots[0]].of, model.datatype) {
@@ -74,7 +81,7 @@ pub(super) fn inputs(model: &ModelPlan, batch: &SinkBatch) -> Vec<ModelTensor> {
         ModelTensor {
             name: name.to_owned(),
             datatype: datatype.to_owned(),
-            shape: vec![batch.records.len() as i64, slots.len() as i64],
+            shape: vec![batch.records.len() as i64, slots.iter().map(width).sum::<usize>() as i64],
             contents,
         }
     };

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use super::*;
 
 /// The allowed label names, all of bounded cardinality.
-const LABELS: [&str; 20] = [
+const LABELS: [&str; 21] = [
     "sink",
+    "table",
     "source",
     "field",
     "outcome",

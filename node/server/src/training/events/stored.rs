@@ -18,13 +18,14 @@ use crate::input::InputFile;
 pub(super) fn read(
     reader: &HistoryReader,
     queries: &TrainingQueries,
+    replaced: &[SourceId],
     feed: &mut EventFeed<'_, '_>,
 ) -> anyhow::Result<()> {
     let plan = feed.plan;
     let coverage = reader.coverage()?;
     for (at, source) in plan.sources.iter().enumerate() {
         let id = SourceId(at as u16);
-        if !plan.views.iter().any(|view| view.source == id) {
+        if replaced.contains(&id) || !plan.views.iter().any(|view| view.source == id) {
             continue;
         }
         let names = reader.files(&source.name)?;

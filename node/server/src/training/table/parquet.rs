@@ -20,6 +20,7 @@ use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::ColumnPath;
 
 use super::labels;
+use crate::convert::arrow::vectors;
 use crate::machine::cores;
 use crate::training::results::{StatusAndFlags, TrainingColumn, TrainingValues};
 use crate::training::spine::SpineCells;
@@ -138,6 +139,7 @@ fn values(column: &TrainingColumn, rows: Range<usize>) -> anyhow::Result<ArrayRe
             Arc::new(TimestampMicrosecondArray::new(values[rows].to_vec().into(), valid).with_timezone("UTC"))
         }
         TrainingValues::Bool(values) => Arc::new(BooleanArray::new(values[rows].to_vec().into(), valid)),
+        TrainingValues::Vector(values, _) => vectors(values[rows].iter()),
         // Lists and counts are JSON: tables have no column for numbers that keep all their digits in a list.
         TrainingValues::Heap(values) => {
             let text = |value: &Value| match value {

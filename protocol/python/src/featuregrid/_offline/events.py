@@ -31,6 +31,8 @@ def event_arguments(events: Any, catalog: Catalog, spine: Spine, as_known: bool,
             table = InputTable(content, f"events of `{name}`")
             if "payload" in table.names and "offset" in table.names:
                 converted = _records(table)
+            elif catalog.source(name).is_table:
+                converted = pa.table({column: field_array(table, column) for column in table.names})
             else:
                 if as_known:
                     _check_arrival_is_known(table, spine)

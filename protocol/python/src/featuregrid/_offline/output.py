@@ -78,6 +78,8 @@ def attach(table: InputTable, columns: list[Column | _ScalarColumn]) -> Any:
 
 
 def _column(name: str, array: Any, result: ResultType, exact: bool) -> Column | _ScalarColumn:
+    if result.dimension:
+        return _ScalarColumn(name, array.cast(pa.list_(pa.float32())))
     if result.shape != "scalar":
         return Column(name, result, exact, [text and from_json(text, result, exact) for text in array.to_pylist()])
     if result.item == "decimal" and not exact:

@@ -5,7 +5,7 @@ from typing import Any
 
 import pyarrow as pa
 from feast import Field
-from feast.types import Array, Bool, FeastType, Float64, Int64, String, UnixTimestamp
+from feast.types import Array, Bool, FeastType, Float32, Float64, Int64, String, UnixTimestamp
 
 from .._schema import ResultType
 from .._times import to_micros
@@ -18,6 +18,8 @@ _BITS = {"int32": 32, "int64": 64}
 def feast_type(result: ResultType) -> FeastType:
     if result.shape == "counts":
         return String
+    if result.dimension:
+        return Array(Float32)
     item = {"int": Int64, "bool": Bool, "text": String, "timestamp": UnixTimestamp}.get(result.item, Float64)
     return Array(item) if result.shape == "list" else item
 

@@ -71,9 +71,11 @@ fn beyond_slack(key: &str, delay: Span, sink: &SinkPlan) -> Option<String> {
 /// Directly, or through the sinks of other sources.
 fn feeds_itself(sink: &SinkPlan, plan: &Plan, others: &[Arc<SinkPlan>]) -> bool {
     let fed_source = |sink: &SinkPlan| match &sink.destination {
-        SinkDestination::Kafka(KafkaDestination { topic, connection: None, .. }) if sink.follows_log() => {
-            plan.sources.iter().position(|source| source.topic == *topic).map(|at| SourceId(at as u16))
-        }
+        SinkDestination::Kafka(KafkaDestination { topic, connection: None, .. }) if sink.follows_log() => plan
+            .sources
+            .iter()
+            .position(|source| source.table.is_none() && source.topic == *topic)
+            .map(|at| SourceId(at as u16)),
         _ => None,
     };
     let mut reached = BTreeSet::new();
@@ -88,10 +90,9 @@ fn feeds_itself(sink: &SinkPlan, plan: &Plan, others: &[Arc<SinkPlan>]) -> bool 
 
 fn always_empty(sink: &SinkPlan, plan: &Plan) -> Option<String> {
     let every = sink.interval.filter(|_| !sink.is_cache())?.every;
-    let mut features = sink
-        .views
-        .iter()
-        .flat_map(|view| view.current.results.iter().filter_map(|result| plan.views[view.view].features.get(*result)));
+    let mut features = sink.views.iter().flat_map(|view| {
+        view.current.results.iter().filter_map(|result| plan.views.get(view.view)?.features.get(*result))
+    });
     let empty = features.find(|it| matches!(it.window, Window::Tumbling { span } if every.0 % span.0 == 0))?;
     let advice = "list a rolling window, or a tumbling one that is complete";
     Some(format!("the window of {} has just begun whenever an interval closes; {advice}", quoted(&empty.name)))
@@ -102,6 +103,7 @@ fn model_input(sink: &SinkPlan) -> Option<String> {
     let unfit = model.inputs.iter().map(|slot| &sink.slots[*slot]).find(|slot| match slot.of {
         ResultType::Scalar(of) => of == ValueType::Text && model.matrix.is_some(),
         ResultType::List(_) | ResultType::Counts(_) => true,
+        ResultType::Vector(_) => false,
     })?;
     Some(format!("{} does not fit into a tensor of numbers; list the other columns in `inputs`", quoted(&unfit.name)))
 }

@@ -50,7 +50,7 @@ impl<'p> SlotResolver<'p> {
         let first_feature = self.sink.slots.len();
         for ((at, feature), view) in features.iter().zip(&views) {
             if !self.sink.views[*view].current.results.contains(&feature.result) {
-                self.check_unused(*at, self.plan.views[feature.view].results().nth(feature.result)?, errors)?;
+                self.check_unused(*at, self.plan.readable(feature.view).results().nth(feature.result)?, errors)?;
                 self.feature(*view, feature.result, false);
             }
         }
@@ -64,6 +64,11 @@ impl<'p> SlotResolver<'p> {
                 self.feature(view, feature.result, true);
             }
         }
+        let has_no_events = |view: &SinkView| self.plan.views.get(view.view).is_none_or(|view| view.table.is_some());
+        if self.has_events() && self.sink.views.iter().any(has_no_events) {
+            self.sink.tokens = Some(self.push(SinkPlan::TOKENS, ResultType::Scalar(ValueType::Text)));
+        }
+
         Some(())
     }
 
@@ -149,28 +154,29 @@ impl<'p> SlotResolver<'p> {
         if let Some(known) = self.sink.views.iter().position(|known| known.view == view) {
             return Some(known);
         }
-        let plan = &self.plan.views[view];
-        let is_joined = plan.source != self.sink.source || plan.entity != self.sink.entity;
+        let plan = self.plan.readable(view);
+        let is_joined =
+            self.plan.views.get(view).is_none_or(|it| it.source != self.sink.source || it.entity != self.sink.entity);
         let may_join =
             matches!(self.sink.trigger, SinkTrigger::Event | SinkTrigger::Read) && self.sink.interval.is_none();
         if is_joined && (!may_join || self.sink.is_cache()) {
             let why =
                 "has another entity or source than the first view, which `change`, `every` and `redis` do not allow";
-            return reject(errors, at, format!("{} {why}; add a sink for it", quoted(&plan.name)));
+            return reject(errors, at, format!("{} {why}; add a sink for it", quoted(plan.name())));
         }
         let mut keys = Vec::new();
-        for (name, _) in &plan.keys {
+        for name in plan.join_keys() {
             if self.find(name).is_none() {
                 self.check_unused(at, name, errors)?;
                 let slot = self.push(name, ResultType::Scalar(ValueType::Text));
                 if is_joined && self.has_events() {
-                    let key = self.fields.key(&LocatedText { at, value: name.clone() }, errors)?;
+                    let key = self.fields.key(&LocatedText { at, value: name.to_owned() }, errors)?;
                     self.sink.inputs.push((slot, EventInput::Key(key)));
                 }
             }
             keys.extend(self.find(name));
         }
-        self.sink.views.push(SinkView { view, name: plan.name.clone(), is_joined, keys, ..SinkView::default() });
+        self.sink.views.push(SinkView { view, name: plan.name().to_owned(), is_joined, keys, ..SinkView::default() });
         Some(self.sink.views.len() - 1)
     }
 
@@ -200,7 +206,7 @@ impl<'p> SlotResolver<'p> {
     }
 
     fn feature(&mut self, view: usize, result: usize, is_previous: bool) -> SlotIndex {
-        let plan = &self.plan.views[self.sink.views[view].view];
+        let plan = self.plan.readable(self.sink.views[view].view);
         let name = [if is_previous { PREVIOUS } else { "" }, plan.results().nth(result).unwrap_or_default()].concat();
         let SinkView { current, previous, .. } = &mut self.sink.views[view];
         let read = if is_previous { previous } else { current };
@@ -215,12 +221,14 @@ impl<'p> SlotResolver<'p> {
     /// The view in the sink and the result of this name. Listed features take precedence over others of their views.
     fn find_feature(&self, name: &str) -> Option<(usize, usize)> {
         let views = self.sink.views.iter().enumerate();
-        let found = views.filter_map(|(at, view)| Some((at, self.plan.views[view.view].result_index(name)?)));
+        let found = views.filter_map(|(at, view)| {
+            Some((at, self.plan.readable(view.view).results().position(|result| result == name)?))
+        });
         found.min_by_key(|(view, result)| !self.sink.views[*view].current.results.contains(result))
     }
 
     fn add_request_values(&mut self, at: TextLocation, view: usize, errors: &mut ErrorCollector) {
-        for value in &self.plan.views[self.sink.views[view].view].request[self.sink.views[view].request.len()..] {
+        for value in &self.plan.readable(self.sink.views[view].view).request()[self.sink.views[view].request.len()..] {
             let field = LocatedText { at, value: value.name.clone() };
             let wanted = self.fields.class(&value.name).unwrap_or(TypeClass::Text);
             let exists = self.has_events() && self.fields.contains(&value.name);
@@ -269,7 +277,7 @@ impl<'p> SlotResolver<'p> {
             None if let Some(slot) = self.find(&word.value) => return Some(slot),
             None if self.fields.contains(name) => &format!("is a field; write {EVENT}{name}"),
             None => {
-                let known = self.sink.views.iter().flat_map(|view| self.plan.views[view.view].results());
+                let known = self.sink.views.iter().flat_map(|view| self.plan.readable(view.view).results());
                 errors.add_unknown(
                     word.at,
                     format!("the views of the sink have no result {}", quoted(name)),
@@ -289,7 +297,7 @@ impl NameResolver for SlotResolver<'_> {
             return self.fields.class(field);
         }
         let of = match self.find_feature(name.strip_prefix(PREVIOUS).unwrap_or(name)) {
-            Some((view, result)) => self.plan.views[self.sink.views[view].view].result_type(result),
+            Some((view, result)) => self.plan.readable(self.sink.views[view].view).result_type(result),
             None => self.sink.slots[self.find(name)?].of,
         };
         if let ResultType::Scalar(of) = of { Some(of.class()) } else { None }

@@ -1,5 +1,7 @@
 //! Completes a read of joined views: reads the joins that have a `key`, and computes the results.
 
+mod groups;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
@@ -14,28 +16,30 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::EdgePrecision;
 use futures_util::future::try_join_all;
 
-use super::groups::ViewGroup;
-use crate::node::Node;
-use crate::routing::{EntityLookup, ReadAnswers, ReadError, RoutedRead};
+pub(crate) use self::groups::{ViewGroup, group_by_join_keys, route};
+use crate::routing::{EntityLookup, ReadAnswers, ReadError, ReadRouter, RoutedRead};
+use crate::telemetry::NodeMetrics;
 
 /// What all reads of a request have in common.
-pub(super) struct ReadConditions<'a> {
-    pub(super) node: &'a Node,
-    pub(super) plan: &'a Plan,
+pub(crate) struct ReadConditions<'a> {
+    pub(crate) router: &'a ReadRouter,
+    /// `None` for the reads of sinks.
+    pub(crate) metrics: Option<&'a NodeMetrics>,
+    pub(crate) plan: &'a Plan,
     /// By row.
-    pub(super) times: &'a [AsOf],
-    pub(super) at_least: &'a OffsetVector,
-    pub(super) max_staleness: Option<Span>,
-    pub(super) deadline: Instant,
+    pub(crate) times: &'a [AsOf],
+    pub(crate) at_least: &'a OffsetVector,
+    pub(crate) max_staleness: Option<Span>,
+    pub(crate) deadline: Instant,
 }
 
 /// The answers of both rounds, and the results of the joined views.
-pub(super) struct RequestAnswers<'a> {
-    pub(super) groups: &'a [ViewGroup],
+pub(crate) struct RequestAnswers<'a> {
+    pub(crate) groups: &'a [ViewGroup],
     /// By group.
-    pub(super) direct: Vec<ReadAnswers>,
+    pub(crate) direct: Vec<ReadAnswers>,
     /// The joins with a `key` and the joined views, by read index, with a row for each row of the request.
-    computed: Vec<(ResultSelection, AnswerTable)>,
+    pub(crate) computed: Vec<(ResultSelection, AnswerTable)>,
     rows: usize,
 }
 
@@ -48,7 +52,7 @@ struct JoinKeys {
 impl ReadConditions<'_> {
     /// Reads the `groups` of the first round and then whatever else `read` needs. `sent` has the request values of
     /// [`JoinedRead::views`].
-    pub(super) async fn read<'g>(
+    pub(crate) async fn read<'g>(
         &self,
         read: &JoinedRead<'_>,
         groups: &'g [ViewGroup],
@@ -90,7 +94,7 @@ impl ReadConditions<'_> {
             at_least: self.at_least.clone(),
             deadline: self.deadline,
         };
-        super::groups::route(self.node, read, self.max_staleness).await
+        route(self.router, self.metrics, read, self.max_staleness).await
     }
 
     /// The keys of all joins with a `key` that read this view.
@@ -201,7 +205,7 @@ impl ReadConditions<'_> {
 
 impl RequestAnswers<'_> {
     /// Each read with its answers by row: the first round, the joins with a `key`, and the joined views.
-    pub(super) fn columns(&self) -> (Vec<ResultSelection>, Vec<Vec<ViewAnswer<'_>>>) {
+    pub(crate) fn columns(&self) -> (Vec<ResultSelection>, Vec<Vec<ViewAnswer<'_>>>) {
         let selections = self.groups.iter().flat_map(|group| &group.selections).cloned();
         let direct = selections.zip(self.direct.iter().flat_map(ReadAnswers::columns));
         let computed = self

@@ -8,34 +8,23 @@ use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::time::Span;
 
-use crate::node::Node;
 use crate::routing::ReadAnswers;
-use crate::routing::{ReadError, RoutedRead};
-use crate::sinks::ServedViews;
-use crate::telemetry::PipelineStage;
+use crate::routing::{ReadError, ReadRouter, RoutedRead};
+use crate::telemetry::{NodeMetrics, PipelineStage};
 
 /// Views with the same join keys: they are read together.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct ViewGroup {
+pub(crate) struct ViewGroup {
     /// The selected results of each view.
-    pub(super) selections: Vec<ResultSelection>,
+    pub(crate) selections: Vec<ResultSelection>,
     /// The request values of each view.
-    pub(super) sent: Vec<TypedRequestColumns>,
+    pub(crate) sent: Vec<TypedRequestColumns>,
     /// Canonical key bytes, one for each row.
-    pub(super) keys: Vec<Arc<[u8]>>,
-}
-
-/// Pairs the groups of a read with their answers.
-pub(super) fn served<'a>(groups: &'a [ViewGroup], answers: &'a [ReadAnswers]) -> impl Iterator<Item = ServedViews<'a>> {
-    groups.iter().zip(answers).map(|(ViewGroup { selections, keys, .. }, answers)| ServedViews {
-        selections,
-        keys,
-        answers,
-    })
+    pub(crate) keys: Vec<Arc<[u8]>>,
 }
 
 /// `encode_keys` receives the first view of each group and the names of its join keys.
-pub(super) fn group_by_join_keys<'p, E>(
+pub(crate) fn group_by_join_keys<'p, E>(
     plan: &'p Plan,
     views: impl Iterator<Item = (ResultSelection, TypedRequestColumns)>,
     mut encode_keys: impl FnMut(&ViewPlan, &[&'p str]) -> Result<Vec<Arc<[u8]>>, E>,
@@ -62,16 +51,17 @@ pub(super) fn group_by_join_keys<'p, E>(
 }
 
 /// Reads entities of one type from their replicas.
-pub(super) async fn route(
-    node: &Node,
+pub(crate) async fn route(
+    router: &ReadRouter,
+    metrics: Option<&NodeMetrics>,
     read: RoutedRead,
     max_staleness: Option<Span>,
 ) -> Result<ReadAnswers, ReadError> {
     let started = clock::monotonic();
     let answers = match max_staleness {
-        Some(max) => node.router.read_fresh(read, max).await?,
-        None => node.router.read(read).await?,
+        Some(max) => router.read_fresh(read, max).await?,
+        None => router.read(read).await?,
     };
-    node.metrics.record_stage(PipelineStage::Read, clock::monotonic() - started);
+    metrics.inspect(|metrics| metrics.record_stage(PipelineStage::Read, clock::monotonic() - started));
     Ok(answers)
 }

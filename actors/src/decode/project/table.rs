@@ -1,0 +1,154 @@
+//! Turns the fields of a table's record into a version of its row.
+
+use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::limits::{TABLE_ROW_BYTES_MAX, TABLE_TEXT_BYTES_MAX};
+use featuregrid_protocol::plan::{ErrorPolicy, FieldSlot, TableRow, TableValue};
+use featuregrid_protocol::row::{RowBatch, RowHead, pack_value, row_words};
+use featuregrid_protocol::value::Value;
+
+use super::{Condition, ProjectionInput, ProjectionOutcome, ViewProjector, WrongType, holds};
+use crate::decode::fault::{FaultKind, FieldFaults};
+use crate::decode::field::DecodedField;
+use crate::decode::typed::{RecordCells, RequiredCells};
+use crate::expression::{CompiledExpression, ExpressionCell, ExpressionInputs};
+
+/// What Debezium sends instead of a large value that an update has not changed.
+const UNAVAILABLE: &str = "__debezium_unavailable_value";
+
+#[derive(Clone, Copy, Debug)]
+pub(in crate::decode) enum RowChange<'a> {
+    /// With the checksum of the record.
+    Put(u64),
+    /// With the canonical key, unless the fields have the key.
+    Delete(Option<&'a [u8]>),
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct CompiledRow {
+    delete_if: Option<Condition>,
+    /// Each with the slots that it reads.
+    values: Vec<(CompiledField, Vec<FieldSlot>)>,
+}
+
+#[derive(Clone, Debug)]
+enum CompiledField {
+    Scalar(RequiredCells, CompiledExpression, ValueType),
+    Vector(FieldSlot, u16),
+}
+
+impl CompiledRow {
+    pub(super) fn new(row: &TableRow, inputs: &mut ExpressionInputs) -> Self {
+        let delete_if = row.delete_if.as_ref().map(|condition| Condition::new(condition, inputs));
+        let values = row.fields.iter().map(|field| match &field.value {
+            TableValue::Scalar(value) => (
+                CompiledField::Scalar(
+                    RequiredCells::of(value, inputs),
+                    CompiledExpression::new(value, inputs),
+                    value.of,
+                ),
+                value.inputs().into_iter().map(|(slot, _)| slot).collect(),
+            ),
+            TableValue::Vector(slot, dimension) => (CompiledField::Vector(*slot, *dimension), vec![*slot]),
+        });
+        Self { delete_if, values: values.collect() }
+    }
+}
+
+impl ViewProjector {
+    /// Appends the row of a record, unless it is rejected.
+    pub(in crate::decode) fn project_version(
+        &mut self,
+        event: &ProjectionInput<'_>,
+        change: RowChange<'_>,
+        rows: &mut RowBatch,
+        faults: &mut FieldFaults,
+    ) -> ProjectionOutcome {
+        if self.pack_version(&mut RecordCells::new(&self.inputs, faults), event, change).is_err() {
+            return ProjectionOutcome::Rejected;
+        }
+        let hash = KeyHash::of(&self.key);
+        let ProjectionInput { ts, place, .. } = *event;
+        let head = RowHead { hash, ts, place, present: 1, bad: 0, view: self.index, key_len: 0, number_len: 0 };
+        rows.push(head, &self.key, &self.row);
+        ProjectionOutcome::Row
+    }
+
+    fn pack_version<'r>(
+        &mut self,
+        cells: &mut RecordCells<'r>,
+        event: &ProjectionInput<'r>,
+        change: RowChange<'_>,
+    ) -> Result<(), WrongType> {
+        self.row.clear();
+        match change {
+            RowChange::Delete(Some(key)) => key.clone_into(&mut self.key),
+            _ => self.encode_key(cells, event).inspect_err(|_| self.key.clear())?,
+        }
+        let RowChange::Put(checksum) = change else { return Ok(()) };
+        if self.table.delete_if.as_ref().map_or(Ok(false), |it| holds(it, &self.inputs, cells, event))? {
+            return Ok(());
+        }
+        let mut packed = Vec::new();
+        for (field, slots) in &self.table.values {
+            let is_unavailable =
+                |slot: &&FieldSlot| matches!(&event.fields[**slot], DecodedField::Text(it) if it == UNAVAILABLE);
+            let value = match slots.iter().find(is_unavailable) {
+                Some(slot) => Err((Some(slot), FaultKind::Unavailable)),
+                None => field.value(cells, &self.inputs, event).map_err(|fault| (slots.first(), fault)),
+            };
+            if let Err((Some(slot), fault)) = value {
+                cells.faults.add(*slot, fault, event.fields);
+            }
+            pack_value(&value.unwrap_or(Value::Null), &mut packed);
+            if packed.len() > TABLE_ROW_BYTES_MAX {
+                slots.iter().take(1).for_each(|slot| cells.faults.add(*slot, FaultKind::LargeRow, event.fields));
+                return Err(WrongType::REJECTS);
+            }
+        }
+        let mut faults = cells.faults.0.iter().filter(|fault| fault.kind != FaultKind::Rounded);
+        if faults.any(|fault| event.source.fields[fault.slot].rules.on_error == ErrorPolicy::Reject) {
+            return Err(WrongType::REJECTS);
+        }
+        self.row.extend(row_words(checksum, &packed));
+        Ok(())
+    }
+}
+
+impl CompiledField {
+    /// An input of the wrong type is noted in `cells`, and the value is then null.
+    fn value<'r>(
+        &self,
+        cells: &mut RecordCells<'r>,
+        inputs: &ExpressionInputs,
+        event: &ProjectionInput<'r>,
+    ) -> Result<Value, FaultKind> {
+        match self {
+            Self::Vector(slot, _) if event.fields[*slot].is_null(&event.source.fields[*slot].rules) => Ok(Value::Null),
+            Self::Vector(slot, dimension) => vector(&event.fields[*slot], *dimension),
+            Self::Scalar(needs, ..) if cells.load(needs, inputs, event).is_err() => Ok(Value::Null),
+            Self::Scalar(_, program, of) => program.run(&cells.row(event.ts), |cell| match cell {
+                ExpressionCell::Null => Ok(Value::Null),
+                ExpressionCell::Bad => Err(FaultKind::OutOfRange(*of)),
+                ExpressionCell::Bool(truth) => Ok(Value::Bool(truth)),
+                ExpressionCell::Number(unscaled) => Ok(Value::Int(unscaled)),
+                ExpressionCell::Float(float) => Ok(Value::Float(float)),
+                ExpressionCell::Timestamp(at) => Ok(Value::Timestamp(at)),
+                ExpressionCell::Text(text) if text.len() > TABLE_TEXT_BYTES_MAX => Err(FaultKind::LongText),
+                ExpressionCell::Text(text) => Ok(Value::Text(text.into())),
+            }),
+        }
+    }
+}
+
+/// Each number is rounded from its digits, and so only one time.
+fn vector(field: &DecodedField<'_>, dimension: u16) -> Result<Value, FaultKind> {
+    let (DecodedField::Composite(json) | DecodedField::Text(json)) = field else { return Err(FaultKind::Vector(None)) };
+    let items = json.trim().strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).ok_or(FaultKind::Vector(None))?;
+    let number = |item: &str| item.trim().parse::<f32>().ok().filter(|number| number.is_finite());
+    let numbers: Option<Box<[f32]>> = items.trim().split_terminator(',').map(number).collect();
+    match numbers {
+        Some(numbers) if numbers.len() == usize::from(dimension) => Ok(Value::Vector(numbers)),
+        numbers => Err(FaultKind::Vector(numbers.map(|numbers| numbers.len() as u32))),
+    }
+}

@@ -1,0 +1,135 @@
+//! The page of a table, which has the versions of one row where other pages have tiles (PROTOCOLS T R7 and R8).
+//!
+//! ```text
+//! version     time, offset, number of words, then the words of the row; a deletion has none
+//! canonical   2, count, then for each version: time (signed), offset, number of words, 8 bytes for each word
+//! ```
+//!
+//! Versions are in order of time, and of equal times only the last is retained.
+
+use featuregrid_protocol::ids::Offset;
+use featuregrid_protocol::limits::ROW_VERSIONS_MAX;
+use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::row::{Row, unpack_values};
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
+
+use super::page::{EntityPage, PageMemory};
+use crate::window::TableShape;
+
+const ENCODING: u8 = 2;
+const HEAD_WORDS: usize = 3;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RowVersion<'a> {
+    pub(crate) time: Timestamp,
+    pub(crate) offset: Offset,
+    pub(crate) words: &'a [u64],
+}
+
+impl RowVersion<'_> {
+    /// Whether it is a row that has not expired at `time`.
+    pub(crate) fn holds_at(&self, table: &TableShape, time: Timestamp) -> bool {
+        !self.words.is_empty() && !table.has_expired(self.time, time)
+    }
+
+    fn len(&self) -> usize {
+        HEAD_WORDS + self.words.len()
+    }
+}
+
+impl<M: PageMemory> EntityPage<'_, M> {
+    /// Oldest first. Empty unless the page is that of a table.
+    pub(crate) fn versions(&self) -> impl Iterator<Item = RowVersion<'_>> + Clone {
+        let mut left =
+            self.shape.table.as_ref().map_or(&[][..], |_| &self.memory.words()[self.tiles_at()..self.tiles_end()]);
+        std::iter::from_fn(move || {
+            let ([time, offset, len], rest) = left.split_first_chunk()?;
+            let (words, rest) = rest.split_at(*len as usize);
+            left = rest;
+            Some(RowVersion { time: Timestamp(*time as i64), offset: *offset, words })
+        })
+    }
+
+    pub(super) fn add_version(&mut self, row: &Row<'_>) {
+        let time = row.head.ts;
+        let offset = row.head.place.offset();
+        if self.versions().all(|other| other.time != time || other.offset < offset) {
+            self.insert_version(time, offset, row.numbers.iter().map(|word| *word as u64));
+        }
+    }
+
+    fn insert_version(&mut self, time: Timestamp, offset: Offset, words: impl ExactSizeIterator<Item = u64>) {
+        let is_replaced =
+            |other: &RowVersion<'_>| other.time == time || other.time > time && enabled(Mutation::T6LastLoadedWins);
+        let before = self.versions().take_while(|other| other.time < time).map(|other| other.len()).sum();
+        let replaced = self.versions().filter(is_replaced).map(|other| other.len()).sum();
+        let head = [time.0 as u64, offset, words.len() as u64];
+        let place = self.splice(before, replaced, HEAD_WORDS + words.len());
+        place.iter_mut().zip(head.into_iter().chain(words)).for_each(|(place, word)| *place = word);
+        self.note_newest();
+    }
+
+    /// Drops the versions that no read at `from` or later needs.
+    pub(super) fn fold_versions(&mut self, table: &TableShape, from: Timestamp) {
+        // In a dated table, a deletion also hides the older rows that are loaded later.
+        let is_needed =
+            |it: &RowVersion<'_>| if table.is_dated { !table.has_expired(it.time, from) } else { !it.words.is_empty() };
+        let in_force = self.versions().take_while(|version| version.time <= from).enumerate().last();
+        let past = in_force.map_or(0, |(at, version)| at + usize::from(!is_needed(&version)));
+        let dropped = past.max(self.versions().count().saturating_sub(ROW_VERSIONS_MAX));
+        if dropped > 0 {
+            self.splice(0, self.versions().take(dropped).map(|version| version.len()).sum(), 0);
+            self.note_newest();
+            self.shrink();
+        }
+    }
+
+    /// Replaces `removed` words of the versions, from `start` on, by `added` words, which it returns.
+    fn splice(&mut self, start: usize, removed: usize, added: usize) -> &mut [u64] {
+        self.reserve(added.saturating_sub(removed));
+        let start = self.tiles_at() + start;
+        let end = self.tiles_end();
+        self.set_tiles_end(end + added - removed);
+        let words = self.memory.words_mut();
+        words.copy_within(start + removed..end, start + added);
+        &mut words[start..start + added]
+    }
+
+    fn note_newest(&mut self) {
+        self.set_newest_tiled(self.versions().last().map_or(Timestamp::MIN, |newest| newest.time));
+    }
+
+    pub(super) fn put_versions(&self, out: &mut Vec<u8>) {
+        out.push(ENCODING);
+        put(out, self.versions().count() as u128);
+        for RowVersion { time, offset, words } in self.versions() {
+            put_signed(out, time.0.into());
+            put(out, offset.into());
+            put(out, words.len() as u128);
+            out.extend(words.iter().flat_map(|word| word.to_le_bytes()));
+        }
+    }
+
+    /// Fills an empty page.
+    pub(super) fn take_versions(&mut self, table: &TableShape, mut input: ByteReader<'_>) -> Result<(), CorruptState> {
+        if input.take(1)? != [ENCODING] {
+            return Err(CorruptState("a page has an unknown version"));
+        }
+        let count = input.count()?;
+        for _ in 0..count.min(ROW_VERSIONS_MAX) {
+            let time = Timestamp(input.word()?);
+            let offset = input.small()?;
+            let words: Vec<u64> =
+                (0..input.count()?).map(|_| input.array().map(u64::from_le_bytes)).collect::<Result<_, _>>()?;
+            if time <= self.newest() {
+                return Err(CorruptState("the versions of a row are not sorted"));
+            }
+            if !words.is_empty() {
+                unpack_values(&table.row, &words)?;
+            }
+            self.insert_version(time, offset, words.into_iter());
+        }
+        if count > 0 && input.0.is_empty() { Ok(()) } else { Err(CorruptState("a row has no versions, or too many")) }
+    }
+}

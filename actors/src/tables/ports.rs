@@ -1,0 +1,118 @@
+//! What a loader needs from outside. All calls block.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use featuregrid_protocol::ids::{Offset, TopicId};
+use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::schema::ParsedSchema;
+use featuregrid_protocol::table_log::TableSegment;
+use featuregrid_protocol::time::{Span, Timestamp};
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+use crate::decode::RawRecord;
+use crate::schemas::NeededSchema;
+use crate::shard::StoredKey;
+
+/// By the number of a partition.
+pub type TopicOffsets = BTreeMap<u32, Offset>;
+
+#[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
+pub enum LoadError {
+    /// Something is missing or does not answer.
+    #[error("{0}")]
+    Waiting(String),
+    /// The source is there, but must not be loaded as it is.
+    #[error("{0}")]
+    Refused(String),
+    /// The topic no longer has the records after these offsets, or has others.
+    #[error("the topic has lost records")]
+    RecordsLost,
+    /// The loader was stopped, or is not the only one, or its source changed while it was read.
+    #[error("the load was interrupted")]
+    Interrupted,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TopicState {
+    pub id: TopicId,
+    pub ends: TopicOffsets,
+    /// For a compacted topic, `delete.retention.ms`.
+    pub tombstone_retention: Option<Span>,
+    /// Whether `cleanup.policy` has `delete`.
+    pub has_retention: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SourceFile {
+    /// Its path below that of the table; empty if the table is this file.
+    pub name: String,
+    pub bytes: u64,
+    pub modified: Timestamp,
+    /// Empty on a local disk.
+    pub etag: String,
+}
+
+/// A stable sort by a number, which need not fit into memory.
+pub trait RecordSort {
+    /// # Errors
+    /// [`LoadError::Waiting`] for disk space.
+    fn push(&mut self, order: u64, item: &[u8]) -> Result<(), LoadError>;
+
+    /// # Errors
+    /// The first of `take`.
+    fn finish(self, take: impl FnMut(u64, &[u8]) -> Result<(), LoadError>) -> Result<(), LoadError>;
+}
+
+impl RecordSort for Vec<(u64, Vec<u8>)> {
+    fn push(&mut self, order: u64, item: &[u8]) -> Result<(), LoadError> {
+        Self::push(self, (order, item.to_vec()));
+        Ok(())
+    }
+
+    fn finish(mut self, mut take: impl FnMut(u64, &[u8]) -> Result<(), LoadError>) -> Result<(), LoadError> {
+        self.sort_by_key(|(order, _)| *order);
+        self.iter().try_for_each(|(order, item)| take(*order, item))
+    }
+}
+
+#[expect(clippy::missing_errors_doc, reason = "each method can return every error")]
+pub trait LoaderPorts {
+    type Sort: RecordSort;
+
+    fn now(&self) -> Timestamp;
+
+    fn sort(&self) -> Result<Self::Sort, LoadError>;
+
+    /// Creates a segment, unless its name is taken. In that case it returns the end of the other one.
+    fn append(&self, segment: &TableSegment) -> Result<Option<Offset>, LoadError>;
+
+    /// The rows of a range in ascending order, from a replica that has reached `end`.
+    fn stored_keys(&self, range: RangeId, end: Offset) -> Result<Vec<StoredKey>, LoadError>;
+
+    fn schema(&self, needed: &NeededSchema) -> Result<Arc<ParsedSchema>, LoadError>;
+
+    fn topic(&self) -> Result<TopicState, LoadError>;
+
+    /// The next call of [`Self::topic`] has the current settings. Otherwise they may be minutes old.
+    fn earliest_offsets(&self) -> Result<TopicOffsets, LoadError>;
+
+    /// Passes on the records between the offsets, each with the number of its partition.
+    fn read_topic(
+        &self,
+        from: &TopicOffsets,
+        until: &TopicOffsets,
+        take: &mut dyn FnMut(u32, &RawRecord<'_>) -> Result<(), LoadError>,
+    ) -> Result<(), LoadError>;
+
+    /// All files at the path of the table, also markers. Never empty.
+    fn files(&self) -> Result<Vec<SourceFile>, LoadError>;
+
+    /// Passes on each row as a JSON object.
+    fn read_file(
+        &self,
+        file: &SourceFile,
+        take: &mut dyn FnMut(&[u8]) -> Result<(), LoadError>,
+    ) -> Result<(), LoadError>;
+}

@@ -1,0 +1,180 @@
+//! The event log of a node: the topics of the sources, and the table logs. Only its loader reads the topic of a table.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use featuregrid_base::log::{
+    EventLog, LogConsumer, LogError, LogEvent, NewRecord, OpenLog, PartitionBounds, TopicIdentity,
+};
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
+use featuregrid_protocol::limits::SOURCES_MAX;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::row::Position;
+
+use super::segments::SegmentReader;
+use super::table_log::{TableLog, TableLogs};
+
+/// The name and the log of a table.
+type NamedLog = (String, Arc<TableLog>);
+
+#[derive(Clone)]
+pub struct CombinedLog {
+    topics: Arc<dyn EventLog>,
+    logs: Arc<TableLogs>,
+    /// By source; empty for one that is no table.
+    tables: Arc<[OnceLock<NamedLog>; SOURCES_MAX]>,
+}
+
+struct CombinedConsumer {
+    log: CombinedLog,
+    /// Opened with the first partition of a topic.
+    topics: Option<Box<dyn LogConsumer>>,
+    tables: BTreeMap<PartitionId, SegmentReader>,
+    is_paused: bool,
+}
+
+impl CombinedLog {
+    /// Adds the table logs to each log that `topics` opens.
+    #[must_use]
+    pub fn for_plans(topics: Arc<OpenLog>, logs: Arc<TableLogs>) -> Arc<OpenLog> {
+        Arc::new(move |plan| {
+            let log = Self {
+                topics: topics(plan)?,
+                logs: Arc::clone(&logs),
+                tables: Arc::new([const { OnceLock::new() }; _]),
+            };
+            log.add_tables(plan);
+            Ok(Arc::new(log))
+        })
+    }
+
+    fn add_tables(&self, plan: &Plan) {
+        for (id, source) in (0..).map(SourceId).zip(&plan.sources).filter(|(_, source)| source.table.is_some()) {
+            self.tables[usize::from(id.0)].get_or_init(|| (source.log_name(), self.logs.of(id)));
+        }
+    }
+
+    fn table(&self, partition: PartitionId) -> Option<&NamedLog> {
+        self.tables.get(usize::from(partition.source().0))?.get()
+    }
+
+    fn of_topics(&self, partitions: &[PartitionId]) -> Vec<PartitionId> {
+        partitions.iter().copied().filter(|partition| self.table(*partition).is_none()).collect()
+    }
+}
+
+impl EventLog for CombinedLog {
+    fn is_embedded(&self) -> bool {
+        self.topics.is_embedded()
+    }
+
+    fn follow(&self, plan: &Plan) -> Result<(), LogError> {
+        self.add_tables(plan);
+        self.topics.follow(plan)
+    }
+
+    fn name(&self, partition: PartitionId) -> &str {
+        self.table(partition).map_or_else(|| self.topics.name(partition), |(name, _)| name)
+    }
+
+    fn topic(&self, partition: PartitionId) -> TopicId {
+        self.table(partition).map_or_else(|| self.topics.topic(partition), |_| TopicId::default())
+    }
+
+    fn identities(&self) -> Result<Vec<TopicIdentity>, LogError> {
+        self.topics.identities()
+    }
+
+    fn partitions(&self) -> Result<Vec<PartitionId>, LogError> {
+        let mut partitions = self.of_topics(&self.topics.partitions()?);
+        partitions
+            .extend(self.tables.iter().filter_map(OnceLock::get).map(|(_, log)| PartitionId::of_table(log.source)));
+        partitions.sort_unstable();
+        Ok(partitions)
+    }
+
+    fn bounds(&self, partition: PartitionId) -> Result<PartitionBounds, LogError> {
+        self.table(partition).map_or_else(|| self.topics.bounds(partition), |(_, log)| log.bounds())
+    }
+
+    fn ends(&self, partitions: &[PartitionId]) -> Result<OffsetVector, LogError> {
+        let mut ends = self.topics.ends(&self.of_topics(partitions))?;
+        for (partition, (_, log)) in partitions.iter().filter_map(|it| Some((*it, self.table(*it)?))) {
+            ends.0.insert(partition, log.bounds()?.end);
+        }
+        Ok(ends)
+    }
+
+    fn uncommitted_ends(&self, partitions: &[PartitionId]) -> Result<OffsetVector, LogError> {
+        self.topics.uncommitted_ends(&self.of_topics(partitions))
+    }
+
+    fn commit_durable_offsets(&self, next: &OffsetVector) -> Result<(), LogError> {
+        let mut next = next.clone();
+        next.0.retain(|partition, _| self.table(*partition).is_none());
+        if next.0.is_empty() { Ok(()) } else { self.topics.commit_durable_offsets(&next) }
+    }
+
+    fn open(&self, from: &[(PartitionId, Offset)]) -> Result<Box<dyn LogConsumer>, LogError> {
+        let mut consumer =
+            CombinedConsumer { log: self.clone(), topics: None, tables: BTreeMap::new(), is_paused: false };
+        consumer.assign(from)?;
+        Ok(Box::new(consumer))
+    }
+
+    fn append(&self, records: &[NewRecord]) -> Result<Vec<Position>, LogError> {
+        self.topics.append(records)
+    }
+}
+
+impl LogConsumer for CombinedConsumer {
+    fn assign(&mut self, from: &[(PartitionId, Offset)]) -> Result<(), LogError> {
+        let mut earlier = std::mem::take(&mut self.tables);
+        let mut of_topics = Vec::new();
+        for &(partition, next) in from {
+            let Some((name, log)) = self.log.table(partition) else {
+                of_topics.push((partition, next));
+                continue;
+            };
+            let reader = earlier.remove(&partition).filter(|reader| reader.next == next);
+            self.tables.insert(partition, reader.unwrap_or_else(|| SegmentReader::new(Arc::clone(log), name, next)));
+        }
+        match &mut self.topics {
+            Some(consumer) => consumer.assign(&of_topics),
+            None if of_topics.is_empty() => Ok(()),
+            None => {
+                let consumer = self.topics.insert(self.log.topics.open(&of_topics)?);
+                if self.is_paused { consumer.pause(true) } else { Ok(()) }
+            }
+        }
+    }
+
+    fn poll(&mut self, mut wait: Duration, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<(), LogError> {
+        let mut readers = self.tables.values_mut().filter(|_| !self.is_paused);
+        match readers.try_fold(false, |has_moved, reader| reader.poll(sink).map(|moved| moved || has_moved)) {
+            Ok(true) => wait = Duration::ZERO,
+            Ok(false) => {}
+            Err(error) => {
+                self.tables.retain(|partition, _| LogError::halted(&error) != Some(*partition));
+                return Err(error);
+            }
+        }
+        let Some(consumer) = &mut self.topics else {
+            std::thread::park_timeout(wait);
+            return Ok(());
+        };
+        consumer.poll(wait, sink)
+    }
+
+    fn pause(&mut self, paused: bool) -> Result<(), LogError> {
+        self.is_paused = paused;
+        self.topics.as_mut().map_or(Ok(()), |consumer| consumer.pause(paused))
+    }
+
+    fn is_retrying(&self) -> bool {
+        self.tables.values().any(|reader| reader.retry_at.is_some())
+            || self.topics.as_ref().is_some_and(|consumer| consumer.is_retrying())
+    }
+}

@@ -1,0 +1,85 @@
+//! Delivers the records of a table log. Segments are fetched on another thread, so that a poll never blocks.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::decode::{RawRecord, RecordHeaders};
+use featuregrid_base::background;
+use featuregrid_base::log::{LogError, LogEvent, POLL_RECORDS_MAX, PartitionBounds};
+use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::table_log::TableSegment;
+use tokio::sync::oneshot;
+
+use super::table_log::TableLog;
+
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+
+pub(super) struct SegmentReader {
+    log: Arc<TableLog>,
+    name: String,
+    pub(super) next: Offset,
+    /// The one that has `next`.
+    segment: Option<TableSegment>,
+    fetching: Option<oneshot::Receiver<Result<Option<TableSegment>, LogError>>>,
+    /// Set from a failure until the next segment arrives.
+    pub(super) retry_at: Option<Instant>,
+    reported_end: Option<Offset>,
+}
+
+impl SegmentReader {
+    pub(super) fn new(log: Arc<TableLog>, name: &str, next: Offset) -> Self {
+        Self { log, name: name.to_owned(), next, segment: None, fetching: None, retry_at: None, reported_end: None }
+    }
+
+    /// Returns whether it has moved on. The arrival of a segment unparks the thread.
+    pub(super) fn poll(&mut self, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<bool, LogError> {
+        let partition = PartitionId::of_table(self.log.source);
+        if let Some(fetched) = self.fetching.as_mut().and_then(|fetching| fetching.try_recv().ok()) {
+            self.fetching = None;
+            self.retry_at = fetched.is_err().then(|| Instant::now() + RETRY_DELAY);
+            self.segment = Some(fetched?.ok_or_else(|| {
+                let earliest = self.log.known_bounds().map_or(0, |bounds| bounds.earliest);
+                LogError::Retention { topic: self.name.clone(), partition, wanted: self.next, earliest }
+            })?);
+        }
+        if let Some(TableSegment { head, records }) = &self.segment {
+            let left = records.get((self.next - head.first) as usize..).unwrap_or_default();
+            for (offset, record) in (self.next..).zip(left).take(POLL_RECORDS_MAX) {
+                let record = RawRecord {
+                    offset,
+                    log_timestamp: head.load_time,
+                    admit: false,
+                    payload: record.payload.as_deref(),
+                    key: record.key.as_deref(),
+                    headers: RecordHeaders::new(&record.headers),
+                };
+                sink(LogEvent::Record(partition, record));
+            }
+            self.next = if left.len() > POLL_RECORDS_MAX { self.next + POLL_RECORDS_MAX as Offset } else { head.end };
+            self.segment.take_if(|segment| segment.head.end == self.next);
+            return Ok(true);
+        }
+        // Another node, or a snapshot, may know a later end.
+        let Some(PartitionBounds { end, .. }) = self.log.known_bounds() else { return Ok(false) };
+        if self.next == end && self.reported_end.replace(end) != Some(end) {
+            sink(LogEvent::End(partition, end));
+            return Ok(true);
+        }
+        if self.next < end && self.fetching.is_none() && self.retry_at.is_none_or(|at| at <= Instant::now()) {
+            self.fetch();
+        }
+        Ok(false)
+    }
+
+    fn fetch(&mut self) {
+        let (sender, receiver) = oneshot::channel();
+        let log = Arc::clone(&self.log);
+        let offset = self.next;
+        let thread = std::thread::current();
+        background::handle().spawn(async move {
+            let _ = sender.send(log.segment_with(offset).await);
+            thread.unpark();
+        });
+        self.fetching = Some(receiver);
+    }
+}

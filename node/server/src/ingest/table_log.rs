@@ -1,0 +1,184 @@
+//! What a node knows of a table log in the object store: the names of its segments and the head of the last one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix};
+use featuregrid_base::background;
+use featuregrid_base::log::{LogError, PartitionBounds};
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::read::{try_get, try_list};
+use featuregrid_protocol::codec::CodecError;
+use featuregrid_protocol::ids::{Offset, SourceId};
+use featuregrid_protocol::table_log::{SegmentHead, TableSegment};
+use parking_lot::{Condvar, Mutex};
+
+use crate::state::progress::FirstLoads;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Far below the age at which segments are deleted, so that a node never waits for a name that is gone.
+const LISTING_INTERVAL: Duration = Duration::from_secs(600);
+const FIRST_LISTING_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The table logs of a cluster. Each is followed while it is in use.
+#[derive(Debug)]
+pub struct TableLogs {
+    store: Arc<dyn ObjectStore>,
+    pub first_loads: Arc<FirstLoads>,
+    open: Mutex<BTreeMap<SourceId, Weak<TableLog>>>,
+}
+
+#[derive(Debug)]
+pub struct TableLog {
+    pub(super) source: SourceId,
+    store: Arc<dyn ObjectStore>,
+    first_loads: Arc<FirstLoads>,
+    known: Mutex<KnownSegments>,
+    listed: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct KnownSegments {
+    names: BTreeSet<Offset>,
+    last: SegmentHead,
+    /// `None` before the first listing.
+    listed_at: Option<Instant>,
+    failure: Option<String>,
+}
+
+impl TableLogs {
+    #[must_use]
+    pub fn new(store: Arc<dyn ObjectStore>) -> Arc<Self> {
+        Arc::new(Self { store, first_loads: Arc::default(), open: Mutex::default() })
+    }
+
+    pub fn of(&self, source: SourceId) -> Arc<TableLog> {
+        let mut open = self.open.lock();
+        open.get(&source).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let first_loads = Arc::clone(&self.first_loads);
+            let log = Arc::new(TableLog { first_loads, ..TableLog::new(Arc::clone(&self.store), source) });
+            open.insert(source, Arc::downgrade(&log));
+            background::handle().spawn(follow(Arc::downgrade(&log)));
+            log
+        })
+    }
+}
+
+async fn follow(log: Weak<TableLog>) {
+    while let Some(log) = log.upgrade() {
+        let failure = log.refresh().await.err();
+        log.known.lock().failure = failure.map(|error| error.to_string());
+        drop(log);
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+impl TableLog {
+    /// It knows nothing until [`Self::refresh`].
+    pub fn new(store: Arc<dyn ObjectStore>, source: SourceId) -> Self {
+        Self { source, store, first_loads: Arc::default(), known: Mutex::default(), listed: Condvar::new() }
+    }
+
+    /// Returns the head of the segment that is the last one now, or the default if there is none.
+    ///
+    /// # Errors
+    /// The store does not answer, or a segment is damaged.
+    pub async fn refresh(&self) -> Result<SegmentHead, LogError> {
+        if self.known.lock().listed_at.is_none_or(|at| at.elapsed() >= LISTING_INTERVAL) {
+            self.list().await?;
+        }
+        loop {
+            let end = self.known.lock().last.end;
+            match self.head(end).await? {
+                Some(head) => self.add(head),
+                None => return Ok(self.last()),
+            }
+        }
+    }
+
+    /// Also returns the segments in their order, each with its age.
+    ///
+    /// # Errors
+    /// As [`Self::refresh`].
+    pub async fn list(&self) -> Result<Vec<(Offset, ListedObject)>, LogError> {
+        let listed = try_list(&*self.store, ObjectPrefix::Segments(self.source)).await.ok_or_else(|| self.outage())?;
+        let named = listed
+            .into_iter()
+            .filter_map(|it| if let ObjectKey::Segment(_, first) = it.key { Some((first, it)) } else { None });
+        let named: Vec<_> = named.collect();
+        if let Some((last, _)) = named.last() {
+            self.add(self.head(*last).await?.ok_or_else(|| self.outage())?);
+            let mut known = self.known.lock();
+            known.names = known.names.split_off(last);
+            known.names.extend(named.iter().map(|(first, _)| *first));
+        }
+        self.known.lock().listed_at = Some(Instant::now());
+        self.listed.notify_all();
+        Ok(named)
+    }
+
+    /// Notes a segment that exists. It must be the last one of a listing, or follow a known one.
+    pub fn add(&self, head: SegmentHead) {
+        let mut known = self.known.lock();
+        known.names.insert(head.first);
+        if head.end > known.last.end {
+            self.first_loads.write().extend(head.cursor.first_load.map(|load| (self.source, load.end)));
+            known.last = head;
+        }
+    }
+
+    pub fn last(&self) -> SegmentHead {
+        self.known.lock().last.clone()
+    }
+
+    /// The bounds as they were last seen, also while the store does not answer (trace T14).
+    pub(super) fn known_bounds(&self) -> Option<PartitionBounds> {
+        self.known.lock().bounds()
+    }
+
+    /// Like [`Self::known_bounds`], but blocks until the first listing.
+    pub(super) fn bounds(&self) -> Result<PartitionBounds, LogError> {
+        let mut known = self.known.lock();
+        self.listed.wait_while_for(&mut known, |known| known.listed_at.is_none(), FIRST_LISTING_TIMEOUT);
+        known.bounds().ok_or_else(|| self.unavailable(known.failure.clone().unwrap_or_else(|| "no answer".to_owned())))
+    }
+
+    /// The segment with an offset below the known end; `None` if it has been deleted.
+    pub(super) async fn segment_with(&self, offset: Offset) -> Result<Option<TableSegment>, LogError> {
+        let Some(first) = self.known.lock().names.range(..=offset).next_back().copied() else { return Ok(None) };
+        let key = ObjectKey::Segment(self.source, first);
+        let Some(object) = try_get(&*self.store, &key, None).await.ok_or_else(|| self.outage())? else {
+            return self.list().await.map(|_| None);
+        };
+        let segment = TableSegment::decode(&object.bytes).map_err(|error| self.damaged(&key, &error))?;
+        Ok(Some(segment).filter(|segment| offset < segment.head.end))
+    }
+
+    async fn head(&self, first: Offset) -> Result<Option<SegmentHead>, LogError> {
+        let key = ObjectKey::Segment(self.source, first);
+        let start = try_get(&*self.store, &key, Some(0..SegmentHead::BYTES_MAX)).await.ok_or_else(|| self.outage())?;
+        start.map(|start| SegmentHead::decode(&start.bytes).map_err(|error| self.damaged(&key, &error))).transpose()
+    }
+
+    fn outage(&self) -> LogError {
+        self.unavailable(self.store.last_failure().unwrap_or_else(|| "no answer".to_owned()))
+    }
+
+    fn unavailable(&self, why: String) -> LogError {
+        let what = format!("{}/{}", self.store.location(), ObjectPrefix::Segments(self.source).path());
+        LogError::Unavailable { what, why, help: "check the object store" }
+    }
+
+    fn damaged(&self, key: &ObjectKey, error: &CodecError) -> LogError {
+        let help = "restore it from a copy of the object store";
+        LogError::Unavailable { what: format!("{}/{key}", self.store.location()), why: error.to_string(), help }
+    }
+}
+
+impl KnownSegments {
+    fn bounds(&self) -> Option<PartitionBounds> {
+        self.listed_at
+            .map(|_| PartitionBounds { earliest: self.names.first().copied().unwrap_or(0), end: self.last.end })
+    }
+}

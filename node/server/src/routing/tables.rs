@@ -1,0 +1,125 @@
+//! The requests between nodes that concern tables, and what a read of a table must wait for.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::shard::StoredKey;
+use featuregrid_actors::tables::{LoadError, LoadMode};
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, ViewId};
+use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::time::Span;
+use serde::{Deserialize, Serialize};
+
+use super::remote_reads::{holders, send_request};
+use super::{ReadError, ReadRouter, RemoteFuture, RemoteReply, RemoteRequest, RoutedRead};
+
+/// The keys of one reply.
+const KEYS_BYTES_MAX: usize = 1 << 20;
+const KEYS_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub type TableHandler = Box<dyn Fn(TableRequest) -> RemoteFuture<TableReply> + Send + Sync>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TableRequest {
+    Statuses,
+    /// Answered when the loader has been at the end of the source, or refuses it.
+    Load(SourceId, LoadMode),
+    /// Answered when the node's replicas have reached this offset of the table log.
+    Reach(SourceId, Offset),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TableReply {
+    /// Those of the loaders that the node runs.
+    Statuses(Vec<LoaderStatus>),
+    /// With the end of the table log.
+    Loaded(Result<Offset, LoadError>),
+    Reached,
+    /// The node does not run the loader, or cannot answer now.
+    Unable,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoaderStatus {
+    pub table: String,
+    /// The outcome of its last load; `None` during the first one.
+    pub outcome: Option<Result<(), LoadError>>,
+    pub lag: Span,
+}
+
+impl LoaderStatus {
+    pub const STATES: [&str; 4] = ["loading", "ready", "waiting", "refused"];
+
+    /// One of [`Self::STATES`], and the reason.
+    #[must_use]
+    pub fn state(&self) -> (&'static str, &str) {
+        match &self.outcome {
+            Some(Ok(())) => ("ready", ""),
+            Some(Err(LoadError::Waiting(why))) => ("waiting", why),
+            Some(Err(LoadError::Refused(why))) => ("refused", why),
+            None | Some(Err(LoadError::RecordsLost | LoadError::Interrupted)) => ("loading", ""),
+        }
+    }
+}
+
+impl ReadRouter {
+    pub fn set_table_handler(&self, handler: TableHandler) {
+        self.table_handler.get_or_init(|| handler);
+    }
+
+    /// Raises `at_least` to the first load of each table of the read (PROTOCOLS T R4). Returns the error for a read that
+    /// then does not get there, unless its caller has asked for offsets too.
+    pub(super) fn require_first_loads(&self, read: &mut RoutedRead) -> Result<Option<ReadError>, ReadError> {
+        let plan = self.plan();
+        if plan.index != read.index {
+            return Ok(None);
+        }
+        let is_plain = read.at_least.0.is_empty();
+        let mut behind = None;
+        for table in read.selections.iter().filter_map(|it| plan.views.get(it.view)).filter(|view| view.table.is_some())
+        {
+            let partition = PartitionId::of_table(table.source);
+            let loading =
+                || ReadError::Loading { table: table.name.clone(), records: self.progress.log_end(partition) };
+            let end = self.progress.first_loads.read().get(&table.source).copied().ok_or_else(loading)?;
+            let next = read.at_least.0.entry(partition).or_default();
+            *next = end.max(*next);
+            behind = is_plain.then(loading);
+        }
+        Ok(behind)
+    }
+
+    /// The rows of a table in a range, from any replica that has reached `end`.
+    pub async fn stored_keys(&self, view: ViewId, range: RangeId, end: Offset) -> Option<Vec<StoredKey>> {
+        let remote = self.remote_reads.as_ref().map(|remote| (remote, holders(&self.replicas.view(), remote, range)));
+        let Some((remote, holders)) = remote.filter(|(_, holders)| !holders.is_empty()) else {
+            return self.shard_of(range).stored_keys(view, range, end).await.ok()?;
+        };
+        let mut all = Vec::new();
+        loop {
+            let request = Arc::new(RemoteRequest::TableKeys { view, range, end, skip: all.len() });
+            let reply = send_request(Arc::clone(remote), holders.clone(), request, Instant::now() + KEYS_TIMEOUT).await;
+            let Ok(RemoteReply::TableKeys(keys, has_more)) = reply else { return None };
+            all.extend(keys);
+            if !has_more {
+                return Some(all);
+            }
+        }
+    }
+
+    pub(super) async fn some_keys(
+        &self,
+        (view, range, end): (ViewId, RangeId, Offset),
+        skip: usize,
+    ) -> Result<RemoteReply, ReadError> {
+        let keys = self.shard_of(range).stored_keys(view, range, end).await.ok().flatten().ok_or(ReadError::Behind)?;
+        let mut bytes = 0;
+        let mut left = keys.into_iter().skip(skip).peekable();
+        let mut keys = Vec::new();
+        while let Some(row) = left.next_if(|_| bytes < KEYS_BYTES_MAX) {
+            bytes += size_of::<StoredKey>() + row.key.len();
+            keys.push(row);
+        }
+        Ok(RemoteReply::TableKeys(keys, left.peek().is_some()))
+    }
+}

@@ -1,0 +1,64 @@
+//! Appends a row or a tombstone to the topic of a table. Its loader takes it from there.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use featuregrid_base::clock;
+use featuregrid_base::log::NewRecord;
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::plan::{Plan, RecordPart};
+use featuregrid_protocol::wire::v1;
+use tonic::Status;
+
+use super::{decode_event, decoder_for, producer_key};
+use crate::node::Node;
+use crate::serve::append::append;
+
+pub(super) async fn push(
+    node: &Node,
+    plan: &Arc<Plan>,
+    table: SourceId,
+    request: v1::PushRequest,
+    deadline: Instant,
+) -> Result<v1::PushResponse, Status> {
+    let source = &plan.sources[usize::from(table.0)];
+    let name = &source.name;
+    if source.past.is_pending {
+        return Err(Status::not_found(format!("the definitions in force have no table `{name}`")));
+    }
+    let problem = if source.topic.is_empty() {
+        format!("table `{name}` has the rows of {}; change those files", source.origin())
+    } else if !request.views.is_empty() || !request.service.is_empty() {
+        format!("a row counts when it is loaded; read its features after `featuregrid tables sync {name}`")
+    } else if request.delete && (request.key.is_none() || !request.payload.is_empty()) {
+        "a deletion has a key and no payload".to_owned()
+    } else {
+        String::new()
+    };
+    if !problem.is_empty() {
+        return Err(Status::invalid_argument(problem));
+    }
+    let timestamp = clock::wall();
+    let mut record = NewRecord {
+        source: table,
+        key: request.key,
+        timestamp,
+        payload: (!request.delete).then_some(request.payload),
+        headers: request.headers.into_iter().map(|header| (header.name, header.value)).collect(),
+        ..NewRecord::default()
+    };
+    let decoded = decode_event(decoder_for(node, plan, &record, deadline).await?, &record)?;
+    if record.key.is_none() && source.slots().all(|field| field.from != RecordPart::Key) {
+        record.key = producer_key(&decoded);
+    }
+    let producer = node.backfills.context.table_sources.producer(plan, table);
+    let (log, source) = producer.map_err(|error| Status::unavailable(format!("the row was not appended: {error}")))?;
+    let at = append(log, NewRecord { source, ..record }, deadline).await?;
+    Ok(v1::PushResponse {
+        partition: at.partition.number(),
+        offset: at.offset,
+        event_micros: timestamp.0,
+        warning: decoded.warning.unwrap_or_default(),
+        ..v1::PushResponse::default()
+    })
+}

@@ -1,0 +1,65 @@
+//! Reads the sources of tables: a `topic`, or `files` below a connection. Everything here blocks, within a tokio runtime.
+
+mod files;
+mod topic;
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::Arc;
+
+use featuregrid_actors::tables::LoadError;
+use featuregrid_base::log::{EventLog, LogError, OpenLog};
+use featuregrid_kafka::{KafkaCluster, KafkaLog, SourceTopics};
+use featuregrid_object_store::settings::S3Options;
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::plan::{Plan, ViewPlan};
+use parking_lot::Mutex;
+
+pub(crate) use self::files::FileSource;
+pub(crate) use self::topic::TopicSource;
+
+pub struct TableSources {
+    /// The URL of each connection.
+    pub urls: BTreeMap<String, String>,
+    /// Those of the object store.
+    pub s3: S3Options,
+    pub kafka: Option<KafkaCluster>,
+    /// Without Kafka, the embedded log has the topics of tables too.
+    pub embedded: Arc<OpenLog>,
+    /// By topic, the logs to which `push` appends.
+    pub producers: Mutex<BTreeMap<String, Arc<dyn EventLog>>>,
+}
+
+impl TableSources {
+    /// A log with the topic of a table, and the id of the source in that log.
+    fn open_topic(&self, plan: &Plan, table: SourceId) -> Result<(Arc<dyn EventLog>, SourceId), LogError> {
+        let Some(cluster) = &self.kafka else { return Ok(((self.embedded)(plan)?, table)) };
+        let topic = SourceTopics::one(&plan.sources[usize::from(table.0)].topic);
+        Ok((Arc::new(KafkaLog::new(cluster, topic)?), SourceId(0)))
+    }
+
+    /// Like [`Self::open_topic`], with one client for all calls.
+    pub(crate) fn producer(&self, plan: &Plan, table: SourceId) -> Result<(Arc<dyn EventLog>, SourceId), LogError> {
+        if self.kafka.is_none() {
+            return self.open_topic(plan, table);
+        }
+        let log = match self.producers.lock().entry(plan.sources[usize::from(table.0)].topic.clone()) {
+            Entry::Occupied(known) => Arc::clone(known.get()),
+            Entry::Vacant(new) => Arc::clone(new.insert(self.open_topic(plan, table)?.0)),
+        };
+        Ok((log, SourceId(0)))
+    }
+
+    /// Fails if the topic, the files or the connection of a table are missing.
+    pub(crate) fn check(&self, plan: &Plan, table: &ViewPlan) -> Result<(), LoadError> {
+        match plan.source_of(table).table.as_ref().and_then(|table| table.files.as_ref()) {
+            Some(files) => FileSource::open(self, files)?.list().map(drop),
+            None if self.kafka.is_none() => Ok(()),
+            None => TopicSource::open(self, plan, table.source)?.state().map(drop),
+        }
+    }
+}
+
+pub(crate) fn waiting(error: impl std::fmt::Display) -> LoadError {
+    LoadError::Waiting(format!("{error:#}"))
+}

@@ -1,0 +1,150 @@
+//! Lists the tables of the cluster, and waits until all nodes serve what the source of one has.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::tables::{LoadError, LoadMode};
+use featuregrid_protocol::ids::{Offset, SourceId};
+use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::table_log::LoaderCursor;
+use featuregrid_protocol::time::Span;
+use featuregrid_protocol::wire::v1;
+use futures_util::future::ready;
+use futures_util::stream::{FuturesUnordered, Stream, StreamExt as _};
+use thiserror::Error;
+
+use super::{CHECK_INTERVAL, NodeTables};
+use crate::cluster::peers::ClusterMember;
+use crate::routing::{RemoteReads as _, RemoteReply, RemoteRequest, TableReply, TableRequest};
+
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum SyncError {
+    #[error("there is no table `{name}`; available: {known}")]
+    Unknown { name: String, known: String },
+    #[error("the source is refused, and the table stays as it is: {0}")]
+    Refused(String),
+    /// With the state of the table.
+    #[error("not all nodes serve what the source has yet; the table is {0}")]
+    Timeout(String),
+}
+
+impl NodeTables {
+    /// The name and the reply of each live node, as they arrive.
+    fn ask_all(&self, request: TableRequest, deadline: Instant) -> impl Stream<Item = (String, TableReply)> {
+        let members = self.context.members.as_ref();
+        let peers: Vec<_> =
+            members.map_or(vec![None], |it| it.all().into_iter().filter(ClusterMember::is_up).map(Some).collect());
+        let ask = move |peer: Option<ClusterMember>| async move {
+            let remote = members.zip(peer.as_ref()).filter(|(members, peer)| members.node() != peer.member.node());
+            let reply = match remote {
+                None => self.answer(request).await,
+                Some((members, peer)) => {
+                    let reply =
+                        members.send_request(peer.member.node(), Arc::new(RemoteRequest::Table(request)), deadline);
+                    if let Some(RemoteReply::Table(reply)) = reply.await { reply } else { TableReply::Unable }
+                }
+            };
+            (peer.map_or_else(|| "this node".to_owned(), |peer| peer.name), reply)
+        };
+        peers.into_iter().map(ask).collect::<FuturesUnordered<_>>()
+    }
+
+    /// The tables in force, and those that a backfill is adding.
+    pub async fn summarize(&self) -> Vec<v1::TableSummary> {
+        let plan = self.context.ingest.plans.latest();
+        if plan.loaded_tables().next().is_none() {
+            return Vec::new();
+        }
+        let replies: Vec<_> = self.ask_all(TableRequest::Statuses, Instant::now() + REPLY_TIMEOUT).collect().await;
+        let statuses = replies.iter().flat_map(|(node, reply)| {
+            let statuses = if let TableReply::Statuses(statuses) = reply { &statuses[..] } else { &[] };
+            statuses.iter().map(move |status| (node, status))
+        });
+        let summaries = plan.loaded_tables().map(|(plan, table, _)| {
+            let source = plan.source_of(table);
+            let last = self.logs.of(table.source).last();
+            let loader = statuses.clone().find(|(_, status)| status.table == table.name);
+            let (state, reason) =
+                loader.map_or(("waiting", "no node runs its loader now"), |(_, status)| status.state());
+            v1::TableSummary {
+                name: table.name.clone(),
+                state: state.to_owned(),
+                reason: reason.to_owned(),
+                source: source.origin(),
+                loader: loader.map(|(node, _)| node.clone()).unwrap_or_default(),
+                lag_micros: loader.map_or(0, |(_, status)| status.lag.0),
+                log_end: last.end,
+                warnings: warnings(source, &last.cursor),
+                arrival_delay_micros: last.cursor.arrival_delay.map(|delay| delay.0),
+            }
+        });
+        summaries.collect()
+    }
+
+    /// # Errors
+    /// See [`SyncError`]. After a timeout, the load continues.
+    pub async fn sync(&self, name: &str, mode: LoadMode, deadline: Instant) -> Result<v1::TableSummary, SyncError> {
+        let table = find(&self.context.ingest.plans.latest(), name)?;
+        let synced = async {
+            let end = self.load(table, mode, deadline).await?;
+            let is_reached = |(_, reply)| ready(reply == TableReply::Reached);
+            while !self.ask_all(TableRequest::Reach(table, end), Instant::now() + REPLY_TIMEOUT).all(is_reached).await {
+                tokio::time::sleep(CHECK_INTERVAL).await;
+            }
+            Ok(())
+        };
+        // Leaves time to ask for the state.
+        let margin = REPLY_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()) / 4);
+        let synced = tokio::time::timeout_at((deadline - margin).into(), synced).await;
+        let summaries = tokio::time::timeout_at(deadline.into(), self.summarize()).await.unwrap_or_default();
+        let summary = summaries.into_iter().find(|summary| summary.name == name).unwrap_or_default();
+        match synced {
+            Ok(synced) => synced.map(|()| summary),
+            Err(_) if summary.reason.is_empty() => Err(SyncError::Timeout("being loaded".to_owned())),
+            Err(_) => Err(SyncError::Timeout(format!("{}: {}", summary.state, summary.reason))),
+        }
+    }
+
+    /// Returns the end of the table log after a load that began after this call.
+    async fn load(&self, table: SourceId, mode: LoadMode, deadline: Instant) -> Result<Offset, SyncError> {
+        loop {
+            let mut replies = pin!(self.ask_all(TableRequest::Load(table, mode), deadline));
+            while let Some((_, reply)) = replies.next().await {
+                match reply {
+                    TableReply::Loaded(Ok(end)) => return Ok(end),
+                    TableReply::Loaded(Err(LoadError::Refused(why))) => return Err(SyncError::Refused(why)),
+                    _ => {}
+                }
+            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    }
+}
+
+fn find(plan: &Plan, name: &str) -> Result<SourceId, SyncError> {
+    let found = plan.loaded_tables().find(|(_, table, _)| table.name == name);
+    found.map(|(_, table, _)| table.source).ok_or_else(|| {
+        let names: Vec<&str> = plan.loaded_tables().map(|(_, table, _)| table.name.as_str()).collect();
+        SyncError::Unknown {
+            name: name.to_owned(),
+            known: if names.is_empty() { "none".to_owned() } else { names.join(", ") },
+        }
+    })
+}
+
+fn warnings(source: &SourcePlan, cursor: &LoaderCursor) -> Vec<String> {
+    let lost = cursor.retained_rows.map(|rows| {
+        format!(
+            "retention has deleted records of the topic, so older rows may be absent; {rows} rows that it lacks stay"
+        )
+    });
+    let delay = source.table.as_ref().and_then(|table| table.dated).map(|dated| dated.delay);
+    let late = cursor.arrival_delay.zip(delay).filter(|(arrival, delay)| arrival > delay).map(|(arrival, delay)| {
+        let arrival = Span::seconds(arrival.0 / 1_000_000);
+        format!("the last files came {arrival} after their timestamp, but training counts them after `delay`, {delay}")
+    });
+    lost.into_iter().chain(late).collect()
+}

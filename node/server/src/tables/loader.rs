@@ -1,0 +1,171 @@
+//! The thread of one loader, which loads at an interval and on request.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::tables::{LoadError, LoadMode, TableLoader};
+use featuregrid_base::background;
+use featuregrid_protocol::ids::{ControlIndex, Offset, ViewId};
+use featuregrid_protocol::plan::{Plan, ViewPlan};
+use featuregrid_protocol::time::Span;
+use parking_lot::{Condvar, Mutex};
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+
+use super::old_segments;
+use super::ports::{LoaderGrant, NodePorts};
+use crate::backfill::BackfillContext;
+use crate::ingest::table_log::TableLog;
+use crate::routing::LoaderStatus;
+use crate::table_sources::waiting;
+
+/// Between two segments from a topic, and between two attempts for a request.
+const TOPIC_INTERVAL: Duration = Duration::from_secs(1);
+/// Between two attempts while something is missing, unless `check` is shorter.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(3600);
+
+type LoadRequest = (LoadMode, oneshot::Sender<Result<Offset, LoadError>>);
+
+/// Stops on drop.
+pub(super) struct RunningLoader {
+    shared: Arc<SharedLoader>,
+    thread: JoinHandle<()>,
+}
+
+struct SharedLoader {
+    table: String,
+    /// Zero for a topic.
+    check: Duration,
+    grant: LoaderGrant,
+    state: Mutex<LoaderState>,
+    woken: Condvar,
+}
+
+struct LoaderState {
+    requests: Vec<LoadRequest>,
+    outcome: Option<Result<(), LoadError>>,
+    /// When the last load began that reached the end of the source, or else the loader itself.
+    at_end: Instant,
+}
+
+impl RunningLoader {
+    /// `None` if it is not this node's turn. `rows` is the view that has the rows under the plan of `index`.
+    pub(super) fn start(
+        context: &Arc<BackfillContext>,
+        log: impl FnOnce() -> Arc<TableLog>,
+        index: ControlIndex,
+        (plan, table, rows): (&Plan, &ViewPlan, ViewId),
+    ) -> Option<Self> {
+        let files = plan.source_of(table).table.as_ref()?.files.as_ref();
+        let shared = Arc::new(SharedLoader {
+            grant: LoaderGrant::new(context, &table.name, index)?,
+            table: table.name.clone(),
+            check: Duration::from_micros(files.map_or(0, |files| files.check.0.unsigned_abs())),
+            state: Mutex::new(LoaderState { requests: Vec::new(), outcome: None, at_end: Instant::now() }),
+            woken: Condvar::new(),
+        });
+        let inputs = (Arc::clone(&shared), Arc::clone(context), log(), Arc::new(plan.clone()), table.clone());
+        let thread = background::handle().spawn_blocking(move || {
+            let (shared, context, log, plan, table) = inputs;
+            shared.run(&NodePorts::new(&context, &shared.grant, &log, (&plan, table.source, rows)), &table);
+        });
+        Some(Self { shared, thread })
+    }
+
+    pub(super) fn continues(&self, context: &BackfillContext) -> bool {
+        !self.thread.is_finished() && self.shared.grant.check(context).is_ok()
+    }
+
+    pub(super) fn status(&self) -> LoaderStatus {
+        let SharedLoader { table, check, grant, state, .. } = &*self.shared;
+        let state = state.lock();
+        let lag = Span(state.at_end.elapsed().saturating_sub(*check).as_micros() as i64);
+        let paused = grant.waiting_for.lock().clone().map(|why| Err(LoadError::Waiting(why)));
+        LoaderStatus { table: table.clone(), outcome: paused.or_else(|| state.outcome.clone()), lag }
+    }
+
+    /// The answer is that of a load which begins after this call.
+    pub(super) fn request(&self, mode: LoadMode) -> oneshot::Receiver<Result<Offset, LoadError>> {
+        let (sender, receiver) = oneshot::channel();
+        self.shared.state.lock().requests.push((mode, sender));
+        self.shared.woken.notify_one();
+        receiver
+    }
+}
+
+impl Drop for RunningLoader {
+    fn drop(&mut self) {
+        self.shared.grant.end();
+        self.shared.state.lock().requests.clear();
+        self.shared.woken.notify_one();
+    }
+}
+
+impl SharedLoader {
+    fn run(&self, ports: &NodePorts<'_>, table: &ViewPlan) {
+        let mut loader = None;
+        let mut requests: Vec<LoadRequest> = Vec::new();
+        let mut cleaned = Instant::now();
+        while self.grant.check(ports.context).is_ok() {
+            requests.retain(|(_, sender)| !sender.is_closed());
+            requests.append(&mut self.state.lock().requests);
+            let mode = requests.iter().map(|(mode, _)| *mode).max().unwrap_or(LoadMode::Periodic);
+            let began = Instant::now();
+            let loaded = load(&mut loader, ports, table, mode);
+            if let Ok(_) | Err(LoadError::Refused(_)) = loaded {
+                requests.drain(..).for_each(|(_, sender)| _ = sender.send(loaded.clone()));
+            }
+            let pause = match &loaded {
+                _ if self.check.is_zero() || !requests.is_empty() => TOPIC_INTERVAL,
+                Ok(_) | Err(LoadError::Refused(_)) => self.check,
+                Err(_) => self.check.min(RETRY_INTERVAL),
+            };
+            if cleaned.elapsed() >= CLEANUP_INTERVAL {
+                cleaned = Instant::now();
+                background::handle().block_on(old_segments::delete(ports.context, ports.log, table));
+            }
+            let mut state = self.state.lock();
+            if loaded.is_ok() {
+                state.at_end = began;
+            }
+            let outcome = loaded.map(drop);
+            if state.outcome.replace(outcome.clone()).as_ref() != Some(&outcome) {
+                log_change(&self.table, &outcome);
+            }
+            self.woken.wait_while_for(&mut state, |state| state.requests.is_empty() && !self.grant.has_ended(), pause);
+        }
+    }
+}
+
+/// Returns the end of the table log.
+fn load(
+    loader: &mut Option<TableLoader>,
+    ports: &NodePorts<'_>,
+    table: &ViewPlan,
+    mode: LoadMode,
+) -> Result<Offset, LoadError> {
+    let current = match loader {
+        Some(current) => current,
+        None => {
+            let head = background::handle().block_on(ports.log.refresh()).map_err(waiting)?;
+            loader.insert(TableLoader::new(Arc::clone(ports.plan), table, ports.context.router.ranges(), head))
+        }
+    };
+    let loaded = current.load(ports, mode).map(|()| current.head().end);
+    if loaded == Err(LoadError::Interrupted) {
+        *loader = None;
+    }
+    loaded
+}
+
+fn log_change(table: &str, outcome: &Result<(), LoadError>) {
+    match outcome {
+        Ok(()) => tracing::info!(table, "the table has the rows of its source"),
+        Err(LoadError::Refused(reason)) => {
+            tracing::error!(table, reason, "the source is refused; the table stays as it is")
+        }
+        Err(LoadError::Waiting(reason)) => tracing::warn!(table, reason, "the table waits for its source"),
+        Err(reason) => tracing::info!(table, %reason, "the load begins again"),
+    }
+}

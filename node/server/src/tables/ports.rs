@@ -1,0 +1,242 @@
+//! The I/O of a loader.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::decode::RawRecord;
+use featuregrid_actors::ports::write::{ConditionalWrite, WriteVerdict};
+use featuregrid_actors::ports::{ObjectKey, PutCondition, RequestIdAllocator};
+use featuregrid_actors::schemas::NeededSchema;
+use featuregrid_actors::shard::StoredKey;
+use featuregrid_actors::tables::{LoadError, LoaderPorts, RecordSort, SourceFile, TopicOffsets, TopicState};
+use featuregrid_base::crash::{self, CrashPoint};
+use featuregrid_base::{background, clock, entropy};
+use featuregrid_object_store::drive_write::drive_write;
+use featuregrid_protocol::ids::{ControlIndex, Epoch, Offset, SourceId, ViewId};
+use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::limits::SEGMENT_BYTES;
+use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::schema::ParsedSchema;
+use featuregrid_protocol::table_log::{SegmentHead, TableRecord, TableSegment};
+use featuregrid_protocol::time::Timestamp;
+use parking_lot::Mutex;
+
+use crate::backfill::BackfillContext;
+use crate::import::RowSorter;
+use crate::ingest::table_log::TableLog;
+use crate::table_sources::{FileSource, TopicSource, waiting};
+
+const PAUSE: Duration = Duration::from_millis(50);
+/// A wait becomes the state of the table after this time.
+const REPORT_AFTER: Duration = Duration::from_secs(2);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The memory of each sort. A comparison has two.
+const SORT_BYTES: usize = 32 << 20;
+
+/// The right of a loader to write: the range of its table's name, at one epoch and under one plan.
+pub(super) struct LoaderGrant {
+    range: RangeId,
+    epoch: Epoch,
+    index: ControlIndex,
+    has_ended: AtomicBool,
+    /// Set while a load is held up.
+    pub(super) waiting_for: Mutex<Option<String>>,
+}
+
+impl LoaderGrant {
+    pub(super) fn new(context: &BackfillContext, table: &str, index: ControlIndex) -> Option<Self> {
+        let range = context.ingest.assignment.range_of(KeyHash::of(table.as_bytes()));
+        let epoch = leased_epoch(context, range)?;
+        Some(Self { range, epoch, index, has_ended: AtomicBool::new(false), waiting_for: Mutex::default() })
+    }
+
+    pub(super) fn check(&self, context: &BackfillContext) -> Result<(), LoadError> {
+        let is_current =
+            leased_epoch(context, self.range) == Some(self.epoch) && context.ingest.plans.latest().index == self.index;
+        if is_current && !self.has_ended() { Ok(()) } else { Err(LoadError::Interrupted) }
+    }
+
+    pub(super) fn end(&self) {
+        self.has_ended.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.has_ended.load(Ordering::Relaxed)
+    }
+}
+
+fn leased_epoch(context: &BackfillContext, range: RangeId) -> Option<Epoch> {
+    let replicas = context.router.replicas();
+    replicas.view().rights.epoch_if_leased(range).filter(|_| replicas.is_leased())
+}
+
+pub(super) struct NodePorts<'a> {
+    pub(super) context: &'a BackfillContext,
+    grant: &'a LoaderGrant,
+    pub(super) log: &'a TableLog,
+    pub(super) plan: &'a Arc<Plan>,
+    source: SourceId,
+    rows: ViewId,
+    topic: RefCell<Option<TopicSource>>,
+    files: RefCell<Option<FileSource>>,
+}
+
+impl<'a> NodePorts<'a> {
+    pub(super) fn new(
+        context: &'a BackfillContext,
+        grant: &'a LoaderGrant,
+        log: &'a TableLog,
+        (plan, source, rows): (&'a Arc<Plan>, SourceId, ViewId),
+    ) -> Self {
+        Self { context, grant, log, plan, source, rows, topic: RefCell::default(), files: RefCell::default() }
+    }
+
+    fn source_plan(&self) -> &SourcePlan {
+        &self.plan.sources[usize::from(self.source.0)]
+    }
+
+    /// Repeats an attempt, whose error says what it waits for, while the loader may write.
+    fn retry<T>(&self, mut attempt: impl FnMut() -> Result<T, String>) -> Result<T, LoadError> {
+        let began = Instant::now();
+        let result = loop {
+            match self.grant.check(self.context).map(|()| attempt()) {
+                Ok(Ok(done)) => break Ok(done),
+                Ok(Err(why)) => *self.grant.waiting_for.lock() = (began.elapsed() >= REPORT_AFTER).then_some(why),
+                Err(ended) => break Err(ended),
+            }
+            std::thread::park_timeout(PAUSE);
+        };
+        *self.grant.waiting_for.lock() = None;
+        result
+    }
+
+    fn with_topic<T>(&self, call: impl FnOnce(&mut TopicSource) -> Result<T, LoadError>) -> Result<T, LoadError> {
+        let open = || TopicSource::open(&self.context.table_sources, self.plan, self.source);
+        let mut topic = self.topic.take().map_or_else(open, Ok)?;
+        call(&mut topic).inspect(|_| *self.topic.borrow_mut() = Some(topic))
+    }
+
+    fn with_files<T>(&self, call: impl FnOnce(&FileSource) -> Result<T, LoadError>) -> Result<T, LoadError> {
+        let files = self.source_plan().table.as_ref().and_then(|table| table.files.as_ref());
+        let open = || FileSource::open(&self.context.table_sources, files.ok_or(LoadError::Interrupted)?);
+        let files = self.files.take().map_or_else(open, Ok)?;
+        call(self.files.borrow_mut().insert(files))
+    }
+}
+
+pub(super) struct DiskSort(RowSorter);
+
+fn no_space(error: std::io::Error) -> LoadError {
+    error.downcast().unwrap_or_else(|error| {
+        waiting(format!("a temporary file: {error}; set TMPDIR to a folder with space for the source"))
+    })
+}
+
+/// The sorter orders signed times.
+fn flip(order: u64) -> u64 {
+    order ^ 1 << 63
+}
+
+impl RecordSort for DiskSort {
+    fn push(&mut self, order: u64, item: &[u8]) -> Result<(), LoadError> {
+        self.0.push(Timestamp(flip(order) as i64), item).map_err(no_space)
+    }
+
+    fn finish(self, mut take: impl FnMut(u64, &[u8]) -> Result<(), LoadError>) -> Result<(), LoadError> {
+        self.0.finish(|time, item| take(flip(time.0 as u64), item).map_err(std::io::Error::other)).map_err(no_space)
+    }
+}
+
+impl LoaderPorts for NodePorts<'_> {
+    type Sort = DiskSort;
+
+    fn now(&self) -> Timestamp {
+        clock::wall()
+    }
+
+    fn sort(&self) -> Result<DiskSort, LoadError> {
+        RowSorter::new(SORT_BYTES).map(DiskSort).map_err(no_space)
+    }
+
+    fn append(&self, segment: &TableSegment) -> Result<Option<Offset>, LoadError> {
+        let is_large = segment.records.iter().map(TableRecord::bytes).sum::<usize>() > SEGMENT_BYTES / 2;
+        let body: Arc<[u8]> = segment.encode().map_err(waiting)?.into();
+        let store = &*self.context.objects;
+        let mut requests = RequestIdAllocator::new(entropy::number(), 0);
+        // A write with an unknown outcome is repeated with the same bytes, and so recognizes its own segment.
+        let verdict = self.retry(|| {
+            if is_large && self.context.is_short_of_memory() {
+                return Err("the node lacks memory; increase --memory-budget or add nodes".to_owned());
+            }
+            let write = ConditionalWrite::new(
+                ObjectKey::Segment(self.source, segment.head.first),
+                Arc::clone(&body),
+                PutCondition::Absent,
+            );
+            let verdict =
+                background::handle().block_on(drive_write(store, &mut requests, write, Instant::now() + WRITE_TIMEOUT));
+            verdict.ok_or_else(|| format!("{} does not answer", store.location()))
+        })?;
+        match verdict {
+            WriteVerdict::Lost { found: Some(other) } if other.bytes != body => {
+                SegmentHead::decode(&other.bytes).map(|head| Some(head.end)).map_err(waiting)
+            }
+            WriteVerdict::Lost { found: None } => Err(LoadError::Interrupted),
+            WriteVerdict::Done { .. } | WriteVerdict::Lost { .. } => {
+                crash::at(CrashPoint::AfterSegment);
+                self.log.add(segment.head.clone());
+                Ok(None)
+            }
+        }
+    }
+
+    fn stored_keys(&self, range: RangeId, end: Offset) -> Result<Vec<StoredKey>, LoadError> {
+        crash::at(CrashPoint::InComparison);
+        let rows = self.rows;
+        self.retry(|| {
+            let router = Arc::clone(&self.context.router);
+            // Connections to other nodes belong to the runtime of the node.
+            let task = self.context.ingest.runtime.spawn(async move { router.stored_keys(rows, range, end).await });
+            let keys = background::handle().block_on(task).ok().flatten();
+            keys.ok_or_else(|| format!("no replica of range {range} has reached the end of the table log"))
+        })
+    }
+
+    fn schema(&self, needed: &NeededSchema) -> Result<Arc<ParsedSchema>, LoadError> {
+        let schemas = &self.context.ingest.schemas;
+        self.retry(|| schemas.get(needed).map_err(|pending| format!("schema {}: {}", needed.id, pending.reason())))
+    }
+
+    fn topic(&self) -> Result<TopicState, LoadError> {
+        self.with_topic(TopicSource::state)
+    }
+
+    fn earliest_offsets(&self) -> Result<TopicOffsets, LoadError> {
+        self.with_topic(TopicSource::earliest_offsets)
+    }
+
+    fn read_topic(
+        &self,
+        from: &TopicOffsets,
+        until: &TopicOffsets,
+        take: &mut dyn FnMut(u32, &RawRecord<'_>) -> Result<(), LoadError>,
+    ) -> Result<(), LoadError> {
+        self.with_topic(|topic| topic.read((from, until), || self.grant.check(self.context), take))
+    }
+
+    fn files(&self) -> Result<Vec<SourceFile>, LoadError> {
+        self.with_files(FileSource::list)
+    }
+
+    fn read_file(
+        &self,
+        file: &SourceFile,
+        take: &mut dyn FnMut(&[u8]) -> Result<(), LoadError>,
+    ) -> Result<(), LoadError> {
+        let mut take = |row: &[u8]| if self.grant.has_ended() { Err(LoadError::Interrupted) } else { take(row) };
+        self.with_files(|files| files.read((self.source_plan(), file), &mut take))
+    }
+}

@@ -1,0 +1,115 @@
+//! `featuregrid tables`: the state of the loaders, and waiting for one.
+
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use anyhow::anyhow;
+use clap::Subcommand;
+use featuregrid_base::say;
+use featuregrid_protocol::wire::v1;
+use featuregrid_server::client;
+use tonic::{Code, Status};
+
+use super::duration;
+use super::output::{OutputFormat, table};
+
+/// A script may sync directly after `featuregrid serve &`, before the node listens.
+const STARTUP_WAIT: Duration = Duration::from_secs(5);
+/// Below the longest deadline that a node accepts.
+const CALL_TIMEOUT: Duration = Duration::from_secs(500);
+const WAIT_ENDED: u8 = 3;
+
+/// `featuregrid tables`
+#[derive(Debug, clap::Args)]
+pub(super) struct TablesArguments {
+    #[command(subcommand)]
+    command: Option<TablesCommand>,
+    /// Address of any node of the cluster.
+    #[arg(long, global = true, default_value = super::ADDRESS)]
+    address: String,
+    /// Output format.
+    #[arg(short, long, global = true, value_enum, default_value = "table")]
+    output: OutputFormat,
+}
+
+#[derive(Debug, Subcommand)]
+enum TablesCommand {
+    /// Wait until all nodes serve what the source of a table has now.
+    ///
+    /// Exit code 1 if the source is refused, and 3 if the wait ends first. The load continues then.
+    Sync {
+        /// Name of the table.
+        name: String,
+        /// Compare the whole source with the table.
+        #[arg(long)]
+        compare: bool,
+        /// Compare, and delete all rows that the source lacks, however many they are.
+        #[arg(long)]
+        accept: bool,
+        /// How long to wait.
+        #[arg(long, value_parser = duration, default_value = "60s")]
+        wait: Duration,
+    },
+}
+
+pub(super) async fn run(TablesArguments { command, address, output }: TablesArguments) -> anyhow::Result<ExitCode> {
+    let mut client = client::tables(&address, if command.is_some() { STARTUP_WAIT } else { Duration::ZERO }).await?;
+    let Some(TablesCommand::Sync { name, compare, accept, wait }) = command else {
+        show(&client.list_tables(v1::ListTablesRequest {}).await.map_err(message)?.into_inner().tables, output);
+        return Ok(ExitCode::SUCCESS);
+    };
+    let deadline = Instant::now() + wait;
+    let mut sync = v1::SyncTableRequest { table: name, compare, accept };
+    loop {
+        let left = deadline.saturating_duration_since(Instant::now());
+        let mut request = tonic::Request::new(sync.clone());
+        request.set_timeout(left.min(CALL_TIMEOUT));
+        match client.sync_table(request).await {
+            Ok(reply) => {
+                show(&[reply.into_inner()], output);
+                return Ok(ExitCode::SUCCESS);
+            }
+            // The client reports its own timeout as a cancellation.
+            Err(status) if !matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled) => {
+                return Err(message(status));
+            }
+            Err(status) if left <= CALL_TIMEOUT => {
+                eprintln!("the wait has ended: {}", status.message());
+                return Ok(ExitCode::from(WAIT_ENDED));
+            }
+            // The comparison has begun, and goes on.
+            Err(_) => sync = v1::SyncTableRequest { table: sync.table, ..v1::SyncTableRequest::default() },
+        }
+    }
+}
+
+fn message(status: Status) -> anyhow::Error {
+    match status.code() {
+        Code::Unimplemented => anyhow!("the node runs a release without tables; restart it with this one"),
+        _ => anyhow!("{}", status.message()),
+    }
+}
+
+fn show(tables: &[v1::TableSummary], output: OutputFormat) {
+    if output == OutputFormat::Json {
+        return say!("{}", serde_json::json!({ "tables": tables }));
+    }
+    if tables.is_empty() {
+        return say!("the definitions have no tables");
+    }
+    let row = |it: &v1::TableSummary| {
+        let lag = format!("{:.1}s", it.lag_micros as f64 / 1e6);
+        let arrival =
+            it.arrival_delay_micros.map_or_else(String::new, |micros| format!("{:.1}h", micros as f64 / 3.6e9));
+        vec![it.name.clone(), it.source.clone(), it.state.clone(), lag, it.loader.clone(), arrival]
+    };
+    table(
+        &["table", "source", "state", "lag", "loader", "files came after"],
+        &tables.iter().map(row).collect::<Vec<_>>(),
+    );
+    for it in tables {
+        for line in [&it.reason].into_iter().chain(&it.warnings).filter(|line| !line.is_empty()) {
+            say!("{}: {}", it.name, featuregrid_base::terminal::escaped(line));
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Resolves the keys and the results of a table, and plans its view.
+
+use super::fields::FieldResolver;
+use super::{canonical, view};
+use crate::backfill::BackfillRequest;
+use crate::definition::draft::table::TableDraft;
+use crate::definition::draft::{DeclaredType, DefinitionsDraft, FieldDraft, FieldOrigin, SourceDraft};
+use crate::definition::shape::reject;
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::expression::{self, NameResolver, TypeClass};
+use crate::ids::{ColumnId, ControlIndex, SourceId};
+use crate::limits::{EVALUATION_TIME_STEP, FEATURES_PER_VIEW_MAX, TABLE_ROW_BYTES_MAX};
+use crate::plan::{
+    AccumulatorSet, ColumnPlan, FieldKind, JoinKey, LadderLevel, LadderPlan, Measure, Plan, TableField, TableRow,
+    TableValue, ViewBackfill, ViewPlan,
+};
+use crate::time::Span;
+
+/// Returns the view of a table, as of control entry `index`; `None` for other sources, and after an error.
+pub(super) fn resolve(
+    file: &DefinitionsDraft,
+    (id, source): (SourceId, &SourceDraft),
+    fields: &mut FieldResolver<'_>,
+    (previous, index, backfill): (Option<&Plan>, ControlIndex, Option<&BackfillRequest>),
+    errors: &mut ErrorCollector,
+) -> Option<ViewPlan> {
+    let TableDraft { entity, delete_if, plan } = source.table.as_ref()?;
+    let name = &source.name.value;
+    let entity = entity.as_ref()?;
+    let keys = view::keys(file, &format!("table {}", quoted(name)), entity, fields, errors)?;
+    let delete_if = match delete_if {
+        Some(tree) => Some(expression::check(tree, Some(TypeClass::Bool), fields, errors)?),
+        None => None,
+    };
+    let row = TableRow { fields: results(source, &keys, fields, errors)?, delete_if };
+    let rows = canonical::table_id(name, &keys, (&row, plan, &source.event_timestamp.as_ref()?.value), fields);
+
+    let view_id = canonical::view_id(&file.project.as_ref()?.value, name, &entity.value);
+    let is_rebuilt = backfill.is_some_and(|backfill| backfill.rebuild.contains(name));
+    let before =
+        previous.and_then(|plan| plan.view(name)).filter(|before| before.measures[0].id == rows && !is_rebuilt);
+    let new = ViewBackfill { since: index, ids: canonical::prepared_id(view_id, index), intervals: Vec::new() };
+    Some(ViewPlan {
+        id: view_id,
+        name: name.clone(),
+        entity: entity.value.clone(),
+        source: id,
+        keys,
+        filter: None,
+        max_age: None,
+        measures: vec![measure(rows)],
+        ladders: before.map_or_else(|| vec![ladder(index)], |before| before.ladders.clone()),
+        features: Vec::new(),
+        derived: Vec::new(),
+        request: Vec::new(),
+        backfilled: before.map_or(backfill.map(|_| new), |before| before.backfilled.clone()),
+        table: Some(row),
+    })
+}
+
+/// The fields with a type or an expression, without the join keys.
+fn results(
+    source: &SourceDraft,
+    keys: &[(String, JoinKey)],
+    fields: &mut FieldResolver<'_>,
+    errors: &mut ErrorCollector,
+) -> Option<Vec<TableField>> {
+    let is_result = |field: &&FieldDraft| {
+        let has_type = field.declared != DeclaredType::Undeclared || matches!(field.origin, FieldOrigin::Computed(_));
+        has_type && keys.iter().all(|(key, _)| *key != field.name.value)
+    };
+    let result = |field: &FieldDraft| {
+        let value = match field.declared {
+            DeclaredType::Kind(FieldKind::Vector(length)) => {
+                TableValue::Vector(fields.slot(&field.name.value)?, length)
+            }
+            _ => TableValue::Scalar(fields.resolve(&field.name, None, errors)?),
+        };
+        Some(TableField { name: field.name.value.clone(), value })
+    };
+    let results: Vec<_> = source.fields.as_ref()?.iter().filter(is_result).map(result).collect();
+    let results: Vec<TableField> = results.into_iter().collect::<Option<_>>()?;
+    // A byte tells whether a value is null.
+    let bytes: usize = results.iter().map(|field| field.value.result_type().vector_bytes() + 1).sum();
+    let problem = match results.len() {
+        0 => "has no results; add a `type` to the fields that reads return".to_owned(),
+        count if count > FEATURES_PER_VIEW_MAX => format!("has {count} results; the limit is {FEATURES_PER_VIEW_MAX}"),
+        _ if bytes > TABLE_ROW_BYTES_MAX => {
+            format!("has rows of {bytes} bytes; the limit is {TABLE_ROW_BYTES_MAX}: move vectors to another table")
+        }
+        _ => return Some(results),
+    };
+    reject(errors, source.name.at, format!("table {} {problem}", quoted(&source.name.value)))
+}
+
+fn measure(id: ColumnId) -> Measure {
+    Measure { id, filter: None, value: None, rank: None }
+}
+
+/// A row counts however old it is, as in a lifetime window.
+fn ladder(since: ControlIndex) -> LadderPlan {
+    LadderPlan {
+        levels: vec![LadderLevel { hop: EVALUATION_TIME_STEP, span: Span(0) }],
+        lifetime: true,
+        exact: false,
+        quarters: None,
+        columns: vec![ColumnPlan { measure: 0, accumulators: AccumulatorSet::NOTHING, since }],
+    }
+}

@@ -1,0 +1,156 @@
+//! Parses a table: its topic or files, its fields and its times.
+
+use super::{FieldOrigin, SourceDraft, expression, field, format, source};
+use crate::definition::shape::{SectionKeys, YamlSection, duration, nonzero_duration, reject};
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
+use crate::expression::SyntaxTree;
+use crate::path::{PathStep, folded_name};
+use crate::plan::{
+    DatedRows, FieldKind, FieldPlan, FieldRules, LatePolicy, LatenessClock, ReadingVersion, RecordFormat, RecordPart,
+    TableFiles, TablePlan, UndatedPolicy,
+};
+use crate::time::Span;
+use crate::yaml::YamlNode;
+
+pub(super) const TABLE: SectionKeys = SectionKeys {
+    known: &["entity", "kafka", "files", "format", "fields", "delete_if", "timestamp", "delay", "ttl", "keep"],
+    unsupported: &[
+        ("event_timestamp", "belongs to sources; a table of files can have a `timestamp`"),
+        ("reading", "is always 2 in a table; remove it"),
+    ],
+};
+pub(super) const FILES: SectionKeys = SectionKeys { known: &["connection", "path", "check"], unsupported: &[] };
+
+const CHECK: Span = Span::seconds(60);
+/// Above the `slack` of every source, so that a sink finds the rows for all events that it can evaluate.
+const KEEP: Span = Span::seconds(6 * 3600);
+/// How far the timestamp of a row may be after its load time.
+const MAX_SKEW: Span = Span::seconds(86_400);
+
+/// What a table has in addition to a source.
+#[derive(Debug)]
+pub(in crate::definition) struct TableDraft {
+    pub(in crate::definition) entity: Option<LocatedText>,
+    pub(in crate::definition) delete_if: Option<SyntaxTree>,
+    pub(in crate::definition) plan: TablePlan,
+}
+
+pub(super) fn read(
+    name: LocatedText,
+    node: &YamlNode,
+    text: &SourceText<'_>,
+    errors: &mut ErrorCollector,
+) -> Option<SourceDraft> {
+    let section = YamlSection::with_keys(node, name.at, format!("table {}", quoted(&name.value)), &TABLE, errors)?;
+    section.require("entity", "entity: user", errors);
+    let entity = section.text("entity", errors);
+    let (topic, format, files) = match (section.get("kafka"), section.get("files")) {
+        (Some(_), None) => (source::topic(&section, errors), source::format_of(&section, errors), None),
+        (None, Some(node)) => {
+            field::one_of(&section, "format", &["csv", "json", "parquet"], |name| name, errors);
+            let topic = LocatedText { at: node.at, value: String::new() };
+            let format = LocatedValue { at: name.at, value: RecordFormat::Json };
+            (Some(topic), Some(format), files(node, &section.label("files"), errors))
+        }
+        (both, _) => {
+            let advice = match both {
+                Some(_) => "has both `kafka` and `files`; remove one",
+                None => "needs `kafka` or `files`; add, for example, `kafka: { topic: profiles }`",
+            };
+            errors.add(both.map_or(name.at, |node| node.at), format!("table {} {advice}", quoted(&name.value)));
+            (None, None, None)
+        }
+    };
+    let fields = section.require("fields", "fields: { user_id: { from: key }, age: { path: age, type: int } }", errors);
+    let fields = fields
+        .and_then(|node| source::fields_of(node, &section.label("fields"), ReadingVersion::Two, true, text, errors));
+    let delete_if = section.get("delete_if").and_then(|it| expression(it, &section.label("delete_if"), text, errors));
+    let keep = span(&section, "keep", errors).unwrap_or(KEEP);
+    let dated = dated(&section, errors);
+    let load_time = FieldPlan {
+        from: RecordPart::Record,
+        rules: FieldRules::of(ReadingVersion::Two),
+        ..FieldPlan::plain("timestamp", &["timestamp"], Some(FieldKind::Timestamp))
+    };
+    let at = name.at;
+    let mut table = SourceDraft {
+        name,
+        topic,
+        format,
+        fields,
+        reading: LocatedValue { at, value: ReadingVersion::Two },
+        event_timestamp: match dated {
+            Some(_) => field::of_event(&section, "timestamp", ReadingVersion::Two, errors),
+            None => Some(LocatedValue { at, value: load_time }),
+        },
+        event_id: None,
+        explode: None,
+        allowed_lateness: LocatedValue { at, value: Span(0) },
+        max_skew: LocatedValue { at, value: MAX_SKEW },
+        slack: LocatedValue { at, value: keep },
+        dedup_window: None,
+        lateness_clock: LocatedValue { at, value: LatenessClock::default() },
+        late_policy: LatePolicy::default(),
+        undated: UndatedPolicy::Accept,
+        table: Some(TableDraft { entity, delete_if, plan: TablePlan { files, dated, keep } }),
+    };
+    place_fields(&mut table, section.get("files").is_some(), dated.is_some(), errors);
+    format::check_paths(&table, errors);
+    Some(table)
+}
+
+fn span(section: &YamlSection<'_>, key: &str, errors: &mut ErrorCollector) -> Option<Span> {
+    duration(&section.text(key, errors)?, &section.label(key), errors)
+}
+
+fn files(node: &YamlNode, what: &str, errors: &mut ErrorCollector) -> Option<TableFiles> {
+    let section = YamlSection::with_keys(node, node.at, what, &FILES, errors)?;
+    section.require("connection", "connection: exports", errors);
+    section.require("path", "path: merchants.csv", errors);
+    let check = section.text("check", errors);
+    let check = check.and_then(|word| nonzero_duration(&word, "the interval", "1m", &section.label("check"), errors));
+    let connection = section.text("connection", errors);
+    let LocatedText { at, value: path } = section.text("path", errors)?;
+    let path = path.trim_end_matches('/');
+    if path.contains("://") || path.split(['/', '\\']).any(|part| matches!(part, "" | "." | "..")) {
+        let advice = "write a path below the URL of the connection, without `..` and without a leading `/`";
+        return reject(errors, at, format!("{}: {} is not valid; {advice}", section.label("path"), quoted(path)));
+    }
+    Some(TableFiles { connection: connection?.value, path: path.to_owned(), check: check.unwrap_or(CHECK) })
+}
+
+fn dated(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<DatedRows> {
+    let Some(timestamp) = section.get("timestamp") else {
+        for (key, node) in ["delay", "ttl"].into_iter().filter_map(|key| Some((key, section.get(key)?))) {
+            errors.add(node.at, format!("{} needs a `timestamp`; add one, or remove it", section.label(key)));
+        }
+        return None;
+    };
+    if section.get("kafka").is_some() {
+        let advice = "the rows of a topic count from the moment they are loaded; remove it, or use `files`";
+        return reject(errors, timestamp.at, format!("{}: {advice}", section.label("timestamp")));
+    }
+    let ttl = section.text("ttl", errors);
+    let ttl = ttl.and_then(|word| nonzero_duration(&word, "it", "7d", &section.label("ttl"), errors));
+    Some(DatedRows { delay: span(section, "delay", errors).unwrap_or(Span(0)), ttl })
+}
+
+/// Refuses the parts of a record that a table does not have, and spells columns as the loader does.
+fn place_fields(table: &mut SourceDraft, has_files: bool, is_dated: bool, errors: &mut ErrorCollector) {
+    let declared = table.fields.iter_mut().flatten().filter_map(|field| match &mut field.origin {
+        FieldOrigin::Path(plan) => Some((field.name.at, plan)),
+        FieldOrigin::Computed(_) => None,
+    });
+    let timestamp = table.event_timestamp.iter_mut().filter(|_| is_dated).map(|field| (field.at, &mut field.value));
+    for (at, field) in declared.chain(timestamp) {
+        if field.from == RecordPart::Record || has_files && field.from != RecordPart::Payload {
+            let rows = if has_files { "the rows of files" } else { "the rows of a table" };
+            let name = quoted(&field.name);
+            errors.add(at, format!("{name}: {rows} have no `from: {}`; write a `path`", field.from.name()));
+        }
+        if let (true, Some(PathStep::Name(column))) = (has_files, field.path.first_mut()) {
+            *column = folded_name(column).collect();
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! The values of a table's row as the numbers of a [`Row`](super::Row), which is also how pages store them.
+//!
+//! The first word is a checksum of the record, and a deletion has no words. The bytes of the other words have, for each
+//! field, 0 for null, or else 1 and the value in the form of its type. Zeros fill the last word.
+
+use crate::expression::ValueType;
+use crate::plan::{ResultType, TableRow};
+use crate::time::Timestamp;
+use crate::value::Value;
+use crate::varint::{ByteReader, CorruptState, put, put_signed};
+
+/// Appends the next value of a row.
+pub fn pack_value(value: &Value, out: &mut Vec<u8>) {
+    out.push(u8::from(*value != Value::Null));
+    match value {
+        Value::Bool(truth) => out.push((*truth).into()),
+        Value::Int(unscaled) | Value::Decimal { unscaled, .. } => put_signed(out, *unscaled),
+        Value::Timestamp(at) => put_signed(out, at.0.into()),
+        Value::Float(float) => out.extend(float.to_le_bytes()),
+        Value::Text(text) => {
+            put(out, text.len() as u128);
+            out.extend_from_slice(text.as_bytes());
+        }
+        Value::Vector(numbers) => out.extend(numbers.iter().flat_map(|number| number.to_le_bytes())),
+        Value::Null | Value::List(_) | Value::Counts(_) => {}
+    }
+}
+
+/// The words of a row whose values are `packed`.
+pub fn row_words(checksum: u64, packed: &[u8]) -> impl Iterator<Item = i64> {
+    let word = |bytes: &[u8]| bytes.iter().rev().fold(0, |word, byte| word << 8 | i64::from(*byte));
+    std::iter::once(checksum as i64).chain(packed.chunks(8).map(word))
+}
+
+/// The value of each field.
+///
+/// # Errors
+/// The words are not those of a row with these fields.
+pub fn unpack_values(row: &TableRow, words: &[u64]) -> Result<Vec<Value>, CorruptState> {
+    let bytes: Vec<u8> = words.iter().skip(1).flat_map(|word| word.to_le_bytes()).collect();
+    let input = &mut ByteReader(&bytes);
+    let values = row.fields.iter().map(|field| take_value(field.value.result_type(), input));
+    let values = values.collect::<Result<_, _>>()?;
+    if input.0.len() >= 8 { Err(CorruptState("a row has trailing bytes")) } else { Ok(values) }
+}
+
+fn take_value(of: ResultType, input: &mut ByteReader<'_>) -> Result<Value, CorruptState> {
+    if input.take(1)? == [0] {
+        return Ok(Value::Null);
+    }
+    if let ResultType::Vector(_) = of {
+        let (numbers, _) = input.take(of.vector_bytes())?.as_chunks();
+        return Ok(Value::Vector(numbers.iter().copied().map(f32::from_le_bytes).collect()));
+    }
+    Ok(match of.item() {
+        ValueType::Bool => Value::Bool(input.take(1)? != [0]),
+        ValueType::Int => Value::Int(input.signed()?),
+        ValueType::Decimal(scale) => Value::Decimal { unscaled: input.signed()?, scale },
+        ValueType::Float => Value::Float(f64::from_le_bytes(input.array()?)),
+        ValueType::Timestamp => Value::Timestamp(Timestamp(input.word()?)),
+        ValueType::Text => {
+            let length = input.count()?;
+            Value::Text(str::from_utf8(input.take(length)?).map_err(|_| CorruptState("a text is not UTF-8"))?.into())
+        }
+    })
+}

@@ -1,0 +1,226 @@
+//! The stored format of a table log: a chain of segments, each with records and the loader's position after them
+//! (PROTOCOLS T R1).
+//!
+//! ```text
+//! segment   length of the head, head in the envelope of the codec, records compressed with zstd
+//! record    key, payload, number of headers, then the name and the value of each
+//! ```
+//!
+//! Numbers are varints. Bytes that may be absent are preceded by their length plus one, or else by 0.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::codec::{self, CodecError, StoredRecord};
+use crate::ids::{Offset, TopicId};
+use crate::time::{Span, Timestamp};
+use crate::varint::{ByteReader, CorruptState, put};
+
+/// A record of the source as it was found, with the headers that the loader has added.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TableRecord {
+    pub key: Option<Vec<u8>>,
+    /// `None` deletes the row.
+    pub payload: Option<Vec<u8>>,
+    pub headers: Vec<(String, Option<Vec<u8>>)>,
+}
+
+/// How far the table log has the source.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SourcePosition {
+    /// Source and table must be compared.
+    #[default]
+    Unknown,
+    Topic {
+        id: TopicId,
+        /// By the number of a partition.
+        next: BTreeMap<u32, Offset>,
+        /// When these offsets, or lower ones, were the end of the topic.
+        at_end: Timestamp,
+    },
+    /// A hash of the name and the version of each file that is loaded.
+    Files(BTreeSet<u64>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FirstLoad {
+    /// The offset after it.
+    pub end: Offset,
+    pub time: Timestamp,
+}
+
+/// All that a loader needs to continue.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoaderCursor {
+    pub position: SourcePosition,
+    /// A hash of the definitions under which the position holds.
+    pub rules: u64,
+    /// `None` until it has ended.
+    pub first_load: Option<FirstLoad>,
+    /// Whether the log has a deletion, after which no row is dated back.
+    pub has_deletion: bool,
+    /// The rows of a dated table that had expired when they were found were in force until this time.
+    pub expired_until: Option<Timestamp>,
+    /// Set if retention had removed records at the last comparison: the rows that stayed although the topic lacks them.
+    pub retained_rows: Option<u64>,
+    /// How long after their newest timestamp the last files of a dated table were loaded.
+    pub arrival_delay: Option<Span>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SegmentHead {
+    /// The offset of the first record, and the name of the segment.
+    pub first: Offset,
+    /// The name of the next one. The offset before it has no record, so a segment without records has a name too.
+    pub end: Offset,
+    /// Above that of the segment before.
+    pub load_time: Timestamp,
+    pub cursor: LoaderCursor,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TableSegment {
+    pub head: SegmentHead,
+    pub records: Vec<TableRecord>,
+}
+
+/// The head with the checksum of the compressed records.
+#[derive(Serialize, Deserialize)]
+struct SealedHead(SegmentHead, u32);
+
+impl StoredRecord for SealedHead {
+    const KIND: u16 = 24;
+    const VERSION: u16 = 1;
+    const NAME: &'static str = "segment of a table log";
+}
+
+impl TableRecord {
+    /// Roughly its size in a segment.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        let length = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len) + 1;
+        let headers = self.headers.iter().map(|(name, value)| name.len() + length(value));
+        length(&self.key) + length(&self.payload) + headers.sum::<usize>()
+    }
+
+    pub fn put(&self, out: &mut Vec<u8>) {
+        put_bytes(self.key.as_deref(), out);
+        put_bytes(self.payload.as_deref(), out);
+        put(out, self.headers.len() as u128);
+        for (name, value) in &self.headers {
+            put_bytes(Some(name.as_bytes()), out);
+            put_bytes(value.as_deref(), out);
+        }
+    }
+
+    /// # Errors
+    /// The bytes are not an output of [`Self::put`].
+    pub fn take(input: &mut ByteReader<'_>) -> Result<Self, CorruptState> {
+        let mut record = Self { key: take_bytes(input)?, payload: take_bytes(input)?, headers: Vec::new() };
+        for _ in 0..input.count()? {
+            let name = take_bytes(input)?.and_then(|name| String::from_utf8(name).ok());
+            record.headers.push((name.ok_or(CorruptState("a header has no name"))?, take_bytes(input)?));
+        }
+        Ok(record)
+    }
+}
+
+fn put_bytes(bytes: Option<&[u8]>, out: &mut Vec<u8>) {
+    put(out, bytes.map_or(0, |bytes| bytes.len() as u128 + 1));
+    out.extend_from_slice(bytes.unwrap_or_default());
+}
+
+fn take_bytes(input: &mut ByteReader<'_>) -> Result<Option<Vec<u8>>, CorruptState> {
+    input.small::<usize>()?.checked_sub(1).map(|length| input.take(length).map(<[u8]>::to_vec)).transpose()
+}
+
+fn take_head(input: &mut ByteReader<'_>) -> Result<SealedHead, CodecError> {
+    codec::decode(&take_bytes(input).ok().flatten().ok_or(CodecError::Foreign(SealedHead::NAME))?)
+}
+
+impl SegmentHead {
+    /// So many bytes at the start of a segment hold its head, also with the most files or partitions.
+    pub const BYTES_MAX: u64 = 256 << 10;
+
+    /// # Errors
+    /// The object is damaged, or of a newer release.
+    pub fn decode(start: &[u8]) -> Result<Self, CodecError> {
+        take_head(&mut ByteReader(start)).map(|SealedHead(head, _)| head)
+    }
+}
+
+impl TableSegment {
+    /// # Errors
+    /// The head is too large, or memory for the compression runs out.
+    pub fn encode(&self) -> Result<Vec<u8>, CodecError> {
+        let mut records = Vec::new();
+        self.records.iter().for_each(|record| record.put(&mut records));
+        let records = zstd::bulk::compress(&records, 1).map_err(|_| CodecError::Body(SealedHead::NAME))?;
+        let head = codec::encode(&SealedHead(self.head.clone(), crc32c::crc32c(&records)))?;
+        let mut out = Vec::new();
+        put_bytes(Some(&head), &mut out);
+        out.extend(records);
+        Ok(out)
+    }
+
+    /// # Errors
+    /// The object is damaged, or of a newer release.
+    pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
+        let mut input = ByteReader(bytes);
+        let SealedHead(head, checksum) = take_head(&mut input)?;
+        if crc32c::crc32c(input.0) != checksum {
+            return Err(CodecError::Damaged(SealedHead::NAME));
+        }
+        let unreadable = CodecError::Body(SealedHead::NAME);
+        let plain = zstd::decode_all(input.0).map_err(|_| unreadable.clone())?;
+        let mut input = ByteReader(&plain);
+        let records: Result<_, _> = (head.first + 1..head.end).map(|_| TableRecord::take(&mut input)).collect();
+        records.ok().filter(|_| input.0.is_empty()).map(|records| Self { head, records }).ok_or(unreadable)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn segment() -> TableSegment {
+        let row = TableRecord {
+            key: Some(b"u1".to_vec()),
+            payload: Some(Vec::new()),
+            headers: vec![("a".to_owned(), None), ("b".to_owned(), Some(vec![0]))],
+        };
+        let cursor = LoaderCursor {
+            position: SourcePosition::Topic { id: TopicId([7; 16]), next: [(2, 9)].into(), at_end: Timestamp(5) },
+            rules: 3,
+            first_load: Some(FirstLoad { end: 4, time: Timestamp(6) }),
+            has_deletion: true,
+            expired_until: Some(Timestamp(1)),
+            retained_rows: Some(2),
+            arrival_delay: Some(Span(3)),
+        };
+        let head = SegmentHead { first: 10, end: 13, load_time: Timestamp(8), cursor };
+        TableSegment { head, records: vec![row, TableRecord::default()] }
+    }
+
+    #[test]
+    fn segment_keeps_empty_and_absent_bytes_apart_and_shows_all_damage() {
+        let bytes = segment().encode().unwrap();
+        assert_eq!(TableSegment::decode(&bytes).unwrap(), segment());
+        for at in 0..bytes.len() {
+            assert!(TableSegment::decode(&bytes[..at]).is_err(), "cut at {at}");
+            let mut changed = bytes.clone();
+            changed[at] ^= 0x10;
+            assert!(TableSegment::decode(&changed).is_err(), "changed at {at}");
+        }
+    }
+
+    #[test]
+    fn stored_layout_stays() {
+        let mut records = Vec::new();
+        segment().records.iter().for_each(|record| record.put(&mut records));
+        assert_eq!(records, b"\x03u1\x01\x02\x02a\0\x02b\x02\0\0\0\0");
+        let head = codec::encode_body(&segment().head, "").unwrap();
+        assert_eq!(head, [&[10, 13, 16, 1][..], &[7; 16], &[1, 2, 9, 10, 3, 1, 4, 12, 1, 1, 2, 1, 2, 1, 6]].concat());
+    }
+}

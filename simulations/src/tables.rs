@@ -17,7 +17,7 @@ use featuregrid_actors::tables::{LoadError, LoadMode, TableLoader};
 use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::time::Span;
 
-use self::world::{SimPorts, SimTable, TableWorld, Verdict};
+use self::world::{SimPorts, SimTable, TableWorld, CheckResult};
 use crate::report::RunReport;
 use crate::scenarios::{RunPlanBuilder, Scenario};
 
@@ -54,7 +54,7 @@ pub fn run(seed: u64, trace: Option<&mut String>) -> RunReport {
     RunReport { violation: verdict.err(), ..world.report }
 }
 
-fn step(world: &RefCell<TableWorld>, loaders: &mut [Option<TableLoader>; 2]) -> Verdict {
+fn step(world: &RefCell<TableWorld>, loaders: &mut [Option<TableLoader>; 2]) -> CheckResult {
     let chance = |per_mille| world.borrow_mut().random.chance(per_mille);
     if chance(25) {
         world.borrow_mut().fault("outage");
@@ -75,7 +75,7 @@ fn step(world: &RefCell<TableWorld>, loaders: &mut [Option<TableLoader>; 2]) -> 
     (0..world.replicas.len()).try_for_each(|replica| world.exercise(replica))
 }
 
-fn load(world: &RefCell<TableWorld>, table: SimTable, slot: &mut Option<TableLoader>, mode: LoadMode) -> Verdict {
+fn load(world: &RefCell<TableWorld>, table: SimTable, slot: &mut Option<TableLoader>, mode: LoadMode) -> CheckResult {
     let mut loader = slot.take().unwrap_or_else(|| world.borrow().new_loader(table));
     let changes = world.borrow().report.events;
     let ports = SimPorts { world, table, has_faults: true };

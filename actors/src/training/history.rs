@@ -234,7 +234,7 @@ impl TrainingHistory {
         let Some(partition) = self.partitions.get_mut(&id) else { return Err(TrainingHistoryError::UnknownSource(id)) };
         let next = partition.interpreter.position().next;
         let source = partition.interpreter.source_plan();
-        let counts_as_happened = source.table.is_some() && source.past.first_load.is_none();
+        let counts_as_happened = source.table.is_some() && source.past.first_load_end.is_none();
         let applied_at = if counts_as_happened { Some(Timestamp::MIN) } else { applied_at };
         partition.observe(offset, applied_at)?;
         let outcome = read(&mut partition.interpreter);

@@ -9,7 +9,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{PartitionCounters, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::row::{RowBatch, RowHead};
-use featuregrid_protocol::table_log::FirstLoad;
+
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::history::{TrainingHistory, TrainingHistoryError};
@@ -146,11 +146,11 @@ impl TrainingHistory {
     /// Whether the query is about a table that could not have answered it, or whose loads are not known.
     fn precedes_first_load(&self, entity: &QueriedEntity, query: u32) -> bool {
         let view = &self.queries.plan.views[usize::from(entity.view)];
-        let is_loaded = |load: FirstLoad| {
+        let is_loaded = |end: Offset| {
             let mut positions = self.positions(query).into_iter();
-            positions.any(|(partition, at)| partition == PartitionId::of_table(view.source) && at.next + 1 >= load.end)
+            positions.any(|(partition, at)| partition == PartitionId::of_table(view.source) && at.next + 1 >= end)
         };
-        view.table.is_some() && !self.queries.plan.source_of(view).past.first_load.is_some_and(is_loaded)
+        view.table.is_some() && !self.queries.plan.source_of(view).past.first_load_end.is_some_and(is_loaded)
     }
 
     fn query(&self, number: u32) -> TrainingQuery {

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use super::{LatenessClock, SourcePlan};
 use crate::format_level::FormatLevel;
-use crate::ids::PartitionId;
+use crate::ids::{Offset, PartitionId};
 use crate::import::SourceImport;
 use crate::mutations::{Mutation, enabled};
-use crate::table_log::FirstLoad;
+
 use crate::time::{Span, Timestamp};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,8 +21,8 @@ pub struct SourcePast {
     pub newest_deleted: Timestamp,
     /// The definitions in force do not declare the source: a backfill has added it, or it is a table that was removed.
     pub is_pending: bool,
-    /// For a training set, the first load of a table whose history it reads. Earlier rows count as happened.
-    pub first_load: Option<FirstLoad>,
+    /// For a training set, the offset after the first load of a table whose history it reads. Earlier rows count as happened.
+    pub first_load_end: Option<Offset>,
 }
 
 impl Default for SourcePast {
@@ -33,7 +33,7 @@ impl Default for SourcePast {
             clock_floor: Timestamp::MIN,
             newest_deleted: Timestamp::MIN,
             is_pending: false,
-            first_load: None,
+            first_load_end: None,
         }
     }
 }

@@ -11,7 +11,7 @@ use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 use super::reference::{DELAY, KEEP, TTL};
 use super::replica::RANGES;
 use super::sources::{SimExports, USERS};
-use super::world::{SimTable, TableWorld, Verdict};
+use super::world::{SimTable, TableWorld, CheckResult};
 
 const VIEWS: [SimTable; 3] = [SimTable::Profiles, SimTable::Spend, SimTable::Tastes];
 
@@ -32,7 +32,7 @@ impl TableWorld {
     }
 
     /// After a load, the table has what the producers or the files say.
-    pub(super) fn check_mirror(&mut self, table: SimTable) -> Verdict {
+    pub(super) fn check_mirror(&mut self, table: SimTable) -> CheckResult {
         self.follow(0, table, self.head(table).end);
         for user in (0..USERS).map(|number| format!("u{number}")) {
             let mut files = self.exports.0.range(self.now - DELAY - TTL..=self.now - DELAY).rev();
@@ -53,7 +53,7 @@ impl TableWorld {
     }
 
     /// Lets a replica move on, and checks its answers.
-    pub(super) fn exercise(&mut self, replica: usize) -> Verdict {
+    pub(super) fn exercise(&mut self, replica: usize) -> CheckResult {
         if self.random.chance(40) {
             *self.report.marks.entry("deltas").or_default() += self.replicas[replica].take_snapshots();
         }
@@ -75,7 +75,7 @@ impl TableWorld {
         if self.random.chance(20) { self.check_states() } else { Ok(()) }
     }
 
-    fn check_read(&mut self, replica: usize, table: SimTable, user: &str, time: Timestamp) -> Verdict {
+    fn check_read(&mut self, replica: usize, table: SimTable, user: &str, time: Timestamp) -> CheckResult {
         let found = self.read(replica, table, user, AsOf::At(time));
         let position = self.replicas[replica].position(self.plan.views[table as usize].source);
         let log = &self.logs[table as usize];
@@ -96,7 +96,7 @@ impl TableWorld {
         Ok(())
     }
 
-    fn check_join(&mut self, replica: usize, user: &str) -> Verdict {
+    fn check_join(&mut self, replica: usize, user: &str) -> CheckResult {
         let now = AsOf::Now { clock: self.now };
         let readings = [SimTable::Profiles, SimTable::Spend].map(|view| self.read(replica, view, user, now));
         let reading = |read: usize, _| readings.get(read).cloned();
@@ -113,7 +113,7 @@ impl TableWorld {
     }
 
     /// At equal offsets, the replicas have equal pages.
-    fn check_states(&mut self) -> Verdict {
+    fn check_states(&mut self) -> CheckResult {
         for (replica, view) in (0..self.replicas.len()).flat_map(|replica| VIEWS.map(|view| (replica, view))) {
             self.follow(replica, view, self.head(view).end);
         }

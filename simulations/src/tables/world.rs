@@ -24,7 +24,7 @@ use crate::report::{InvariantViolation, RunReport};
 
 const START: Timestamp = Timestamp(1_767_268_800_000_000);
 
-pub(super) type Verdict = Result<(), InvariantViolation>;
+pub(super) type CheckResult = Result<(), InvariantViolation>;
 
 /// The views, with their indices in the plan. `Spend` is no table, but its events are stored like a table log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -119,10 +119,11 @@ def test_results_of_every_type_are_served_and_trained(node, package, servers):
     files = [f"--events={name}={servers.write_lines(f'{name}.jsonl', rows)}" for name, rows in events.items()]
     spine = servers.write_lines("spine.jsonl", [{"user_id": "u1", "as_of": now.isoformat()}])
     command = ["training-set", servers.write("definitions.yaml", WIDER), *files, "--spine", spine, "--views", "peers"]
-    for ending in ("parquet", "csv"):
-        featuregrid(*command, "--known", "as-happened", "-o", servers.path(f"table.{ending}"))
-    assert pq.read_schema(servers.path("table.parquet")).field("at").type == pa.timestamp("us", "UTC")
-    [row] = csv.DictReader(servers.path("table.csv").read_text().splitlines())
+    parquet, text = servers.path("table.parquet"), servers.path("table.csv")
+    for output in (parquet, text):
+        featuregrid(*command, "--known", "as-happened", "-o", output)
+    assert pq.read_schema(parquet).field("at").type == pa.timestamp("us", "UTC")
+    [row] = csv.DictReader(text.read_text().splitlines())
     assert (row["start"], row["risk"], "n" in row) == ("2026-01-01T00:00:00Z", "1", False)
 
 

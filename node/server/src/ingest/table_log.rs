@@ -75,7 +75,7 @@ async fn follow(log: Weak<TableLog>) {
 }
 
 impl TableLog {
-    /// It knows nothing until [`Self::refresh`].
+    /// It is empty until [`Self::refresh`].
     pub fn new(store: Arc<dyn ObjectStore>, source: SourceId) -> Self {
         Self { source, store, first_loads: Arc::default(), known: Mutex::default(), listed: Condvar::new() }
     }

@@ -19,9 +19,9 @@ use crate::ingest::table_log::TableLog;
 use crate::routing::LoaderStatus;
 use crate::table_sources::waiting;
 
-/// Between two segments from a topic, and between two attempts for a request.
+/// The pause between two segments from a topic, and between two attempts for a request.
 const TOPIC_INTERVAL: Duration = Duration::from_secs(1);
-/// Between two attempts while something is missing, unless `check` is shorter.
+/// The pause between two attempts while something is missing, unless `check` is shorter.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(3600);
 

@@ -34,7 +34,7 @@ impl TableLoads {
 
     pub fn add_to(&self, plan: &mut Plan) {
         for (source, cursor) in &self.0 {
-            plan.sources[usize::from(source.0)].past.first_load = cursor.first_load;
+            plan.sources[usize::from(source.0)].past.first_load_end = cursor.first_load.map(|load| load.end);
         }
     }
 

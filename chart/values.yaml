@@ -15,6 +15,14 @@ definitions: ""
 # folders) are refused. Write "off" in quotes: YAML reads it as false otherwise.
 config: {}
 
+# Before an installation or upgrade changes anything, a job checks definitions and settings, and asks the running nodes whether they
+# would accept the definitions. An upgrade also checks that the Secrets exist.
+preflight:
+  enabled: true
+
+# Let an upgrade change config.store.url, for example to a copy of the store. Otherwise it is refused as a probable mistake.
+allowStoreChange: false
+
 # Names of existing Secrets. Secret values are refused in `config`.
 secrets:
   # Key `keys`: the value of gossip.keys. If no Secret is named, the chart generates a key and keeps it across upgrades. Name one if
@@ -43,6 +51,7 @@ serviceAccount:
   # For example eks.amazonaws.com/role-arn.
   annotations: {}
 
+# A node stays within limits.memory, which should be at least 256Mi.
 resources:
   requests: { cpu: "1", memory: 2Gi }
   limits: { memory: 2Gi }

@@ -16,7 +16,7 @@ node:
   data: ~
 
   # Number of key ranges of a new cluster. Ranges are the unit of placement, ownership and snapshots. The number is fixed at the
-  # first start: a later value is ignored.
+  # first start: a later value is ignored, with a warning.
   # Range: a power of two, 1 to 16384. Default: 256. Flag: --ranges.
   ranges: 256
 
@@ -25,11 +25,16 @@ node:
   # Range: 1 to 16384. Default: not set. Flag: --shards.
   shards: ~
 
+  # Memory that the whole process may use; by default that of its container or machine. Queues and caches are sized from it. From
+  # 70 % of it, the node evicts more entities, and at 85 % it pauses ingest. Set it if the node shares a machine.
+  # Range: a size from 256MiB up, for example 16GiB. Unit: bytes, KiB, MiB or GiB. Default: not set. Flag: --memory-limit.
+  memory_limit: ~
+
   # Limit for entity state in memory. When it is reached, the node stops consuming events until there is room; it still answers
   # reads. At 75 % of the limit, the least recently used entities are evicted to disk (node.disk_budget). A record or a read loads
   # them again.
-  # Range: `half` (of the memory of the machine or container), or a size from 1 up, for example 8GiB. Unit: bytes, KiB, MiB or
-  # GiB. Default: half. Flag: --memory-budget.
+  # Range: `half` (of node.memory_limit), or a size from 1 up, for example 8GiB. Unit: bytes, KiB, MiB or GiB. Default: half.
+  # Flag: --memory-budget.
   memory_budget: half
 
   # Disk limit for caches in node.data: half for evicted entities, half for copies of snapshots, which save downloads from the

@@ -25,6 +25,7 @@ pub mod tables;
 pub mod history;
 pub mod training;
 pub mod backfill;
+pub mod memory;
 pub mod ownership;
 pub mod replicas;
 pub mod sinks;

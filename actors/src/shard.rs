@@ -209,7 +209,13 @@ impl Shard {
     /// Bytes of the slots in use, of the index and of event ids.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        self.slab.used_bytes() + self.ranges.iter().map(RangeState::index_bytes).sum::<usize>()
+        self.slab.used_bytes() + self.index_bytes()
+    }
+
+    /// The part of [`Shard::bytes`] that cannot be evicted: the index and event ids.
+    #[must_use]
+    pub fn index_bytes(&self) -> usize {
+        self.ranges.iter().map(RangeState::index_bytes).sum()
     }
 
     /// The part of [`Shard::bytes`] used by event ids.

@@ -4,6 +4,6 @@ config:
   store: { url: s3://features }
   connections:
     scorer: { url: "http://fraud-model:8501" }
-        exports: { url: "s3://data/exports" }
+    exports: { url: "s3://data/exports" }
     cache: { url: "redis://redis:6379" }
 secrets: { store: bucket, connections: grid-connections }

@@ -99,11 +99,11 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the records of {{ $labels.source }} are late"
           runbook_url: RUNBOOK.md#featuregridrecordsarelate
       - alert: FeaturegridMemoryIsFull
-        expr: featuregrid_consumption_paused == 1
+        expr: featuregrid_memory_needed_bytes > 0 or featuregrid_consumption_paused == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "A node has paused its consumers: its state has reached the memory budget"
+          summary: "A node has paused its consumers: {{ if gt $value 1.0 }}it needs a memory limit of at least {{ $value | humanize1024 }}B{{ else }}its state has reached the memory budget{{ end }}"
           runbook_url: RUNBOOK.md#featuregridmemoryisfull
       - alert: FeaturegridNodesComeAndGo
         # A rolling restart changes the number twice for each node.

@@ -33,12 +33,17 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | quote }}
 {{- else if .Values.persistence.enabled }}true{{ end -}}
 {{- end }}
 
+{{/* "true", or empty. After `helm upgrade --reuse-values` of an earlier chart, the value is missing. */}}
+{{- define "featuregrid.has_preflight" -}}
+{{- if dig "enabled" true (.Values.preflight | default dict) }}true{{ end -}}
+{{- end }}
+
 {{/* The smallest number of nodes. */}}
 {{- define "featuregrid.nodes" -}}
 {{- if eq .Values.mode "standalone" }}1{{ else if .Values.autoscaling.enabled }}{{ .Values.autoscaling.min }}{{ else }}{{ .Values.replicas }}{{ end -}}
 {{- end }}
 
-{{/* Settings of every pod: no access to the Kubernetes API, no root. */}}
+{{/* Settings of every pod: no access to the Kubernetes API, no root, and the machines that can run the image. */}}
 {{- define "featuregrid.pod" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
@@ -52,16 +57,31 @@ securityContext:
 {{- with .Values.image.pullSecrets }}
 imagePullSecrets: {{- toYaml . | nindent 2 }}
 {{- end }}
+{{- with .Values.nodeSelector }}
+nodeSelector: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations: {{- toYaml . | nindent 2 }}
+{{- end }}
 {{- end }}
 
 {{/* Image and restrictions of every container. */}}
 {{- define "featuregrid.container" -}}
 image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
 imagePullPolicy: {{ .Values.image.pullPolicy }}
+terminationMessagePolicy: FallbackToLogsOnError
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: { drop: [ALL] }
+{{- end }}
+
+{{/* The files in /etc/featuregrid. */}}
+{{- define "featuregrid.files" -}}
+config.yaml: |
+  {{- toYaml .Values.config | nindent 2 }}
+definitions.yaml: |
+  {{- .Values.definitions | nindent 2 }}
 {{- end }}
 
 {{/* Resources of a command that only calls a node. */}}

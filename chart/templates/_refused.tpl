@@ -61,3 +61,30 @@
   {{- fail "there are two credentials for the bucket, secrets.store and the role in serviceAccount.annotations: the first would be used; remove one" }}
 {{- end }}
 {{- end }}
+
+{{/* Refuses changes to an installed release. Without access to Kubernetes (`helm template`, Argo CD), `lookup` finds nothing. */}}
+{{- define "featuregrid.refused.upgrade" -}}
+{{- with lookup "v1" "ConfigMap" .Release.Namespace (include "featuregrid.name" .) }}
+  {{- $old := index .data "config.yaml" | default "" | fromYaml | dig "store" "url" "" | default "" | trimSuffix "/" }}
+  {{- $new := ($.Values.config.store | default dict).url | default "" | trimSuffix "/" }}
+  {{- if and (ne $old $new) (not $.Values.allowStoreChange) }}
+    {{- fail (printf "config.store.url changes from %q to %q, but the state is in the old place: correct it, or set allowStoreChange=true if the new place is the right one" $old $new) }}
+  {{- end }}
+  {{- /* extraObjects may create the Secrets. */}}
+  {{- if and (include "featuregrid.has_preflight" $) (not $.Values.extraObjects) }}
+    {{- range $use, $keys := dict "gossip" (list "keys") "kafka" (list "settings") "connections" (list) "store" (list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY") "tls" (list "tls.crt" "tls.key" "ca.crt") }}
+      {{- with $name := get $.Values.secrets $use }}
+        {{- $secret := lookup "v1" "Secret" $.Release.Namespace $name }}
+        {{- if not $secret }}
+          {{- fail (printf "secrets.%s names the Secret %q, which does not exist: create it first, or correct the name" $use $name) }}
+        {{- end }}
+        {{- range $keys }}
+          {{- if not (hasKey ($secret.data | default dict) .) }}
+            {{- fail (printf "secrets.%s names the Secret %q, which has no key %q: add it" $use $name .) }}
+          {{- end }}
+        {{- end }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- end }}

@@ -3,11 +3,7 @@ kind: ConfigMap
 metadata:
   name: {{ include "featuregrid.name" . }}
   labels: {{- include "featuregrid.labels" . | nindent 4 }}
-data:
-  config.yaml: |
-    {{- toYaml .Values.config | nindent 4 }}
-  definitions.yaml: |
-    {{- .Values.definitions | nindent 4 }}
+data: {{- include "featuregrid.files" . | nindent 2 }}
 {{- if and (eq .Values.mode "grid") (not .Values.secrets.gossip) }}
 {{- $name := include "featuregrid.gossip" . }}
 {{- $kept := lookup "v1" "Secret" .Release.Namespace $name }}

@@ -6,11 +6,17 @@ metadata:
   name: {{ include "featuregrid.name" . }}-apply
   labels: {{- include "featuregrid.labels" . | nindent 4 }}
   annotations:
-    helm.sh/hook: post-upgrade
+    helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-output-log-policy: hook-failed
 spec:
   # It may fail while nodes are being replaced.
   backoffLimit: 8
+  # A refusal would only be repeated.
+  podFailurePolicy:
+    rules:
+      - { action: FailJob, onExitCodes: { operator: In, values: [4] } }
+  ttlSecondsAfterFinished: 3600
   template:
     metadata:
       labels: { app.kubernetes.io/name: featuregrid-apply, app.kubernetes.io/instance: {{ .Release.Name | quote }} }
@@ -23,8 +29,9 @@ spec:
           {{- include "featuregrid.small" . | nindent 10 }}
           args: [apply, /etc/featuregrid/definitions.yaml, --address, "{{ include "featuregrid.name" . }}:7450"]
           env:
-            # Ends the job when a backfill has begun. An image from before backfills would refuse the flag --detach.
+            # An earlier image would refuse these as flags. The first ends the job when a backfill has begun.
             - { name: FEATUREGRID_DETACH, value: "true" }
+            - { name: FEATUREGRID_DETAILED_EXIT_CODE, value: "true" }
             {{- if .Values.secrets.tls }}
             {{- include "featuregrid.certificates" . | nindent 12 }}
             {{- end }}

@@ -13,7 +13,7 @@ spec:
     - from:
         - podSelector:
             matchLabels: {{- include "featuregrid.selector" . | nindent 14 }}
-    # The job that applies definitions, and the pod of `helm test`.
+    # The jobs that check and apply definitions, and the pod of `helm test`.
     - from:
         - podSelector:
             matchLabels: { app.kubernetes.io/instance: {{ .Release.Name | quote }} }

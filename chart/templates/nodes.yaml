@@ -1,4 +1,5 @@
 {{- include "featuregrid.refused" . }}
+{{- include "featuregrid.refused.upgrade" . }}
 {{- $name := include "featuregrid.name" . }}
 {{- $is_kept := include "featuregrid.is_kept" . }}
 apiVersion: apps/v1
@@ -40,12 +41,6 @@ spec:
       terminationGracePeriodSeconds: 60
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
-      {{- end }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations: {{- toYaml . | nindent 8 }}
       {{- end }}
       topologySpreadConstraints:
         {{- range $what, $key := dict "machines" "kubernetes.io/hostname" "zones" "topology.kubernetes.io/zone" }}

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::codec::StoredRecord;
 use crate::ids::{Incarnation, Nonce};
 use crate::node_record::NodeRecord;
 
@@ -26,4 +27,14 @@ pub enum LeaseState {
     Fenced,
     /// The holder shut down, so successors need not wait for expiry.
     Released,
+}
+
+/// Leases name only the id of a node, which is a hash of this. Format level 3.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeName(pub String);
+
+impl StoredRecord for NodeName {
+    const KIND: u16 = 45;
+    const VERSION: u16 = 1;
+    const NAME: &'static str = "name of a node";
 }

@@ -17,7 +17,7 @@ use featuregrid_actors::tables::{LoadError, LoadMode, TableLoader};
 use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::time::Span;
 
-use self::world::{SimPorts, SimTable, TableWorld, CheckResult};
+use self::world::{CheckResult, SimPorts, SimTable, TableWorld};
 use crate::report::RunReport;
 use crate::scenarios::{RunPlanBuilder, Scenario};
 

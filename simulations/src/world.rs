@@ -560,6 +560,7 @@ impl<'p, 't> SimWorld<'p, 't> {
             | ObjectKey::Part(..)
             | ObjectKey::StartOffset(_)
             | ObjectKey::Topic(_)
+            | ObjectKey::NodeName(_)
             | ObjectKey::LogEnds
             | ObjectKey::HistoryCoverage
             | ObjectKey::Bookmark(_)

@@ -253,6 +253,12 @@ def takeover(bench, program):
 
 
 @group(is_long=True)
+def restart(bench, program):
+    """the peak memory and the joint restart of three nodes with eight million entities"""
+    return reported_by(bench, program, "operations", "-m", "soak", "-k", "joint_restart")
+
+
+@group(is_long=True)
 def tls(bench, program):
     """the cost of TLS"""
     report = result(program, "selftest", "tls", "--brokers", bench.brokers)

@@ -196,6 +196,8 @@ tests:
     interval: 1m
     input_series:
       - { series: 'featuregrid_consumption_paused{instance="a"}', values: '1x60' }
+      - { series: 'featuregrid_consumption_paused{instance="b"}', values: '1x60' }
+      - { series: 'featuregrid_memory_needed_bytes{instance="b"}', values: '805306368x60' }
     alert_rule_test:
       - eval_time: 5m
         alertname: FeaturegridMemoryIsFull
@@ -203,6 +205,10 @@ tests:
           - exp_labels: { severity: critical, instance: a }
             exp_annotations:
               summary: "A node has paused its consumers: its state has reached the memory budget"
+              runbook_url: RUNBOOK.md#featuregridmemoryisfull
+          - exp_labels: { severity: critical, instance: b }
+            exp_annotations:
+              summary: "A node has paused its consumers: it needs a memory limit of at least 768MiB"
               runbook_url: RUNBOOK.md#featuregridmemoryisfull
 
   - name: FeaturegridNodesComeAndGo

@@ -14,7 +14,7 @@ use featuregrid_protocol::control::{ControlDecision, ControlEntry, PartitionStar
 use featuregrid_protocol::history::{HistoryBookmark, HistoryCoverage};
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::import::ImportIndex;
-use featuregrid_protocol::lease::Lease;
+use featuregrid_protocol::lease::{Lease, NodeName};
 use featuregrid_protocol::log_ends::LogEnds;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::plan::Plan;
@@ -104,6 +104,7 @@ fn installed(plan: &Arc<Plan>, snapshot: RangeSnapshot) -> Option<RangeSnapshot>
 fn records(body: &[u8]) {
     record::<Manifest>(body);
     record::<Lease>(body);
+    record::<NodeName>(body);
     record::<ControlEntry>(body);
     record::<ControlDecision>(body);
     record::<PartitionStart>(body);

@@ -96,8 +96,9 @@ def admits(policy: dict[str, Any], labels: dict[str, str]) -> bool:
 def admitted_jobs(chart: helm.Chart) -> int:
     """Renders as Argo CD does, never as an upgrade. The same job of another release must not be admitted."""
     values = {"definitions": DEFINITIONS, **yaml.safe_load((CHART / "examples" / "locked-down.yaml").read_text())}
-    kinds = {thing["kind"]: thing for thing in objects(chart, values, upgrade=False)}
-    pods = [kinds["Job"]["spec"]["template"]["metadata"]["labels"], kinds["Pod"]["metadata"]["labels"]]
+    things = list(objects(chart, values, upgrade=False))
+    kinds = {thing["kind"]: thing for thing in things}
+    pods = [it["spec"].get("template", it)["metadata"]["labels"] for it in things if it["kind"] in ("Job", "Pod")]
     policy = kinds["NetworkPolicy"]
     return sum(admits(policy, pod) and not admits(policy, pod | {"app.kubernetes.io/instance": "other"}) for pod in pods)
 
@@ -130,8 +131,8 @@ def main() -> int:
             except helm.HelmError as error:
                 wrong.append(f"{path.name}: {error}")
             rendered += 1
-        if (jobs := admitted_jobs(chart)) != 2:
-            wrong.append(f"the network policy admits {jobs} of 2 jobs")
+        if (jobs := admitted_jobs(chart)) != 3:
+            wrong.append(f"the network policy admits {jobs} of 3 jobs")
         for values, said in REFUSED:
             try:
                 list(objects(chart, {"definitions": DEFINITIONS, **values}, False))

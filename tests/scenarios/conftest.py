@@ -10,8 +10,9 @@ from pathlib import Path
 import pytest
 
 pytest.register_assert_rewrite("servers", "clusters", "kafka_topics", "past_payments", "schema_topics", "sink_grid")
-pytest.register_assert_rewrite("shop_tables")
+pytest.register_assert_rewrite("shop_tables", "user_backlog")
 
+from kubernetes_release import build_image  # noqa: E402
 from python_package import import_package  # noqa: E402
 from servers import Servers, release  # noqa: E402
 from sink_grid import SinkGrid  # noqa: E402
@@ -60,6 +61,12 @@ def package():
 def released():
     """The program of the first release."""
     return release("02b0c23")
+
+
+@pytest.fixture(scope="session")
+def image():
+    """The archive of the program's image, which Kubernetes has loaded."""
+    return build_image()
 
 
 @pytest.fixture

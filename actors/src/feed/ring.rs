@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use featuregrid_protocol::ids::Offset;
-use featuregrid_protocol::limits::RING_CHUNKS_MAX;
+use featuregrid_protocol::limits::{FRAME_CREDITS, RING_CHUNKS_MAX};
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::position::PartitionPosition;
@@ -12,17 +12,23 @@ use featuregrid_protocol::row::RowBatch;
 
 use crate::decode::DecodedChunk;
 
+/// Retained whatever their size, so that a subscriber that waits for credit needs no replay.
+const CHUNKS_MIN: usize = 2 * FRAME_CREDITS;
+
 /// Contiguous chunks from `tail` to `head`.
 #[derive(Clone, Debug)]
 pub(super) struct ChunkRing {
     tail: PartitionPosition,
     head: PartitionPosition,
     chunks: VecDeque<Arc<DecodedChunk>>,
+    /// Of their rows.
+    pub(super) bytes: usize,
+    pub(super) bytes_max: usize,
 }
 
 impl ChunkRing {
     pub(super) fn new(start: PartitionPosition) -> Self {
-        Self { tail: start.clone(), head: start, chunks: VecDeque::new() }
+        Self { tail: start.clone(), head: start, chunks: VecDeque::new(), bytes: 0, bytes_max: usize::MAX }
     }
 
     /// Where the oldest chunk begins.
@@ -38,9 +44,11 @@ impl ChunkRing {
     /// Appends the chunk that begins at the head; drops the oldest if the buffer is full.
     pub(super) fn push(&mut self, chunk: Arc<DecodedChunk>) {
         debug_assert!(chunk.from == self.head.next, "chunks come without a hole");
-        if self.chunks.len() == RING_CHUNKS_MAX
+        self.bytes += chunk.rows.bytes();
+        while (self.chunks.len() == RING_CHUNKS_MAX || self.chunks.len() >= CHUNKS_MIN && self.bytes > self.bytes_max)
             && let Some(oldest) = self.chunks.pop_front()
         {
+            self.bytes -= oldest.rows.bytes();
             advance_position(&mut self.tail, &oldest);
         }
         advance_position(&mut self.head, &chunk);
@@ -89,7 +97,7 @@ impl ChunkRing {
             return false;
         }
         let retained = self.chunks.partition_point(|chunk| chunk.to <= at);
-        self.chunks.truncate(retained);
+        self.bytes -= self.chunks.drain(retained..).map(|chunk| chunk.rows.bytes()).sum::<usize>();
         self.head = self.tail.clone();
         for chunk in &self.chunks {
             advance_position(&mut self.head, chunk);

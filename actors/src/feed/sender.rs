@@ -108,6 +108,12 @@ impl FeedSender {
         self.ring.len()
     }
 
+    /// Bounds the rows in the ring buffer from the next chunk on, and returns their present size.
+    pub fn limit_ring(&mut self, bytes_max: usize) -> usize {
+        self.ring.bytes_max = bytes_max;
+        self.ring.bytes
+    }
+
     /// The counts since the last call.
     pub fn take_statistics(&mut self) -> FeedStatistics {
         std::mem::take(&mut self.statistics)

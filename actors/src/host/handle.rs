@@ -133,6 +133,15 @@ impl ShardHandle {
         self.mailbox.send(ShardMessage::Remove(range))
     }
 
+    /// Sets the size at which entities are evicted, and evicts the excess.
+    ///
+    /// # Errors
+    ///
+    /// [`ShardStopped`].
+    pub fn set_limit(&self, bytes: usize) -> Result<(), ShardStopped> {
+        self.mailbox.send(ShardMessage::SetLimit(bytes))
+    }
+
     /// Takes a snapshot of a range at its offsets when the message is processed: a full one, or the changes since
     /// `since`. `None` if the range is absent or already being scanned. The scan runs in slices between other messages.
     /// Few run concurrently, so it takes no permit.

@@ -109,6 +109,8 @@ pub struct ShardStatus {
     pub evicted_bytes: u64,
     /// Bytes of pages and index in memory.
     pub bytes: usize,
+    /// The part of them that cannot be evicted.
+    pub index_bytes: usize,
     /// The recent hot keys of each range that has any.
     pub busy: BTreeMap<RangeId, Vec<HotKey>>,
 }
@@ -139,6 +141,8 @@ pub enum ShardMessage {
     Install(Box<InstallRequest>, oneshot::Sender<Result<(), RebuildError>>),
     /// Remove a range.
     Remove(RangeId),
+    /// Evict entities at this size from now on.
+    SetLimit(usize),
     /// Take a full snapshot of a range, or the changes since these offsets. `None` if the range is absent or already
     /// being scanned.
     Scan(RangeId, Option<OffsetVector>, oneshot::Sender<Option<ScannedRange>>),

@@ -155,6 +155,10 @@ impl Actor for ShardActor {
                 state.report_positions();
                 state.enforce_memory_limit()?;
             }
+            ShardMessage::SetLimit(bytes) => {
+                state.shard.set_limit(bytes);
+                state.enforce_memory_limit()?;
+            }
             ShardMessage::Scan(range, since, reply) => {
                 if state.shard.shard_mut().begin_scan(range, since.as_ref()).is_some() {
                     state.scans.insert(range, reply);
@@ -311,6 +315,7 @@ impl ShardState {
             evicted: shard.evicted(),
             evicted_bytes: self.shard.evicted_bytes(),
             bytes: shard.bytes(),
+            index_bytes: shard.index_bytes(),
         }
     }
 }

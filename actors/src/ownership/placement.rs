@@ -8,11 +8,13 @@
 
 mod rebalancer;
 mod claims;
+mod discovery;
 mod rendezvous;
 
 use std::sync::Arc;
 
 pub use claims::AnnouncedClaims;
+pub use discovery::AwaitedMembers;
 use featuregrid_protocol::ids::{Incarnation, NodeId};
 pub use rebalancer::Rebalancer;
 pub use rendezvous::{Placement, PlacementCandidate, fallback_owner, reader_of};

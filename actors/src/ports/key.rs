@@ -10,6 +10,7 @@
 //! schema/7@5f1c09a2d4e3b876               the same for one topic, if `schema/7` belongs to another
 //! schema-use/00002/7                       empty; source 2 has used that schema
 //! lease/0000000002/00000000000000000005   lease of incarnation 5 of node 2
+//! node/0000000002                         the name of node 2
 //! manifest/1f/8                           manifest of the range 0x1f of 2^8
 //! part/1f/8/9c0f8e2a41d3b576              immutable data of a range, with a random name
 //! bookmark/0000000003                     end of the event history of a partition
@@ -72,6 +73,8 @@ pub enum ObjectKey {
     Import(String, ImportId, Option<Offset>),
     /// The segment of a table log that begins at this offset.
     Segment(SourceId, Offset),
+    /// The name of a node.
+    NodeName(NodeId),
 }
 
 /// A set of names that can be listed.
@@ -159,6 +162,7 @@ impl ObjectKey {
                 let (node, boot) = name.split_once('/')?;
                 Self::Lease(Incarnation { node: NodeId(node.parse().ok()?), boot: boot.parse().ok()? })
             }
+            "node" => Self::NodeName(NodeId(name.parse().ok()?)),
             "manifest" => Self::Manifest(range(name)?),
             "part" => {
                 let (of, name) = name.rsplit_once('/')?;
@@ -206,6 +210,7 @@ impl fmt::Display for ObjectKey {
             Self::TopicSchema(id, topic) => write!(f, "schema/{id}@{topic:016x}"),
             Self::SchemaUse(source, id) => write!(f, "schema-use/{:05}/{id}", source.0),
             Self::Lease(incarnation) => write!(f, "lease/{:010}/{:020}", incarnation.node.0, incarnation.boot),
+            Self::NodeName(node) => write!(f, "node/{:010}", node.0),
             Self::Manifest(range) => write!(f, "manifest/{range}"),
             Self::Part(range, name) => write!(f, "part/{range}/{name}"),
             Self::Bookmark(partition) => write!(f, "bookmark/{:010}", partition.0),

@@ -130,6 +130,11 @@ impl BoundedShard {
         self.reload(&numbers)
     }
 
+    /// Changes the limit for [`Self::enforce_limit`].
+    pub fn set_limit(&mut self, bytes: usize) {
+        self.bound.iter_mut().for_each(|bound| bound.bytes = bytes);
+    }
+
     /// Evicts idle entities until memory is within the limit or the store is full. Returns the bytes then in use.
     ///
     /// # Errors
@@ -137,7 +142,7 @@ impl BoundedShard {
     pub fn enforce_limit(&mut self) -> io::Result<usize> {
         let mut bytes = self.shard.bytes();
         let Some(most) = self.bound.as_ref().map(|bound| bound.bytes) else { return Ok(bytes) };
-        while bytes > most && self.evict((bytes - most).max(EVICTED_BYTES_MIN))? {
+        while bytes > most && self.shard.index_bytes() < bytes && self.evict((bytes - most).max(EVICTED_BYTES_MIN))? {
             let before = std::mem::replace(&mut bytes, self.shard.bytes());
             if bytes >= before {
                 // Only index and event ids are left.

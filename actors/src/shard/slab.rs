@@ -3,6 +3,7 @@
 //! There are eight size classes per doubling, so a slot wastes at most an eighth. Slots of one class share chunks, so a
 //! page needs no allocation of its own. A chunk that all pages have outgrown goes back to the allocator, for any class.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use crate::entity::{PageHeap, PageMemory, StandalonePage};
@@ -38,8 +39,6 @@ struct ChunkUsage {
     /// The starts of the free slots.
     free: Vec<u16>,
     used: usize,
-    /// Its index among the open chunks of its class, while it has a free slot.
-    open_at: usize,
 }
 
 #[derive(Debug, Default)]
@@ -47,8 +46,8 @@ pub(crate) struct PageSlab {
     chunks: Vec<Box<[u64]>>,
     /// Parallel to `chunks`, which every access needs and which should therefore be small.
     usage: Vec<ChunkUsage>,
-    /// By class: the chunks with a free slot.
-    open: Vec<Vec<u32>>,
+    /// By class: the chunks with a free slot. The lowest is filled first, so that others drain when the state shrinks.
+    open: Vec<BTreeSet<u32>>,
     /// Unused indexes in `chunks`.
     free_chunks: Vec<u32>,
     heaps: Vec<PageHeap>,
@@ -77,15 +76,15 @@ impl PageSlab {
     pub(crate) fn allocate(&mut self, words: usize) -> SlabSlot {
         let class = class_of(words);
         if class >= self.open.len() {
-            self.open.resize_with(class + 1, Vec::new);
+            self.open.resize_with(class + 1, BTreeSet::new);
         }
         self.used_words += words_of(class);
-        let number = self.open[class].last().copied().unwrap_or_else(|| self.open_chunk(class));
+        let number = self.open[class].first().copied().unwrap_or_else(|| self.open_chunk(class));
         let chunk = &mut self.usage[number as usize];
         let Some(start) = chunk.free.pop() else { unreachable!("an open chunk has a free slot") };
         chunk.used += 1;
         if chunk.free.is_empty() {
-            self.open[class].pop();
+            self.open[class].pop_first();
         }
         SlabSlot { class: class as u16, start, chunk: number, heap: NO_HEAP }
     }
@@ -101,8 +100,8 @@ impl PageSlab {
         self.chunks[number as usize] = vec![0; words * count].into_boxed_slice();
         self.reserved_words += words * count;
         let free = (0..count).rev().map(|index| (index * words) as u16).collect();
-        self.usage[number as usize] = ChunkUsage { free, used: 0, open_at: self.open[class].len() };
-        self.open[class].push(number);
+        self.usage[number as usize] = ChunkUsage { free, used: 0 };
+        self.open[class].insert(number);
         number
     }
 
@@ -115,18 +114,14 @@ impl PageSlab {
         let open = &mut self.open[usize::from(slot.class)];
         let chunk = &mut self.usage[slot.chunk as usize];
         if chunk.free.is_empty() {
-            chunk.open_at = open.len();
-            open.push(slot.chunk);
+            open.insert(slot.chunk);
         }
         chunk.free.push(slot.start);
         chunk.used -= 1;
         // The last open chunk stays, so that a page that comes and goes allocates nothing.
         if chunk.used == 0 && open.len() > 1 {
-            let at = std::mem::take(chunk).open_at;
-            open.swap_remove(at);
-            if let Some(moved) = open.get(at) {
-                self.usage[*moved as usize].open_at = at;
-            }
+            *chunk = ChunkUsage::default();
+            open.remove(&slot.chunk);
             self.reserved_words -= self.take(slot).len();
             self.free_chunks.push(slot.chunk);
         }

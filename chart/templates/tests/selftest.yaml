@@ -1,4 +1,4 @@
-# `helm test`: all nodes respond, with equal results.
+# `helm test`: all nodes respond, with equal results, under the definitions of the release.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -6,7 +6,9 @@ metadata:
   labels: { app.kubernetes.io/name: featuregrid-selftest, app.kubernetes.io/instance: {{ .Release.Name | quote }} }
   annotations:
     helm.sh/hook: test
-    helm.sh/hook-delete-policy: before-hook-creation
+    {{- /* Before 4.1, Helm deletes the pod before `--logs` has read it. */}}
+    helm.sh/hook-delete-policy: before-hook-creation{{ if semverCompare ">=4.1.0-0" .Capabilities.HelmVersion.Version }},hook-succeeded{{ end }}
+    helm.sh/hook-output-log-policy: hook-failed
 spec:
   restartPolicy: Never
   {{- include "featuregrid.pod" . | nindent 2 }}
@@ -21,8 +23,13 @@ spec:
         {{- with .Values.selftest.source }}
         - --push={{ . }}
         {{- end }}
-      {{- if .Values.secrets.tls }}
-      env: {{- include "featuregrid.certificates" . | nindent 8 }}
-      volumeMounts: {{- include "featuregrid.certificates.mount" . | nindent 8 }}
-  volumes: {{- include "featuregrid.certificates.volume" . | nindent 4 }}
-      {{- end }}
+      env:
+        - { name: FEATUREGRID_EXPECTED_DEFINITIONS, value: /etc/featuregrid/definitions.yaml }
+        {{- include "featuregrid.certificates" . | nindent 8 }}
+      volumeMounts:
+        - { name: config, mountPath: /etc/featuregrid, readOnly: true }
+        {{- include "featuregrid.certificates.mount" . | nindent 8 }}
+  volumes:
+    - name: config
+      configMap: { name: {{ include "featuregrid.name" . }} }
+    {{- include "featuregrid.certificates.volume" . | nindent 4 }}

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`log`] | the interface of the event log, its errors and retries |
 //! | [`obstacles`] | what the process waits for |
+//! | [`memory`] | the memory limit of the process |
 //! | [`http_client`] | bounded calls of HTTP services |
 //! | [`background`] | threads of low priority |
 //! | [`crash`] | crash points for durability tests |
@@ -17,6 +18,7 @@ pub mod crash;
 pub mod entropy;
 pub mod http_client;
 pub mod log;
+pub mod memory;
 pub mod obstacles;
 pub mod output_file;
 pub mod terminal;

@@ -29,11 +29,13 @@ pub enum ObstacleCause {
     TraceCollector,
     /// The destination or the model of a sink.
     Sink,
+    /// The seeds and the store belong to different clusters.
+    Cluster,
 }
 
 impl ObstacleCause {
     /// The values of the label `cause`, in the order of the variants.
-    pub const NAMES: [&str; 10] = [
+    pub const NAMES: [&str; 11] = [
         "log",
         "append",
         "dead_letters",
@@ -44,6 +46,7 @@ impl ObstacleCause {
         "memory",
         "trace_collector",
         "sink",
+        "cluster",
     ];
 
     #[must_use]

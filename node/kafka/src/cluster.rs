@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use featuregrid_base::memory;
 use rdkafka::ClientConfig;
 
 use super::settings::{KafkaSettings, KafkaSettingsError, refused};
@@ -67,9 +68,14 @@ impl KafkaCluster {
             // A full prefetch queue otherwise puts the fetcher to sleep for a second: a third of the throughput.
             ("fetch.queue.backoff.ms", "5"),
             // About 20 ms of decoding. Every replay fills this queue, with memory that the kernel must clear first.
-            ("queued.min.messages", "20000"),
+            ("queued.min.messages", &memory::share(128 << 10, 20_000).to_string()),
+            ("queued.max.messages.kbytes", &(memory::share(512, 64 << 20) >> 10).to_string()),
             ("check.crcs", "true"),
         ]);
+        // A fetch may exceed the queue. Small records take eight times their size once they are unpacked.
+        if ["max.partition.fetch.bytes", "fetch.message.max.bytes"].iter().all(|alias| config.get(alias).is_none()) {
+            config.set("max.partition.fetch.bytes", memory::share(2048, 1 << 20).to_string());
+        }
         config
             .set("enable.auto.commit", "false")
             .set("enable.auto.offset.store", "false")
@@ -83,7 +89,7 @@ impl KafkaCluster {
     pub(super) fn producer(&self) -> ClientConfig {
         let mut config = self.with_defaults(&[
             ("linger.ms", "1"),
-            ("queue.buffering.max.kbytes", "65536"),
+            ("queue.buffering.max.kbytes", &(memory::share(16, 64 << 20) >> 10).to_string()),
             ("message.max.bytes", "16000000"),
         ]);
         // Below the timeout of an append, so that the client does not send a record after its append has failed.

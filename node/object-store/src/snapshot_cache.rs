@@ -20,6 +20,7 @@ use featuregrid_actors::ports::{
     GetOutcome, ObjectEtag, ObjectKey, PutOutcome, StoreReply, StoreRequest, StoredObject,
 };
 use featuregrid_base::clock;
+use featuregrid_base::memory;
 use featuregrid_protocol::snapshot::read_part;
 
 use self::file::{CachedPart, PartFile};
@@ -29,7 +30,7 @@ use super::object::{BoxFuture, ObjectStore};
 /// Capacity of the write queue: more than the parts of one snapshot round.
 const WAITING_MAX: usize = 1024;
 /// Capacity in bytes, for a cold start that downloads faster than the disk writes. Excess parts are not cached.
-const WAITING_BYTES_MAX: u64 = 256 << 20;
+const WAITING_BYTES_MAX: usize = 256 << 20;
 /// A part to cache, and whether this node wrote it, in which case it needs no validation.
 type QueuedPart = (CachedPart, bool);
 
@@ -79,7 +80,7 @@ impl SnapshotCache {
     /// Queues a part for caching, unless the queue is full.
     fn enqueue(&self, (key, body): CachedPart, is_own: bool) {
         let bytes = body.len() as u64;
-        if self.waiting.fetch_add(bytes, Ordering::Relaxed) + bytes > WAITING_BYTES_MAX
+        if self.waiting.fetch_add(bytes, Ordering::Relaxed) + bytes > memory::share(32, WAITING_BYTES_MAX) as u64
             || self.queue.as_ref().is_none_or(|queue| queue.try_send(((key, body), is_own)).is_err())
         {
             self.waiting.fetch_sub(bytes, Ordering::Relaxed);

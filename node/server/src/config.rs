@@ -70,8 +70,12 @@ pub struct NodeConfig {
     pub data: Option<PathBuf>,
     /// `node.ranges`
     pub ranges: u32,
+    /// Whether the user set it.
+    pub has_explicit_ranges: bool,
     /// `node.shards`; `None` depends on the number of cores.
     pub shards: Option<usize>,
+    /// `node.memory_limit`; `None` is that of the container or machine.
+    pub memory_limit: Option<usize>,
     /// `node.memory_budget`; `None` is half of the memory.
     pub memory_budget: Option<usize>,
     /// `node.disk_budget`
@@ -139,7 +143,9 @@ impl NodeConfig {
             definitions: text("node.definitions").map(PathBuf::from),
             data: text("node.data").map(PathBuf::from),
             ranges: ranges.ok_or_else(|| missing("node.ranges"))?,
+            has_explicit_ranges: effective.origin("node.ranges") != SettingOrigin::Default,
             shards: effective.get("node.shards").and_then(|text| text.parse().ok()),
+            memory_limit: effective.get("node.memory_limit").and_then(|text| size(text).ok()),
             memory_budget: size(budget).ok(),
             disk_budget,
             one_after_the_other: effective.get("node.one_partition_after_the_other") == Some("true"),

@@ -24,7 +24,7 @@ mod replay;
 pub mod reread;
 pub mod sink_gate;
 pub(crate) mod retrying_consumer;
-mod pause;
+pub(crate) mod pause;
 mod schema_wait;
 pub mod context;
 pub mod topics;

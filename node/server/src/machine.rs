@@ -1,20 +1,32 @@
 //! Facts about the machine that size thread pools and budgets.
 
+use featuregrid_base::memory;
+use featuregrid_protocol::limits::PENDING_UPLOAD_BYTES_MAX;
+
+/// The memory for the buffers of one log reader, its shards, and a restore or snapshot.
+const WORKER_BYTES: usize = 256 << 20;
+
 /// The cores that this process may use, within the limits of its container.
 #[must_use]
 pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// The configured budget, or half of the memory that this process may take: a container's, or the machine's.
+/// How many of `wanted` readers, restores or snapshots the memory allows at a time. A small container without a limit on
+/// CPU sees all cores of its machine.
+#[must_use]
+pub fn affordable(wanted: usize) -> usize {
+    memory::share(WORKER_BYTES, wanted)
+}
+
+/// The configured budget, or half of the memory that this process may take.
 #[must_use]
 pub fn memory_budget(configured: Option<usize>) -> usize {
-    const UNKNOWN: usize = 4 << 30;
-    let total = || {
-        let mut system = sysinfo::System::new().ok()?;
-        system.refresh_memory();
-        let container = system.cgroup_limits().map_or(u64::MAX, |limits| limits.total_memory);
-        usize::try_from(system.total_memory().min(container)).ok()
-    };
-    configured.unwrap_or_else(|| total().map_or(UNKNOWN, |total| total / 2))
+    configured.unwrap_or_else(|| memory::limit() / 2)
+}
+
+/// The bound for snapshots that wait for their upload.
+#[must_use]
+pub fn pending_upload_bytes_max() -> usize {
+    memory::share(16, PENDING_UPLOAD_BYTES_MAX)
 }

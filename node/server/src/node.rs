@@ -1,7 +1,7 @@
 //! Builds, starts and stops a [`Node`]: log, log readers, shards and read router.
 //!
 //! `start` has the steps of a start, `actors` starts the supervised shards and readers, `observer` instruments the
-//! shards, `mutation` injects a stall, `edited_file` backfills a changed definitions file. `status` and `digest` describe a running node; `offset_commit` publishes its
+//! shards, `memory` watches the memory limit, `mutation` injects a stall, `edited_file` backfills a changed definitions file. `status` and `digest` describe a running node; `offset_commit` publishes its
 //! offsets.
 
 use std::sync::Arc;
@@ -27,6 +27,7 @@ use tokio::sync::oneshot;
 
 use self::edited_file::EditedFileTask;
 use crate::backfill::BackfillTask;
+use crate::cluster::joining::JoiningTasks;
 use crate::cluster::ownership::{OwnershipHandle, OwnershipTask, OwnershipTaskError};
 use crate::cluster::peers::ClusterMembers;
 use crate::cluster::replicas::ReplicaTask;
@@ -215,6 +216,8 @@ pub struct Node {
     pub cluster_members: Option<Arc<ClusterMembers>>,
     heartbeat_task: Option<tokio::task::JoinHandle<()>>,
     _replica_task: ReplicaTask,
+    _memory_task: memory::MemoryTask,
+    _joining: JoiningTasks,
     /// Persists the log end samples from which staleness is computed.
     _log_end_writer: log_ends::LogEndWriter,
     /// Dropped last: the lease must outlive all work that depends on it.
@@ -432,6 +435,7 @@ fn bounds(log: &dyn EventLog, partitions: &[PartitionId]) -> Result<(OffsetVecto
 mod actors;
 pub mod digest;
 mod edited_file;
+pub mod memory;
 pub mod offset_commit;
 mod observer;
 mod mutation;

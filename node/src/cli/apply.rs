@@ -6,14 +6,19 @@ use std::time::Duration;
 
 use anyhow::bail;
 use featuregrid_base::say;
+use featuregrid_base::terminal::escaped;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::wire::v1::{ApplyRequest, GetDefinitionsRequest};
 use featuregrid_server::backfill::ACTIVATION_TIMEOUT;
 use featuregrid_server::{client, files};
 use serde_json::json;
 
+use super::backfill::is_refusal;
 use super::backfill::{ChangeArguments, WaitArguments, message, offsets_json, show_changes};
 use super::output::OutputFormat;
+
+/// The exit code of a refusal, with `--detailed-exit-code`.
+const REFUSED: u8 = 4;
 
 /// `featuregrid apply`
 #[derive(Debug, clap::Args)]
@@ -31,6 +36,9 @@ pub(super) struct ApplyArguments {
     /// End the running backfill or import; the definitions stay as they are.
     #[arg(long, conflicts_with_all = ["definitions", "from_now", "rebuild", "allow_gap", "detach"])]
     cancel: bool,
+    /// Exit with 4 if the cluster refuses the change [env: FEATUREGRID_DETAILED_EXIT_CODE=true].
+    #[arg(long)]
+    detailed_exit_code: bool,
     /// Output format.
     #[arg(short, long, value_enum, default_value = "table")]
     output: OutputFormat,
@@ -52,7 +60,16 @@ pub(super) struct DefinitionsArguments {
 
 /// The exit code is 0 only if the definitions became active, or if the command was to detach.
 pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
-    let ApplyArguments { definitions, address, change, waiting, cancel, output } = arguments;
+    let ApplyArguments { definitions, address, change, waiting, cancel, detailed_exit_code, output } = arguments;
+    let is_detailed =
+        detailed_exit_code || std::env::var("FEATUREGRID_DETAILED_EXIT_CODE").is_ok_and(|it| it == "true");
+    let failed = |status: tonic::Status| {
+        if !is_detailed || !is_refusal(&status) {
+            return Err(message(status));
+        }
+        eprintln!("{}", escaped(status.message()));
+        Ok(ExitCode::from(REFUSED))
+    };
     let file =
         definitions.map(|path| anyhow::Ok((files::definitions(&path)?, path.display().to_string()))).transpose()?;
     let mut client = client::admin(&address, Duration::ZERO).await?;
@@ -66,8 +83,10 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
     };
     let mut backfills = false;
     if request.backfill {
-        let planned =
-            client.apply(ApplyRequest { dry_run: true, ..request.clone() }).await.map_err(message)?.into_inner();
+        let planned = match client.apply(ApplyRequest { dry_run: true, ..request.clone() }).await {
+            Ok(reply) => reply.into_inner(),
+            Err(status) => return failed(status),
+        };
         if output == OutputFormat::Table && (planned.backfills || !planned.changes.is_empty()) {
             show_changes(&planned);
         }
@@ -78,7 +97,10 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
     if !backfills {
         request.set_timeout(waiting.wait.unwrap_or(ACTIVATION_TIMEOUT));
     }
-    let begun = client.apply(request).await.map_err(message)?.into_inner();
+    let begun = match client.apply(request).await {
+        Ok(reply) => reply.into_inner(),
+        Err(status) => return failed(status),
+    };
     if cancel && output == OutputFormat::Table {
         say!("the backfill is cancelled");
     }

@@ -79,6 +79,11 @@ pub(super) fn message(status: tonic::Status) -> anyhow::Error {
     anyhow!("{}", status.message())
 }
 
+/// Whether the same request would fail again.
+pub(super) fn is_refusal(status: &tonic::Status) -> bool {
+    matches!(status.code(), tonic::Code::InvalidArgument | tonic::Code::FailedPrecondition)
+}
+
 impl WaitArguments {
     /// Follows the backfill that `begun` reports, if any, and prints the result with the members of `report`.
     pub(super) async fn finish(

@@ -1,7 +1,8 @@
 //! `featuregrid validate`, `plan` and `schema`: check definitions and report their memory cost.
-//! `largest_entity` prints the size bound of an entity.
+//! `largest_entity` prints the size bound of an entity, and `preflight` checks a deployment.
 
 mod largest_entity;
+mod preflight;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -28,6 +29,12 @@ use super::output::{OutputFormat, table};
 pub(super) struct ValidateArguments {
     /// Definitions file (YAML).
     definitions: PathBuf,
+    /// Check a deployment, with the cluster at this address [env: FEATUREGRID_PREFLIGHT].
+    ///
+    /// Also checks the settings in FEATUREGRID_CONFIG and the environment, and fails if the cluster would refuse the
+    /// file. A cluster that does not answer is no error.
+    #[arg(long, value_name = "ADDRESS", conflicts_with = "output")]
+    preflight: Option<String>,
     /// Output format.
     #[arg(short, long, visible_alias = "report", value_enum, default_value = "table")]
     output: OutputFormat,
@@ -53,6 +60,11 @@ pub(super) struct PlanArguments {
 
 /// Exit code 0 only if the definitions can be used.
 pub(super) fn validate(arguments: &ValidateArguments) -> anyhow::Result<ExitCode> {
+    if let Some(address) = arguments.preflight.clone().or_else(|| std::env::var("FEATUREGRID_PREFLIGHT").ok()) {
+        return super::block_on(async {
+            preflight::run(&arguments.definitions, &address).await.map(|()| ExitCode::SUCCESS)
+        });
+    }
     match compile(&arguments.definitions)? {
         Ok(plan) => match arguments.output {
             OutputFormat::Json => say!("{}", as_json(&plan)),

@@ -6,15 +6,19 @@ use std::sync::Arc;
 use anyhow::{Context, bail};
 use featuregrid_base::log::OpenLog;
 use featuregrid_base::log::backoff::OutagePolicy;
-use featuregrid_kafka::{KafkaCluster, KafkaLog, check_topics, ensure_topic, wait_for_topics};
+use featuregrid_base::memory;
+use featuregrid_kafka::{KafkaCluster, KafkaLog, check_topics, ensure_topic, missing_topics, wait_for_topics};
 use featuregrid_object_store::crashing::CrashingStore;
 use featuregrid_object_store::open::open;
 use featuregrid_object_store::selftest;
-use featuregrid_object_store::settings::StoreLocation;
+use featuregrid_object_store::settings::{StoreLocation, StoreSettings};
 use featuregrid_object_store::snapshot_cache::SnapshotCache;
+use featuregrid_protocol::definition;
+use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_server::cluster::gossip::ClusterKeyring;
+use featuregrid_server::cluster::joining::stored_definitions;
 use featuregrid_server::cluster::peers::ClusterMembers;
 use featuregrid_server::config::{DiskBudget, EffectiveSettings, FlagGroup, FlagValue, NodeConfig, effective};
 use featuregrid_server::disk::DataDir;
@@ -61,8 +65,8 @@ pub(super) struct PreparedNode<'c> {
     config: &'c NodeConfig,
     /// The name of the definitions file.
     file: String,
-    text: String,
-    plan: Plan,
+    /// Its text and plan. Only a node of a cluster gets this far with an error.
+    definitions: anyhow::Result<(String, Plan)>,
     /// `None` with the embedded log.
     cluster: Option<KafkaCluster>,
     pub(super) tls: Option<Arc<TlsContext>>,
@@ -73,25 +77,46 @@ impl<'c> PreparedNode<'c> {
         let Some(definitions) = &config.definitions else {
             bail!("no definitions; set --definitions FILE, or node.definitions in the configuration file");
         };
-        let (text, plan) = files::text_and_plan(definitions)?;
+        config.memory_limit.into_iter().for_each(memory::set_limit);
+        if memory::limit() < memory::LIMIT_MIN {
+            let [limit_mib, smallest] = [memory::limit(), memory::LIMIT_MIN].map(|bytes| bytes >> 20);
+            tracing::warn!(limit_mib, "the node may run out of memory; the smallest supported limit is {smallest}MiB");
+        }
+        let file = definitions.display().to_string();
+        let definitions = match files::text_and_plan(definitions) {
+            Err(error) if config.grid.is_none() => return Err(error),
+            read => read,
+        };
         let connect = |brokers: &String| KafkaCluster::new(brokers, config.kafka_settings.clone());
         let cluster = config.brokers.as_ref().map(connect).transpose()?;
         let tls =
             config.tls.clone().map(TlsContext::of_node).transpose().context("cannot load the certificates of `tls`")?;
-        Ok(Self { config, file: definitions.display().to_string(), text, plan, cluster, tls })
+        Ok(Self { config, file, definitions, cluster, tls })
     }
 
     /// Starts the node with the given data folder.
     pub(super) async fn start(self, data: &Path, outage_policy: OutagePolicy) -> anyhow::Result<Node> {
-        let Self { config, file, text, plan, cluster, tls } = self;
+        let Self { config, file, definitions, cluster, tls } = self;
         let schema_registry = config.schema_registry.clone().map(RegistryClient::new).transpose()?;
+        let store = config.store(data);
+        let cluster_members = match &config.grid {
+            None => None,
+            Some(grid) => {
+                let keyring =
+                    grid.keys.as_deref().map_or_else(|| Ok(ClusterKeyring::insecure()), ClusterKeyring::parse)?;
+                Some(ClusterMembers::listen(grid.clone(), keyring, tls.as_ref()).await?)
+            }
+        };
+        let (text, plan) = match cluster_members.as_ref().zip(cluster.as_ref()) {
+            Some((members, cluster)) => usable_definitions((&file, definitions), members, cluster, &store).await?,
+            None => definitions?,
+        };
         if let Some(cluster) = &cluster
             && outage_policy == OutagePolicy::Wait
         {
-            let topics: Vec<String> = plan.event_sources().map(|source| source.topic.clone()).collect();
-            wait_for_topics(cluster, &topics).await?;
+            wait_for_topics(cluster, &topics(&plan)).await?;
         }
-        let store = config.store(data);
+
         let data = Arc::new(DataDir::open(data)?);
         if let Some(cluster) = &cluster {
             check_topics(cluster, &plan).await?;
@@ -116,14 +141,6 @@ impl<'c> PreparedNode<'c> {
         };
         // Before the node joins its cluster, because this may wait for the brokers.
         let dead_letters = dead_letter_topic(config, cluster.clone(), outage_policy).await?;
-        let cluster_members = match &config.grid {
-            None => None,
-            Some(grid) => {
-                let keyring =
-                    grid.keys.as_deref().map_or_else(|| Ok(ClusterKeyring::insecure()), ClusterKeyring::parse)?;
-                Some(ClusterMembers::listen(grid.clone(), keyring, tls.as_ref()).await?)
-            }
-        };
         let settings = NodeSettings {
             cluster_members,
             definitions: text,
@@ -146,8 +163,52 @@ impl<'c> PreparedNode<'c> {
             backfill_rate: config.backfill_rate,
             s3: store.s3,
         };
-        Ok(Node::start(settings).await?)
+        let node = Node::start(settings).await?;
+        if config.has_explicit_ranges && config.ranges != node.router.ranges() {
+            let advice = "remove the setting, or replace the cluster";
+            tracing::warn!(
+                advice,
+                "node.ranges is {}, but the cluster keeps its {} ranges",
+                config.ranges,
+                node.router.ranges()
+            );
+        }
+        Ok(node)
     }
+}
+
+fn topics(plan: &Plan) -> Vec<String> {
+    plan.event_sources().map(|source| source.topic.clone()).collect()
+}
+
+/// The definitions of the file; or those of the cluster, if other nodes run and the file is invalid or names a missing
+/// topic. The node would ignore the file in any case.
+async fn usable_definitions(
+    (file, read): (&str, anyhow::Result<(String, Plan)>),
+    members: &ClusterMembers,
+    cluster: &KafkaCluster,
+    store: &StoreSettings,
+) -> anyhow::Result<(String, Plan)> {
+    let reason = match &read {
+        Ok((_, plan)) => {
+            let cluster = cluster.clone();
+            let topics = topics(plan);
+            match OutagePolicy::Wait.spawn_request(move || missing_topics(&cluster, &topics)).await?.first() {
+                Some(topic) => format!("the topic `{topic}` does not exist"),
+                None => return read,
+            }
+        }
+        Err(error) => format!("{error:#}"),
+    };
+    if members.joined_seed().await.is_none() {
+        return read;
+    }
+    let stored = stored_definitions(&*open(store).await?).await?;
+    let Some(text) = stored.filter(|stored| !read.as_ref().is_ok_and(|(text, _)| text == stored)) else { return read };
+    let advice = "correct the file before all nodes restart";
+    tracing::warn!(file, reason, advice, "cannot use the definitions file; this node uses those of the cluster");
+    let plan = definition::compile(&text, "the definitions of the cluster", None, ControlIndex(0))?;
+    Ok((text, plan))
 }
 
 /// The disk budget in bytes.

@@ -1,5 +1,6 @@
 //! `featuregrid selftest`: the flags and the output of the checks of the object store, TLS and a running cluster.
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -62,6 +63,9 @@ pub(super) struct ClusterSelftestArguments {
     /// Its entity is called `selftest`. Other consumers of the topic get the record too.
     #[arg(long, value_name = "SOURCE")]
     push: Option<String>,
+    /// Also check that the definitions in force are those of this file [env: FEATUREGRID_EXPECTED_DEFINITIONS].
+    #[arg(long, value_name = "FILE")]
+    definitions: Option<PathBuf>,
     /// How long to wait for a node that is starting.
     #[arg(long, value_parser = duration, default_value = "60s")]
     wait: Duration,
@@ -86,8 +90,10 @@ pub(super) struct TlsSelftestArguments {
 
 pub(super) async fn perform(command: SelftestCommand) -> anyhow::Result<ExitCode> {
     match command {
-        SelftestCommand::Cluster(ClusterSelftestArguments { address, push, wait }) => {
-            cluster::run(&address, push.as_deref(), wait).await.map(|()| ExitCode::SUCCESS)
+        SelftestCommand::Cluster(ClusterSelftestArguments { address, push, definitions, wait }) => {
+            let definitions =
+                definitions.or_else(|| std::env::var_os("FEATUREGRID_EXPECTED_DEFINITIONS").map(PathBuf::from));
+            cluster::run(&address, push.as_deref(), definitions.as_deref(), wait).await.map(|()| ExitCode::SUCCESS)
         }
         SelftestCommand::Store(arguments) => check_store(arguments).await,
         SelftestCommand::Tls(arguments) => check_tls(arguments).await,

@@ -1,6 +1,7 @@
 //! `featuregrid status`: prints the ingest progress, state size and accounting of a running node.
 
 mod definitions;
+mod memory;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -79,6 +80,7 @@ fn as_json(state: &GetStatusResponse) -> serde_json::Value {
         "durability": state.durability.as_ref().map(durability_as_json),
         "history": state.history.as_ref().map(history_as_json),
         "recovery": state.recovery.as_ref().map(recovery_as_json),
+        "memory": state.memory.as_ref().map(memory::as_json),
         "paused": state.paused, "store": state.store.as_ref().map(store_as_json),
         "freshness_micros": { "p50": state.freshness_micros_p50, "p99": state.freshness_micros_p99 },
     })
@@ -206,6 +208,7 @@ fn show(state: &GetStatusResponse) {
         state.state_bytes as f64 / f64::from(1 << 20),
         if state.paused { ", consumption paused" } else { "" }
     );
+    state.memory.iter().for_each(|it| say!("{}", memory::line(it)));
     for obstacle in &state.obstacles {
         say!("{}", obstacles::describe(obstacle));
     }

@@ -256,6 +256,7 @@ impl SimStore {
             ObjectKey::Decision(_)
             | ObjectKey::StartOffset(_)
             | ObjectKey::Topic(_)
+            | ObjectKey::NodeName(_)
             | ObjectKey::LogEnds
             | ObjectKey::HistoryCoverage
             | ObjectKey::Bookmark(_) => WriteClass::Decision,

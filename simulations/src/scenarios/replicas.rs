@@ -19,6 +19,18 @@ pub(super) const ALL: &[Scenario] = &[
         mutations: &[Mutation::OwnedRangeDrains, Mutation::DropBeforeDetach],
         expand: replicas_move_first,
     },
+    Scenario {
+        name: "joint_restart",
+        about: "all nodes stop, and start again within a few seconds of one another",
+        mutations: &[],
+        expand: joint_restart,
+    },
+    Scenario {
+        name: "lone_restart",
+        about: "all nodes stop, and only one starts again",
+        mutations: &[],
+        expand: lone_restart,
+    },
 ];
 
 fn shard_restarts(seed: u64) -> RunPlan {
@@ -42,4 +54,32 @@ fn replicas_move_first(seed: u64) -> RunPlan {
     draft.at(6_000, SimFaultKind::Join { node: joiner });
     draft.to(6_000, 5_000, MessageClass::Move, joiner, NetRuleAction::Drop);
     draft.finish()
+}
+
+fn joint_restart(seed: u64) -> RunPlan {
+    let mut draft = restart_draft("joint_restart", seed);
+    let mut random = draft.random("starts");
+    for node in 0..3 {
+        draft.at(12_000, SimFaultKind::Crash { node, for_ms: random.between(500, 8_000) as u32 });
+    }
+    draft.finish()
+}
+
+fn lone_restart(seed: u64) -> RunPlan {
+    let mut draft = restart_draft("lone_restart", seed);
+    for node in 0..3 {
+        let for_ms = if u64::from(node) == seed % 3 { 500 } else { 28_000 };
+        draft.at(12_000, SimFaultKind::Crash { node, for_ms });
+    }
+    draft.finish()
+}
+
+/// Three nodes of equal weight, with two replicas of 16 ranges.
+fn restart_draft(name: &'static str, seed: u64) -> RunPlanBuilder {
+    let mut draft = RunPlanBuilder::new(name, seed);
+    let plan = draft.plan();
+    (plan.cluster.nodes, plan.cluster.ranges, plan.cluster.standbys) = (3, 16, 1);
+    plan.cluster.weights.clear();
+    plan.safety_ms = 42_000;
+    draft
 }

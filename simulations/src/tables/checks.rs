@@ -11,7 +11,7 @@ use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 use super::reference::{DELAY, KEEP, TTL};
 use super::replica::RANGES;
 use super::sources::{SimExports, USERS};
-use super::world::{SimTable, TableWorld, CheckResult};
+use super::world::{CheckResult, SimTable, TableWorld};
 
 const VIEWS: [SimTable; 3] = [SimTable::Profiles, SimTable::Spend, SimTable::Tastes];
 

@@ -3,16 +3,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use featuregrid_actors::ownership::placement::AwaitedMembers;
 use featuregrid_actors::ownership::placement::{
     AnnouncedClaims, MemberIntent, MemberLiveness, PlacementCandidate, PlacementMember,
 };
 use featuregrid_actors::ports::MonotonicTime;
+use featuregrid_actors::ports::{
+    ListOutcome, ObjectKey, ObjectPrefix, RequestId, RequestIdAllocator, StoreReply, StoreRequest,
+};
 use featuregrid_actors::replicas::{RangeController, ReplicaState, ReplicaView};
 use featuregrid_protocol::ids::{Epoch, Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
 
 use super::message::SimMessage;
+use super::ports::SimAction;
 use super::ports::SimNodeContext;
 
 const HEARTBEAT_EVERY: Span = Span::millis(200);
@@ -29,9 +34,33 @@ pub(super) struct SimGossip {
     pub(super) claims: AnnouncedClaims,
     /// All members, including this node, as of its last own heartbeat; empty until it has had time to hear others.
     pub(super) members: Vec<PlacementMember>,
+    /// The request for the leases, and the members that they name.
+    listing: Option<RequestId>,
+    awaited: AwaitedMembers,
+    joined: Option<MonotonicTime>,
 }
 
 impl SimGossip {
+    /// Lists the leases, if this is the first call.
+    pub(super) fn list_leases(&mut self, context: &mut SimNodeContext<'_>) {
+        if self.listing.is_none() {
+            let id = *self.listing.insert(RequestIdAllocator::new(0, u32::MAX - 1).next_id());
+            context.actions.push(SimAction::Store(StoreRequest::List { id, prefix: ObjectPrefix::Leases }));
+        }
+    }
+
+    /// Returns whether the reply is that listing.
+    pub(super) fn accept(&mut self, me: Incarnation, reply: &StoreReply) -> bool {
+        let is_listing = self.listing == Some(reply.id());
+        if let StoreReply::List { outcome: ListOutcome::Objects(leases), .. } = reply
+            && is_listing
+        {
+            let earlier: Vec<_> = leases.iter().filter(|it| it.key != ObjectKey::Lease(me)).cloned().collect();
+            self.awaited = AwaitedMembers::of(me.node, &earlier);
+        }
+        is_listing
+    }
+
     pub(super) fn on_heartbeat(
         &mut self,
         now: MonotonicTime,
@@ -73,7 +102,19 @@ impl SimGossip {
             let weight = context.cluster.weights.get(incarnation.node.0 as usize).copied().unwrap_or(1);
             Some(PlacementMember { incarnation, liveness, zone: Arc::default(), weight, intent: MemberIntent::Stay })
         };
-        self.members = self.heard.values().filter_map(member).collect();
+        let members: Vec<_> = self.heard.values().filter_map(member).collect();
+        let waited = context.mono - *self.joined.get_or_insert(context.mono);
+        let serves = |it: &PlacementMember| {
+            it.liveness < MemberLiveness::Down
+                && self.heard[&it.node()].2.has_started
+                && self.heard[&it.node()].2.recovering.is_empty()
+        };
+        if !self.members.is_empty() || !self.awaited.are_missing(waited, &members, members.iter().any(serves)) {
+            self.members = members;
+        }
+        if me.boot > 1 && self.living().count() == 1 && view.serving().len() == context.cluster.ranges as usize {
+            context.mark("serves_all_alone");
+        }
     }
 
     pub(super) fn living(&self) -> impl Iterator<Item = &PlacementMember> {

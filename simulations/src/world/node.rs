@@ -90,7 +90,7 @@ impl SimNode {
 
     pub(super) fn on_store(&mut self, context: &mut SimNodeContext<'_>, reply: &StoreReply) {
         self.sinks.iter_mut().for_each(|sinks| sinks.engine.reply(context.mono, SinkReply::Store(reply.clone())));
-        if !self.schemas.accept(context, reply) {
+        if !self.schemas.accept(context, reply) && !self.gossip.accept(self.me, reply) {
             self.controller.drive(context.mono, |engine, now| engine.reply(now, reply));
         }
     }
@@ -107,6 +107,7 @@ impl SimNode {
     }
 
     pub(super) fn on_tick(&mut self, context: &mut SimNodeContext<'_>) {
+        self.gossip.list_leases(context);
         self.schemas.on_tick(context);
         self.continue_replica_tasks(context);
         self.read_log(context);

@@ -18,7 +18,7 @@ def test_examples_are_valid_and_impossible_values_are_refused(chart):
 
 
 def test_network_policy_admits_the_jobs_of_the_release(chart):
-    assert chart["jobs_admitted"] == 2
+    assert chart["jobs_admitted"] == 3
 
 
 def test_every_alert_is_valid_and_fires(chart):

@@ -2,19 +2,34 @@
 
 import json
 import os
+import shlex
+import shutil
+from pathlib import Path
 
-from servers import FRAUD, PATIENCE_SECONDS, ROOT, featuregrid, run
+from servers import FRAUD, PATIENCE_SECONDS, PROGRAM, ROOT, featuregrid, run
 
 IMAGE = os.environ.get("IMAGE", "images.local/featuregrid:test")
 TIMEOUT = f"--timeout={PATIENCE_SECONDS}s"
+
+
+def build_image(name=IMAGE, program=PROGRAM):
+    """Returns the path of its archive. IMPORT is a command that loads it into the cluster."""
+    missing = [it for it in ("helm", "kubectl", "buildah", "podman", "promtool", "prometheus") if not shutil.which(it)]
+    missing += [it for it in ("KUBECONFIG", "HOST") if it not in os.environ]
+    assert not missing, f"{', '.join(missing)} missing: see docs/internals/tests.md"
+    archive = Path(run(ROOT / "chart/image/build", name, program).stdout.split()[-1])
+    if "IMPORT" in os.environ:
+        run(*shlex.split(os.environ["IMPORT"]), archive)
+    return archive
 
 
 def kubectl(*arguments, **options):
     return run("kubectl", *arguments, **options).stdout
 
 
-def pods():
-    return json.loads(kubectl("get", "pods", "--selector=app.kubernetes.io/name=featuregrid", "-o", "json"))["items"]
+def pods(release="grid"):
+    selector = f"--selector=app.kubernetes.io/name=featuregrid,app.kubernetes.io/instance={release}"
+    return json.loads(kubectl("get", "pods", selector, "-o", "json"))["items"]
 
 
 def first_node():
@@ -22,11 +37,13 @@ def first_node():
 
 
 class Release:
-    def __init__(self, servers):
+    def __init__(self, servers, prepare=None):
+        """`prepare` gets the release before it is installed, to set its `definitions` and `values`."""
         self.servers = servers
         self.kafka = servers.kafka(LISTEN_ON=os.environ["HOST"])
-        s3 = servers.s3(LISTEN_ON=os.environ["HOST"])
-        featuregrid("produce", "payments", "--brokers", self.kafka.address, "--create", 4, "--count", 5000)
+        self.s3 = s3 = servers.s3(LISTEN_ON=os.environ["HOST"])
+        self.definitions = FRAUD
+        self.chart = ROOT / "chart"
         self.secret(
             "bucket",
             *(f"--from-literal={it}={os.environ[it]}" for it in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")),
@@ -38,16 +55,29 @@ class Release:
             *(f"config.store.url={s3.url}/deployed", f"config.store.endpoint={s3.address}"),
             *("resources.requests.cpu=100m", "resources.requests.memory=256Mi"),
         ]
-        servers.callback(run, "helm", "uninstall", "grid", "--wait", check=False)
-        self.helm("install")
+        if prepare:
+            prepare(self)
+        else:
+            featuregrid("produce", "payments", "--brokers", self.kafka.address, "--create", 4, "--count", 5000)
+        self.install("grid")
+
+    def install(self, name, *values, **options):
+        def uninstall():
+            run("helm", "uninstall", name, "--wait", check=False)
+            selector = f"--selector=app.kubernetes.io/instance={name}"
+            kubectl("delete", "jobs,pods,configmaps", selector, "--grace-period=1", TIMEOUT)
+
+        self.servers.callback(uninstall)
+        self.helm("install", *values, name=name, **options)
 
     def secret(self, name, *contents):
         self.servers.callback(kubectl, "delete", "secret", name, "--ignore-not-found")
         kubectl("create", "secret", "generic", name, *contents)
 
-    def helm(self, verb, *values):
+    def helm(self, verb, *values, name="grid", definitions=None, flags=("--wait",), check=True):
         settings = [f"--set={it}" for it in (*self.values, *values)]
-        run("helm", verb, "grid", ROOT / "chart", f"--set-file=definitions={FRAUD}", *settings, "--wait", TIMEOUT)
+        file = f"--set-file=definitions={definitions or self.definitions}"
+        return run("helm", verb, name, self.chart, file, *settings, *flags, TIMEOUT, check=check)
 
     def assert_answers(self):
         """`helm test` checks that all nodes respond and agree."""

@@ -42,3 +42,17 @@ fn truncation_drops_whole_chunks() {
     assert!(ring.truncate(5));
     assert_eq!((ring.tail(), ring.head.next, ring.chunks.len()), (30, 30, 0), "the tail is as far back as it can go");
 }
+
+#[test]
+fn limit_of_bytes_drops_chunks_down_to_the_minimum() {
+    let mut ring = filled(100);
+    let each = ring.bytes / 100;
+    for (next, chunks, retained) in [(100, 40, 40), (101, 1, CHUNKS_MIN)] {
+        ring.bytes_max = chunks * each;
+        ring.push(Arc::new(chunk(next * 10, next * 10 + 10, next as i64, next as i64 + 1)));
+        assert_eq!(
+            (ring.len(), ring.bytes, ring.tail()),
+            (retained, retained * each, (next + 1 - retained as u64) * 10)
+        );
+    }
+}

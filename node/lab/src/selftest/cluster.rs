@@ -1,13 +1,18 @@
 //! `featuregrid selftest grid`: checks that all nodes of a running cluster respond and return the same values.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
+use anyhow::ensure;
 use anyhow::{Context, bail};
 use featuregrid_base::{clock, say};
+use featuregrid_protocol::definition;
+use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{EntityKey, GetFeaturesRequest, GetMembersRequest, GetStatusRequest, Token};
 use featuregrid_server::client::{self, all_ranges};
+use featuregrid_server::files;
 
 use super::record::{key_of, record};
 use crate::load::definitions;
@@ -19,8 +24,8 @@ struct ProbeRead {
 }
 
 /// Fails at the first check that does not pass. With `push`, it also appends a record to that source and reads it back.
-/// It waits for at most `wait` for a node that is starting.
-pub async fn run(address: &str, push: Option<&str>, wait: Duration) -> anyhow::Result<()> {
+/// With `file`, those definitions must be in force. It waits for at most `wait` for a node that is starting.
+pub async fn run(address: &str, push: Option<&str>, file: Option<&Path>, wait: Duration) -> anyhow::Result<()> {
     let mut admin = client::admin(address, wait).await?;
     let members =
         admin.get_members(GetMembersRequest {}).await.context("cannot list the cluster members")?.into_inner().members;
@@ -34,6 +39,9 @@ pub async fn run(address: &str, push: Option<&str>, wait: Duration) -> anyhow::R
         bail!("range {} has no owner; `featuregrid ranges` lists all", range.range);
     }
     let plan = definitions::fetch(&client::dial()?, &[address.to_owned()]).await?.latest().plan.clone();
+    if let Some(file) = file {
+        check_definitions(&plan, file)?;
+    }
     let probe = match push {
         None => ProbeRead { as_of: clock::wall(), at_least: None },
         Some(source) => append(address, &plan, source).await?,
@@ -55,6 +63,21 @@ pub async fn run(address: &str, push: Option<&str>, wait: Duration) -> anyhow::R
         }
     }
     say!("selftest: the cluster answers, nodes: {}, ranges: {}", nodes.len(), ranges.len());
+    Ok(())
+}
+
+fn check_definitions(served: &Plan, path: &Path) -> anyhow::Result<()> {
+    let text = files::definitions(path)?;
+    let file = path.display().to_string();
+    if served.backfill().is_some_and(|backfill| backfill.request.definitions == text) {
+        say!("the definitions of {file} answer after their backfill; `featuregrid status` shows its progress");
+        return Ok(());
+    }
+    let differ = || format!("the definitions in force differ from {file}");
+    let wanted =
+        definition::compile(&text, &file, Some(served), ControlIndex(served.index.0 + 1)).with_context(differ)?;
+    let subjects: Vec<String> = definition::changes(served, &wanted).into_iter().map(|it| it.subject).collect();
+    ensure!(subjects.is_empty(), "{}, in {}; apply the file, or correct it", differ(), subjects.join(", "));
     Ok(())
 }
 

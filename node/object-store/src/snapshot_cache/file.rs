@@ -10,6 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use featuregrid_actors::ports::{MonotonicTime, ObjectKey};
+use featuregrid_base::memory;
 use featuregrid_protocol::time::Span;
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use redb::{Builder, Database};
@@ -17,7 +18,7 @@ use redb::{Builder, Database};
 use super::pieces::{self, CacheEntry, CacheFileError};
 
 /// Memory for pages of the file: each part is read once.
-const CACHE_BYTES: usize = 8 << 20;
+const CACHE_BYTES_MAX: usize = 8 << 20;
 /// How long caching is suspended after a failed write.
 pub(super) const WRITE_BACKOFF: Span = Span::seconds(60);
 
@@ -249,7 +250,7 @@ impl State {
 /// that follows.
 pub(super) fn builder() -> Builder {
     let mut builder = Builder::new();
-    builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);
+    builder.set_cache_size(memory::share(256, CACHE_BYTES_MAX)).set_check_integrity_on_open(true);
     builder
 }
 

@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::backfill::BackfillProgress;
+use featuregrid_actors::memory::SHORT_PERCENT;
 use featuregrid_actors::ownership::engine::ProposeError;
 use featuregrid_base::log::{LogError, OpenLog};
+use featuregrid_base::memory;
 use featuregrid_kafka::KafkaCluster;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::StoreTimeoutError;
@@ -92,7 +94,7 @@ impl BackfillContext {
     }
 
     pub(crate) fn is_short_of_memory(&self) -> bool {
-        self.router.bytes() >= self.ingest.memory_budget / 100 * MEMORY_PERCENT
+        self.router.bytes() >= self.ingest.memory_budget / 100 * MEMORY_PERCENT || memory::is_above(SHORT_PERCENT)
     }
 
     /// Tries one time to end the backfill without a switch.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use featuregrid_actors::backfill::{needed_from, views_before};
 use featuregrid_base::background;
 use featuregrid_base::log::backoff::OutagePolicy;
+use featuregrid_kafka::missing_topics;
 use featuregrid_protocol::backfill::{BackfillRequest, PartitionBackfill, SourceBackfill};
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::definition::{self, compile_backfill, lost_coverage};
@@ -187,6 +188,18 @@ impl BackfillDraft<'_> {
         let known = self.served.sources.len();
         if target.sources.len() == known {
             return Ok(OffsetVector::default());
+        }
+        if let Some(cluster) = self.context.kafka.clone() {
+            let brokers = cluster.brokers().to_owned();
+            let new = target.sources[known..].iter().filter(|source| source.table.is_none());
+            let topics: Vec<String> = new.map(|source| source.topic.clone()).collect();
+            if let Some(topic) =
+                OutagePolicy::Fail.spawn_request(move || missing_topics(&cluster, &topics)).await?.first()
+            {
+                return Err(ChangeError::Refused(format!(
+                    "topic `{topic}` at {brokers}: the topic does not exist; create it, or correct its name"
+                )));
+            }
         }
         let open_log = Arc::clone(&self.context.open_log);
         let plan = target.clone();

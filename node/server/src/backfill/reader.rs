@@ -11,6 +11,7 @@ use featuregrid_actors::decode::{DecodedField, RawRecord};
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::replicas::ReplicaState;
 use featuregrid_actors::schemas::NeededSchema;
+use featuregrid_base::memory;
 use featuregrid_object_store::read::StoreTimeoutError;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::{BackfillPlan, Plan};
@@ -29,7 +30,7 @@ use crate::ingest::retrying_consumer::RetryingConsumer;
 
 /// The files of the event history that are fetched at a time, and the size after which no further one is.
 const FETCH_FILES_MAX: usize = 16;
-const FETCH_BYTES: u64 = 16 << 20;
+const FETCH_BYTES_MAX: usize = 16 << 20;
 
 struct BackfillReader<'a> {
     context: &'a BackfillContext,
@@ -140,7 +141,7 @@ impl<'a> BackfillReader<'a> {
         let before = files.clone().take_while(|file| file.name.from <= stretch.first_offset()).count();
         let mut bytes = 0;
         let due = files.skip(before.saturating_sub(1)).take(FETCH_FILES_MAX).take_while(|file| {
-            let is_due = bytes < FETCH_BYTES && file.name.from < stretch.until;
+            let is_due = bytes < memory::share(128, FETCH_BYTES_MAX) as u64 && file.name.from < stretch.until;
             bytes += file.bytes;
             is_due
         });

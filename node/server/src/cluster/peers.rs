@@ -5,12 +5,13 @@
 //! gRPC (TCP, same port number)   heartbeats, ownership messages, feed frames, forwarded reads
 //! ```
 //! `membership` holds the membership state, `message` the message types, `links` the outgoing streams, `read_client`
-//! the client for forwarded reads, and `server` the receiving side.
+//! the client for forwarded reads, `seeds` the questions of a node that has not joined, and `server` the receiving side.
 
 mod read_client;
 mod membership;
 mod links;
 mod message;
+mod seeds;
 mod server;
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
@@ -20,12 +21,15 @@ use std::time::{Duration, Instant};
 use featuregrid_actors::backfill::BackfillProgress;
 use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::ownership::OwnershipMessage;
-use featuregrid_actors::ownership::placement::{AnnouncedClaims, MemberIntent, PlacementCandidate, PlacementMember};
+use featuregrid_actors::ownership::placement::{
+    AnnouncedClaims, AwaitedMembers, MemberIntent, PlacementCandidate, PlacementMember,
+};
 use featuregrid_actors::sinks::SinkStatus;
 use featuregrid_protocol::client::UnresponsiveNodes;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::{RangeId, RangeSet};
+use featuregrid_protocol::time::Span;
 use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::sync::futures::Notified;
@@ -37,6 +41,8 @@ use self::membership::Membership;
 use self::message::{Heartbeat, PeerMessage};
 pub use self::message::{SinkQuery, SupportedLevel};
 use self::read_client::PeerReadClient;
+pub use self::seeds::JoinedSeed;
+use self::seeds::SeedProbe;
 use self::server::{PeerServer, PeerService};
 use super::gossip;
 use super::gossip::{ClusterKeyring, GossipProfile, GossipService, MemberId};
@@ -49,7 +55,7 @@ use crate::state::replicas::PublishedReplicas;
 use crate::tls::{NodeDialer, TlsContext};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
-/// A node that discovers no peer within this time starts alone.
+/// A node that discovers no peer within this time starts alone, unless the store names some.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Bind address of the probe socket that finds the local address towards a seed.
 const ANY: &str = "0.0.0.0:0";
@@ -119,6 +125,8 @@ pub struct ClusterMembers {
     ownership: Arc<OnceLock<OwnershipHandle>>,
     /// The incarnation, and when it joined.
     joined: OnceLock<(Incarnation, Instant)>,
+    awaited: Mutex<AwaitedMembers>,
+    dialer: NodeDialer,
     gossip: Mutex<Option<GossipService>>,
     runtime: tokio::runtime::Handle,
     _server: PeerServer,
@@ -163,7 +171,9 @@ impl ClusterMembers {
             feed_handler,
             sink_handler,
             backfill,
-            read_client: Arc::new(PeerReadClient::new(Arc::clone(&membership), Arc::clone(&keyring), dialer)),
+            read_client: Arc::new(PeerReadClient::new(Arc::clone(&membership), Arc::clone(&keyring), dialer.clone())),
+            dialer,
+            awaited: Mutex::default(),
             router,
             settings,
             name,
@@ -184,6 +194,27 @@ impl ClusterMembers {
     #[must_use]
     pub fn node(&self) -> NodeId {
         node_of(&self.name)
+    }
+
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// One of the seeds that is a member of some cluster.
+    pub async fn joined_seed(&self) -> Option<JoinedSeed> {
+        SeedProbe { keyring: &self.keyring, dialer: &self.dialer }.find(&self.settings.seeds).await
+    }
+
+    /// Sets the location of the object store, and the members that discovery waits for.
+    pub fn prepare_join(&self, store: String, awaited: AwaitedMembers) {
+        self.membership.store.get_or_init(|| store);
+        *self.awaited.lock() = awaited;
+    }
+
+    #[must_use]
+    pub fn is_serving(&self) -> bool {
+        self.serving.lock().serves
     }
 
     /// Advertises that this node serves reads at `address`.
@@ -398,7 +429,11 @@ impl ClusterView for ClusterMembers {
     fn is_discovery_done(&self) -> bool {
         let Some((me, since)) = self.joined.get() else { return false };
         self.broadcast_heartbeat(*me);
-        self.membership.has_all_heartbeats() || since.elapsed() >= DISCOVERY_TIMEOUT
+        let waited = Span::millis(since.elapsed().as_millis() as i64);
+        let has_lasting_peer =
+            self.all().iter().any(|it| it.serves && it.is_up() && it.member.intent == MemberIntent::Stay);
+        (self.membership.has_all_heartbeats() || since.elapsed() >= DISCOVERY_TIMEOUT)
+            && !self.awaited.lock().are_missing(waited, &self.members(), has_lasting_peer)
     }
 
     fn members(&self) -> Vec<PlacementMember> {

@@ -22,6 +22,7 @@ use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_actors::snapshot::compaction::next_delta_start;
 use featuregrid_actors::snapshot::scheduler::SnapshotScheduler;
 use featuregrid_base::{background, clock};
+use featuregrid_protocol::limits::SNAPSHOT_SCANS_MAX;
 use featuregrid_protocol::limits::{BLOCK_BYTES, ID_BYTES_MAX, PART_BYTES_MAX, SNAPSHOT_RECORDS};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
@@ -31,6 +32,7 @@ use tokio::task::JoinSet;
 
 use self::pending_uploads::PendingUploads;
 use super::ownership::{OwnershipHandle, SnapshotCommitError};
+use crate::machine::affordable;
 use crate::routing::ReadRouter;
 
 /// Scheduling interval, well below the shortest snapshot interval.
@@ -209,6 +211,7 @@ async fn run(context: SnapshotContext, scheduler: Arc<Mutex<SnapshotScheduler>>,
         }
         // Without a lease nothing can be committed, so do not encode.
         while context.ownership.is_leased()
+            && attempts.len() < affordable(SNAPSHOT_SCANS_MAX)
             && let Some(range) = scheduler.begin(now, applied)
         {
             let context = context.clone();

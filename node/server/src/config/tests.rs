@@ -25,6 +25,8 @@ fn defaults_equal_the_constants() {
         data: None,
         ranges: RANGES,
         shards: None,
+        memory_limit: None,
+        has_explicit_ranges: false,
         memory_budget: None,
         disk_budget: DiskBudget::Half,
         snapshot_interval: crate::node::SNAPSHOT_INTERVAL,

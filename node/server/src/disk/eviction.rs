@@ -16,8 +16,8 @@ use redb::{Builder, Database, ReadableDatabase as _, StorageBackend, TableDefini
 use crate::telemetry::{NodeMetrics, PipelineStage};
 
 const RECORDS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("records");
-/// Size of redb's page cache; the OS caches the rest.
-const CACHE_BYTES: usize = 8 << 20;
+/// Largest size of redb's page cache for one shard; the OS caches the rest.
+const CACHE_BYTES_MAX: usize = 8 << 20;
 /// Disk space that eviction leaves free for other writers.
 const FREE_BYTES_MIN: u64 = 1 << 30;
 
@@ -27,6 +27,8 @@ pub struct EvictionFolder {
     pub path: PathBuf,
     /// Bytes of records that each shard may keep there.
     pub bytes: u64,
+    /// Memory for the pages of the file.
+    pub cache_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -53,7 +55,7 @@ impl EvictionFolder {
 
 impl EvictionFile {
     fn new(file: impl StorageBackend, folder: EvictionFolder, metrics: Arc<NodeMetrics>) -> io::Result<Self> {
-        let opened = Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(file);
+        let opened = Builder::new().set_cache_size(folder.cache_bytes.min(CACHE_BYTES_MAX)).create_with_backend(file);
         Ok(Self { database: opened.map_err(io::Error::other)?, folder, metrics, bytes: 0 })
     }
 }
@@ -158,7 +160,7 @@ mod tests {
         let mut failed = 0;
         for seed in 0..200 {
             let disk = SimDisk::new(seed);
-            let folder = EvictionFolder { path: std::env::temp_dir(), bytes: u64::MAX };
+            let folder = EvictionFolder { path: std::env::temp_dir(), bytes: u64::MAX, cache_bytes: 1 << 20 };
             let mut file = EvictionFile::new(disk.clone(), folder, Arc::clone(&metrics)).unwrap();
             disk.fail_after(seed, DiskFault::Refusal(io::ErrorKind::StorageFull));
             for turn in 0..20 {
@@ -178,7 +180,7 @@ mod tests {
     #[test]
     fn records_read_back_and_removal_frees_space() {
         let folder = tempfile::tempdir().unwrap();
-        let at = EvictionFolder { path: folder.path().to_owned(), bytes: 3000 };
+        let at = EvictionFolder { path: folder.path().to_owned(), bytes: 3000, cache_bytes: 1 << 20 };
         let mut file = at.open(metrics()).unwrap();
         let records: Vec<_> = (0..4).map(record).collect();
         file.write(&records, &[]).unwrap();

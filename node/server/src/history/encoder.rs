@@ -12,6 +12,7 @@ use arrow_array::builder::{
 use arrow_array::{ArrayRef, RecordBatch};
 use arrow_schema::{ArrowError, DataType, Field as Column, Schema, SchemaRef, TimeUnit};
 use featuregrid_actors::decode::{DecodedField, ParsedRecord, RawRecord};
+use featuregrid_base::memory;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::history::{HistoryFileMetadata, METADATA_KEY};
 use featuregrid_protocol::ids::PartitionId;
@@ -30,10 +31,10 @@ use super::raw_columns::RawColumns;
 /// Rows handed to the writer at a time.
 const BATCH_ROWS: usize = 8192;
 /// Bytes of payloads handed to the writer at a time, unless one is larger: a column of text ends at 2 GiB.
-const BATCH_BYTES: usize = 16 << 20;
+const BATCH_BYTES_MAX: usize = 16 << 20;
 /// Limits of a row group: the minimum that a Parquet reader loads, and the maximum buffered here uncompressed.
 const GROUP_ROWS: usize = 1 << 17;
-const GROUP_BYTES: usize = 32 << 20;
+const GROUP_BYTES_MAX: usize = 32 << 20;
 /// The decimal precision that holds any `i64`.
 const DIGITS: u8 = 19;
 const UTC: &str = "UTC";
@@ -177,7 +178,11 @@ impl EventEncoder {
             self.payload_bytes +=
                 event.fields.iter().filter_map(DecodedField::text).map(|text| text.len()).sum::<usize>();
         }
-        if self.rows == BATCH_ROWS || self.payload_bytes >= BATCH_BYTES { self.flush_batch() } else { Ok(()) }
+        if self.rows == BATCH_ROWS || self.payload_bytes >= memory::share(128, BATCH_BYTES_MAX) {
+            self.flush_batch()
+        } else {
+            Ok(())
+        }
     }
 
     /// The approximate size of the file so far.
@@ -282,7 +287,7 @@ fn properties() -> Result<WriterProperties, ParquetError> {
     let mut properties = WriterProperties::builder()
         .set_compression(Compression::ZSTD(ZstdLevel::try_new(1)?))
         .set_max_row_group_row_count(Some(GROUP_ROWS))
-        .set_max_row_group_bytes(Some(GROUP_BYTES))
+        .set_max_row_group_bytes(Some(memory::share(64, GROUP_BYTES_MAX)))
         .set_statistics_enabled(EnabledStatistics::Chunk);
     for name in DELTA_COLUMNS {
         let column = ColumnPath::from(name);

@@ -13,6 +13,7 @@ use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::history::VisibilityTracker;
 use featuregrid_actors::ports::{ObjectKey, ObjectPrefix, RequestIdAllocator, StoreRequest};
 use featuregrid_base::log::{EventLog, LogEvent, PartitionBounds};
+use featuregrid_base::memory;
 use featuregrid_base::{clock, entropy};
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::try_list;
@@ -346,7 +347,7 @@ impl WriterThread {
         // Loaded after the visible offsets were sampled, so the plans for those offsets are included.
         let plans = plans.history();
         let plan = plans.plan_at(partition, from.next);
-        let mut draft = HistoryFileBuilder::new(plan, partition, from, HISTORY_FILE_BYTES)?;
+        let mut draft = HistoryFileBuilder::new(plan, partition, from, memory::share(64, HISTORY_FILE_BYTES))?;
         let PartitionBounds { earliest, .. } = log.bounds(partition)?;
         if earliest > from.next {
             let PartitionPosition { next, max, .. } = self.resume_position(partition, from.next, earliest)?;

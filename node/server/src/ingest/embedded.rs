@@ -15,6 +15,7 @@ use featuregrid_actors::decode::{RawRecord, RecordHeaders};
 use featuregrid_base::log::{
     EventLog, LogConsumer, LogError, LogEvent, NewRecord, OpenLog, POLL_RECORDS_MAX, PartitionBounds,
 };
+use featuregrid_base::memory;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
@@ -30,7 +31,7 @@ const VERSION: u64 = 1;
 /// Set by the first record with headers, which a release that reads only [`VERSION`] would take for payload.
 const VERSION_WITH_HEADERS: u64 = 2;
 /// Page cache size. Access is sequential, so a small cache suffices.
-const CACHE_BYTES: usize = 64 << 20;
+const CACHE_BYTES_MAX: usize = 64 << 20;
 const HELP: &str = "check the disk of node.data, then restart the node";
 const DAMAGE_HELP: &str = "restore the data folder from a backup, or start a new cluster with another --data";
 
@@ -74,7 +75,7 @@ impl EmbeddedLog {
             let (state, help) = if database::is_damage(&error) { (" is damaged", DAMAGE_HELP) } else { ("", HELP) };
             LogError::Unavailable { what: format!("log file {}{state}", path.display()), why: error.to_string(), help }
         };
-        let database = database::open(path, CACHE_BYTES).map_err(wrong)?;
+        let database = database::open(path, memory::share(64, CACHE_BYTES_MAX)).map_err(wrong)?;
         let (topic, partitions) = genesis(&database).map_err(wrong)?;
         let log_ends = ends(&database, sources, partitions).map_err(wrong)?;
         Ok(Self {

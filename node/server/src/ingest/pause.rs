@@ -1,11 +1,12 @@
 //! Tracks and logs why a reader thread has paused consumption.
 //!
-//! Two reasons can apply at once: entity state has reached the memory budget, or a shard accepts no more rows.
+//! Two reasons can apply at once: memory is full, or a shard accepts no more rows.
 //! Consumption resumes when neither applies.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use featuregrid_actors::memory::MemoryLoad;
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 
 use crate::state::progress::IngestProgress;
@@ -16,9 +17,9 @@ pub(super) const PAUSE_AFTER: Duration = Duration::from_millis(100);
 /// How often a paused thread checks its stop flag.
 pub(super) const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub(super) enum PauseReason {
-    Memory { bytes: usize, budget: usize },
+    Memory(MemoryLoad),
     Shard(usize),
 }
 
@@ -55,7 +56,7 @@ impl PauseState {
     pub(super) fn change(&mut self, reason: PauseReason, holds: bool, partitions: &str) -> bool {
         let before = self.is_paused();
         match reason {
-            PauseReason::Memory { .. } => self.memory = holds,
+            PauseReason::Memory(_) => self.memory = holds,
             PauseReason::Shard(_) => self.shard = holds,
         }
         let changed = self.is_paused() != before;
@@ -72,13 +73,13 @@ impl PauseState {
     fn log_change(&self, reason: PauseReason, holds: bool, partitions: &str) {
         let after_ms = self.since.elapsed().as_millis() as u64;
         match (reason, holds) {
-            (PauseReason::Memory { bytes, budget }, true) => {
-                let reason = "entity state has reached the memory budget; increase --memory-budget or add nodes";
+            (PauseReason::Memory(load @ MemoryLoad { state: bytes, budget, .. }), true) => {
+                let reason = memory_advice(load);
                 tracing::warn!(partitions, reason, bytes, budget, "consumption paused");
                 self.memory_obstacle.report(format!("memory to read {partitions}"), reason);
             }
-            (PauseReason::Memory { bytes, budget }, false) => {
-                let reason = "entity state is below the memory budget";
+            (PauseReason::Memory(MemoryLoad { state: bytes, budget, .. }), false) => {
+                let reason = "entity state is below the memory budget, and the process below its limit";
                 tracing::info!(partitions, reason, bytes, budget, after_ms, "consumption resumed");
                 self.memory_obstacle.clear();
             }
@@ -98,6 +99,19 @@ impl PauseState {
     }
 }
 
+/// What is full, and what helps.
+pub(crate) fn memory_advice(load: MemoryLoad) -> String {
+    let [limit, used, needed] = [load.limit, load.used, load.needed_limit()].map(|bytes| bytes >> 20);
+    let raise = format!("raise the memory limit from {limit}MiB to at least {needed}MiB");
+    match load.state >= load.budget {
+        true if load.budget == load.limit / 2 => {
+            format!("entity state has reached the memory budget; {raise}, or add nodes")
+        }
+        true => "entity state has reached the memory budget; increase --memory-budget or add nodes".to_owned(),
+        false => format!("the process uses {used}MiB; {raise}, or add nodes"),
+    }
+}
+
 /// An exited thread no longer counts as paused.
 impl Drop for PauseState {
     fn drop(&mut self) {
@@ -114,7 +128,7 @@ mod tests {
     #[test]
     fn consumption_resumes_when_no_reason_is_left() {
         let progress = Arc::new(IngestProgress::default());
-        let memory = PauseReason::Memory { bytes: 2, budget: 1 };
+        let memory = PauseReason::Memory(MemoryLoad { limit: 100, used: 50, state: 2, budget: 1 });
         let mut pauses = PauseState::new(Arc::clone(&progress));
         assert!(pauses.change(memory, true, "p0"));
         assert!(!pauses.change(PauseReason::Shard(3), true, "p0"), "paused already");

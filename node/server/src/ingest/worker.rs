@@ -16,11 +16,13 @@ use std::time::{Duration, Instant};
 use featuregrid_actors::decode::{DecodedChunk, RecordOutcome};
 use featuregrid_actors::feed::{FeedAction, FeedMessage, PartitionFeed};
 use featuregrid_actors::host::ShardHandle;
+use featuregrid_actors::memory::{FULL_PERCENT, MemoryLoad, SHORT_PERCENT};
 use featuregrid_actors::ownership::control::{ActivationHistory, PlanActivation};
 use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_actors::sinks::HeldFrames;
 use featuregrid_base::clock;
 use featuregrid_base::log::{LogEvent, POLL_RECORDS_MAX};
+use featuregrid_base::memory;
 use featuregrid_base::obstacles::ObstacleCause;
 use featuregrid_protocol::control::ActivationPoint;
 use featuregrid_protocol::ids::{Offset, PartitionId};
@@ -52,6 +54,8 @@ const FEED_MESSAGES_MAX: usize = 256;
 const DEAD_LETTER_WAIT: Duration = Duration::from_millis(200);
 /// Reading resumes once state is below this share of the budget.
 const RESUME_PERCENT: usize = 90;
+/// The ring buffers of all partitions share this fraction of the memory limit.
+const RINGS_DIVISOR: usize = 32;
 
 /// The input queues of a reader thread. [Their senders](super::reader::ReaderChannels) unpark it.
 pub struct Inbox {
@@ -185,6 +189,7 @@ impl IngestWorker {
     }
 
     fn tick(&mut self) {
+        let ring_bytes = memory::limit() / RINGS_DIVISOR / self.context.progress.partition_count().max(1);
         let candidates = self.context.peers.as_ref().map(|others| others.candidates()).unwrap_or_default();
         for partition in self.feeds.keys().copied().collect::<Vec<_>>() {
             let end = self.context.progress.log_end(partition);
@@ -194,6 +199,8 @@ impl IngestWorker {
                 state.feed.tick(now(), &candidates, end, &mut actions);
                 let feeds_others = state.feed.sender().is_some_and(|sender| sender.feeds_others());
                 self.context.progress.set_feed_roles(partition, state.feed.is_fed_remotely(), feeds_others);
+                let buffered = state.feed.sender().map_or(0, |sender| sender.limit_ring(ring_bytes));
+                self.context.progress.set_frame_bytes(partition, buffered);
             }
             self.perform(partition, actions);
         }
@@ -287,12 +294,16 @@ impl IngestWorker {
     }
 
     fn watch_memory(&mut self) {
-        let bytes: usize = self.shards.iter().flatten().map(ShardHandle::bytes).sum();
+        let state: usize = self.shards.iter().flatten().map(ShardHandle::bytes).sum();
         let budget = self.context.memory_budget;
         let full = self.pauses.is_memory_full();
-        let holds = if full { bytes >= budget / 100 * RESUME_PERCENT } else { bytes >= budget };
+        let holds = match full {
+            true => state >= budget / 100 * RESUME_PERCENT || memory::is_above(SHORT_PERCENT),
+            false => state >= budget || memory::is_above(FULL_PERCENT),
+        };
         if holds != full {
-            self.pause(PauseReason::Memory { bytes, budget }, holds);
+            let load = MemoryLoad { limit: memory::limit(), used: memory::used(), budget, state };
+            self.pause(PauseReason::Memory(load), holds);
         }
         let now = clock::monotonic();
         if let Some(since) = self.full_since {

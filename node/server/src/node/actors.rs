@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use featuregrid_actors::host::supervisor::SupervisorMessage;
 use featuregrid_actors::host::{ActorSupervisor, ShardActor, ShardArguments, ShardHandle, SupervisedChild};
+use featuregrid_actors::memory::eviction_threshold;
 use featuregrid_actors::replicas::ReplicaEvent;
 use featuregrid_actors::shard::MemoryBound;
 use featuregrid_protocol::range::RangeId;
@@ -19,11 +20,9 @@ use crate::cluster::ownership::OwnershipHandle;
 use crate::disk::eviction::EvictionFolder;
 use crate::ingest::context::{IngestContext, ReaderCommand};
 use crate::ingest::reader::{PartitionReader, ReaderArguments, ReaderChannels};
+use crate::machine::{affordable, cores};
 use crate::routing::{ReadRouter, RemoteReads, RouterDependencies};
 use crate::state::recovery::RecoveryTracker;
-
-/// Percentage of the memory budget at which shards evict entities. Reading pauses only at 100.
-const EVICTION_PERCENT: usize = 75;
 
 pub(super) struct RunningActors {
     pub(super) router: Arc<ReadRouter>,
@@ -58,7 +57,7 @@ type SpawnFuture = Pin<Box<dyn Future<Output = Result<ActorCell, SpawnErr>> + Se
 
 impl ActorDependencies {
     pub(super) async fn start(self) -> Result<RunningActors, NodeStartError> {
-        let cores = crate::machine::cores();
+        let cores = affordable(cores());
         let initial = InitialShards::default();
         let mut children = Vec::new();
         for (at, set) in self.context.assignment.split().into_iter().enumerate() {
@@ -92,14 +91,14 @@ impl ActorDependencies {
 
     /// A shard's share of memory and disk; `None` if eviction is disabled or its file cannot be created.
     fn memory_bound(&self) -> Option<MemoryBound> {
-        let EvictionFolder { path, bytes } = self.eviction_folder.clone()?;
+        let EvictionFolder { path, bytes, cache_bytes } = self.eviction_folder.clone()?;
         let shards = self.context.assignment.shards();
-        let folder = EvictionFolder { path, bytes: bytes / shards as u64 };
+        let folder = EvictionFolder { path, bytes: bytes / shards as u64, cache_bytes: cache_bytes / shards };
         let opened = folder.open(Arc::clone(&self.context.metrics)).inspect_err(|error| {
             let advice = "check the disk of node.data; all entities of this shard stay in memory";
             tracing::warn!(%error, advice, "cannot create the file for evicted entities");
         });
-        let bytes = self.context.memory_budget / 100 * EVICTION_PERCENT / shards;
+        let bytes = eviction_threshold(self.context.memory_budget) / shards;
         opened.ok().map(|store| MemoryBound { bytes, store })
     }
 

@@ -11,6 +11,7 @@ use featuregrid_actors::shard::ShardAssignment;
 use featuregrid_base::clock;
 use featuregrid_base::log::EventLog;
 use featuregrid_base::log::backoff::OutagePolicy;
+use featuregrid_base::memory;
 use featuregrid_object_store::local::LocalStore;
 use featuregrid_object_store::meter::MeteredStore;
 use featuregrid_object_store::object::ObjectStore;
@@ -26,9 +27,11 @@ use tokio::sync::mpsc;
 
 use super::actors::{ActorDependencies, RunningActors};
 use super::edited_file::EditedFileTask;
+use super::memory::MemoryTask;
 use super::observer::{ShardObserver, liveness_check};
 use super::{DeadLetterTopicName, Node, NodeSettings, NodeStartError, bounds};
 use crate::backfill::{BackfillContext, BackfillTask, ChangeRequest, truncation_warning};
+use crate::cluster::joining::JoiningTasks;
 use crate::cluster::ownership::{
     ClusterView, LastStart, OwnershipHandle, OwnershipSettings, OwnershipTask, OwnershipTaskError, SingleNode,
     StartedIncarnation,
@@ -56,6 +59,7 @@ use crate::ingest::start_offsets::StartOffsets;
 use crate::ingest::table_log::TableLogs;
 use crate::ingest::topics::KnownTopics;
 use crate::ingest::watch::{self, TopicWatcher, TopicWatcherHandle};
+use crate::machine::{affordable, cores};
 use crate::routing::{ReadRouter, RemoteReads};
 use crate::schemas::{SchemaAudit, SchemaCatalog};
 use crate::sinks::{NodeSinks, SinkContext, SinkTask};
@@ -79,9 +83,16 @@ impl Node {
         let table_sources = table_sources(&settings);
         let table_logs = TableLogs::new(Arc::clone(&objects));
         settings.log = CombinedLog::for_plans(settings.log, Arc::clone(&table_logs));
+        let mut joining = match &settings.cluster_members {
+            Some(members) => JoiningTasks::start(members, &objects).await?,
+            None => JoiningTasks::default(),
+        };
         let barrier = Arc::new(ReaderBarrier::default());
         let (command_sender, replica_commands) = mpsc::channel(ownership::INPUTS_MAX);
         let (started, ownership_task) = acquire_lease(&settings, &objects, &barrier, command_sender).await?;
+        if let Some(members) = &settings.cluster_members {
+            joining.store_name(members, Arc::clone(&objects), Arc::clone(&started.plans));
+        }
         let heartbeat_task = settings.cluster_members.clone().map(|cluster_members| {
             tokio::spawn(peers::send_heartbeats(cluster_members, ownership_task.ownership().replicas().clone()))
         });
@@ -144,6 +155,8 @@ impl Node {
             edited_file: None,
             sink_task: SinkTask::start(Arc::clone(&sinks)),
             sinks,
+            _joining: joining,
+            _memory_task: MemoryTask::start(Arc::clone(&router), settings.memory_budget),
             _replica_task: start_replicas(&router, &parts, replica_commands),
             history_writer: settings
                 .history
@@ -373,7 +386,7 @@ fn ingest_context(
     let metrics = Arc::new(NodeMetrics::new(plan));
     let counted = Arc::new(CountedLetters::new(Arc::clone(dead_letters), Arc::clone(&metrics)));
     let writer = DeadLetterWriter::start(counted).map_err(|error| NodeStartError::System("dead letters", error))?;
-    let cores = crate::machine::cores();
+    let cores = affordable(cores());
     Ok(IngestContext {
         me: started.me,
         log: Arc::clone(&opened.log),
@@ -405,7 +418,11 @@ fn actor_parts(settings: &NodeSettings, context: &IngestContext, ownership: &Own
         observer: Arc::new(ShardObserver::new(Arc::clone(&context.metrics))),
         listeners: ReaderChannels::default(),
         recovery: Arc::default(),
-        eviction_folder: (bytes > 0).then(|| EvictionFolder { path: settings.data.folder().to_owned(), bytes }),
+        eviction_folder: (bytes > 0).then(|| EvictionFolder {
+            path: settings.data.folder().to_owned(),
+            bytes,
+            cache_bytes: memory::limit() / 64,
+        }),
     }
 }
 

@@ -6,6 +6,7 @@ use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition};
 
 use super::Node;
+use super::memory::MemoryStatus;
 use crate::cluster::snapshots::SnapshotStats;
 use crate::history::{self, HistoryWriter};
 use crate::state::rebuild::RebuildStats;
@@ -102,6 +103,7 @@ pub struct NodeStatus {
     pub evicted_bytes: u64,
     /// Bytes at which reading pauses.
     pub memory_budget: u64,
+    pub memory: MemoryStatus,
     /// Whether reading is paused.
     pub paused: bool,
     /// Control log, leases, manifests.
@@ -180,6 +182,12 @@ pub async fn status(node: &Node) -> NodeStatus {
         bytes: shards.iter().map(|shard| shard.bytes as u64).sum(),
         evicted_bytes: shards.iter().map(|shard| shard.evicted_bytes).sum(),
         memory_budget: node.memory_budget as u64,
+        memory: MemoryStatus::of(
+            &shards,
+            &node.progress,
+            node.snapshots.durability().pending_bytes,
+            node.memory_budget,
+        ),
         paused: node.progress.is_paused(),
         store: StoreStatus { location: node.objects.location(), usage: node.objects.usage() },
         durability: node.snapshots.durability(),

@@ -10,7 +10,6 @@ use featuregrid_object_store::meter::ANSWERS;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::ids::PartitionId;
-use featuregrid_protocol::limits::PENDING_UPLOAD_BYTES_MAX;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::wire::v1;
 use featuregrid_protocol::wire::v1::admin_server::Admin;
@@ -26,11 +25,14 @@ use crate::cluster::snapshots::SnapshotStats;
 use crate::convert::encode;
 use crate::history;
 use crate::ingest::dead_letters::{DeadLetter, DeadLetterError};
+use crate::machine::pending_upload_bytes_max;
 use crate::node::Node;
 use crate::node::digest::digest;
+use crate::node::memory::MemoryStatus;
 use crate::node::status::{RecoveryStatus, StoreStatus, status};
 use crate::routing::ReadError;
 use crate::schemas::OfflineSchemas;
+use crate::telemetry::names::MEMORY_USES;
 
 /// The number of dead letters buffered for a slow client.
 const STREAM_BUFFER: usize = 16;
@@ -89,6 +91,11 @@ fn recovery(RecoveryStatus { from, ranges, bytes, rebuild }: RecoveryStatus) -> 
     }
 }
 
+fn memory(MemoryStatus { limit, needed, uses }: MemoryStatus) -> v1::MemoryStatus {
+    let uses = MEMORY_USES.into_iter().zip(uses).map(|(name, bytes)| v1::MemoryUse { name: name.to_owned(), bytes });
+    v1::MemoryStatus { limit_bytes: limit, needed_bytes: needed, uses: uses.collect() }
+}
+
 fn durability(facts: SnapshotStats) -> v1::DurabilityStatus {
     let SnapshotStats { bases, deltas, quiet, failed, bytes, pending_bytes: debt, oldest, alarm } = facts;
     v1::DurabilityStatus {
@@ -100,7 +107,7 @@ fn durability(facts: SnapshotStats) -> v1::DurabilityStatus {
         quiet,
         failed,
         bytes,
-        debt_bytes_max: PENDING_UPLOAD_BYTES_MAX as u64,
+        debt_bytes_max: pending_upload_bytes_max() as u64,
     }
 }
 
@@ -169,6 +176,7 @@ impl Admin for AdminService {
             passivated_bytes: state.evicted_bytes,
             state_bytes: state.bytes,
             memory_budget_bytes: state.memory_budget,
+            memory: Some(memory(state.memory)),
             paused: state.paused,
             input_problems: self.node.metrics.input_problems.lines(state.index),
             schema_conflicts: self.node.schemas.census().conflicts.iter().map(ToString::to_string).collect(),

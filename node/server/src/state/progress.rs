@@ -56,6 +56,8 @@ struct PartitionProgress {
     /// Another node reads it, and sends the rows.
     is_fed_remotely: AtomicBool,
     feeds_others: AtomicBool,
+    /// Of the rows in its ring buffer.
+    frame_bytes: AtomicUsize,
     halted: Mutex<Option<String>>,
 }
 
@@ -194,6 +196,18 @@ impl IngestProgress {
             progress.is_fed_remotely.store(is_fed_remotely, Ordering::Relaxed);
             progress.feeds_others.store(feeds_others, Ordering::Relaxed);
         }
+    }
+
+    pub fn set_frame_bytes(&self, partition: PartitionId, bytes: usize) {
+        if let Some(progress) = self.of(partition) {
+            progress.frame_bytes.store(bytes, Ordering::Relaxed);
+        }
+    }
+
+    /// The size of the rows in all ring buffers.
+    #[must_use]
+    pub fn frame_bytes(&self) -> usize {
+        self.known.read().partitions.values().map(|it| it.frame_bytes.load(Ordering::Relaxed)).sum()
     }
 
     /// Whether another node reads the partition for this one.

@@ -12,6 +12,7 @@ use featuregrid_actors::schemas::NeededSchema;
 use featuregrid_actors::shard::StoredKey;
 use featuregrid_actors::tables::{LoadError, LoaderPorts, RecordSort, SourceFile, TopicOffsets, TopicState};
 use featuregrid_base::crash::{self, CrashPoint};
+use featuregrid_base::memory;
 use featuregrid_base::{background, clock, entropy};
 use featuregrid_object_store::drive_write::drive_write;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Offset, SourceId, ViewId};
@@ -34,7 +35,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 const REPORT_AFTER: Duration = Duration::from_secs(2);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The memory of each sort. A comparison has two.
-const SORT_BYTES: usize = 32 << 20;
+const SORT_BYTES_MAX: usize = 32 << 20;
 
 /// The right of a loader to write: the range of its table's name, at one epoch and under one plan.
 pub(super) struct LoaderGrant {
@@ -158,7 +159,7 @@ impl LoaderPorts for NodePorts<'_> {
     }
 
     fn sort(&self) -> Result<DiskSort, LoadError> {
-        RowSorter::new(SORT_BYTES).map(DiskSort).map_err(no_space)
+        RowSorter::new(memory::share(128, SORT_BYTES_MAX)).map(DiskSort).map_err(no_space)
     }
 
     fn append(&self, segment: &TableSegment) -> Result<Option<Offset>, LoadError> {

@@ -11,7 +11,6 @@ use featuregrid_base::clock;
 use featuregrid_base::obstacles::{self, ObstacleCause};
 use featuregrid_object_store::meter::ANSWERS;
 use featuregrid_protocol::ids::{Offset, PartitionId};
-use featuregrid_protocol::limits::PENDING_UPLOAD_BYTES_MAX;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_protocol::time::Span;
@@ -34,6 +33,7 @@ use super::sinks::SinkMeters;
 use super::tables::TableMeters;
 use super::traces::TracedRecords;
 use super::{feature_status, names};
+use crate::machine::pending_upload_bytes_max;
 
 /// Label names with their values.
 pub(super) type MetricLabels = Vec<(&'static str, String)>;
@@ -127,6 +127,9 @@ pub(crate) struct SampledMetrics {
     pub(crate) paused: IntGauge,
     pub(crate) state: [IntGauge; 2],
     pub(crate) budget: IntGauge,
+    pub(crate) memory: [IntGauge; names::MEMORY_USES.len()],
+    pub(crate) memory_limit: IntGauge,
+    pub(crate) memory_needed: IntGauge,
     pub(crate) actors: [IntGauge; 2],
     pub(crate) members: [IntGauge; MEMBER_STATES.len()],
     pub(crate) schemas: [IntGauge; 3],
@@ -203,7 +206,7 @@ impl NodeMetrics {
         register(to, &names::MOVE_PAUSE, move_pause.clone());
         register(to, &names::STALENESS, staleness.clone());
         register(to, &names::RECOVERY_TIME, recovery_time.clone());
-        gauge(to, &names::SNAPSHOT_DEBT_MAX, &[]).set(PENDING_UPLOAD_BYTES_MAX as u64);
+        gauge(to, &names::SNAPSHOT_DEBT_MAX, &[]).set(pending_upload_bytes_max() as u64);
         let sampled = SampledMetrics {
             rows,
             freshness,
@@ -212,6 +215,9 @@ impl NodeMetrics {
             paused: gauge(to, &names::CONSUMPTION_PAUSED, &[]),
             state: series(to, &names::STATE_BYTES, ["memory", "disk"]),
             budget: gauge(to, &names::MEMORY_BUDGET, &[]),
+            memory: series(to, &names::MEMORY, names::MEMORY_USES),
+            memory_limit: gauge(to, &names::MEMORY_LIMIT, &[]),
+            memory_needed: gauge(to, &names::MEMORY_NEEDED, &[]),
             actors: series(to, &names::ACTORS, ["resident", "passivated"]),
             members: series(to, &names::MEMBERS, MEMBER_STATES),
             schemas: series(to, &names::SCHEMAS, ["known", "unknown", "conflict"]),

@@ -189,7 +189,7 @@ pub const BACKPRESSURE: MetricDescriptor = MetricDescriptor {
 pub const CONSUMPTION_PAUSED: MetricDescriptor = gauge(
     "featuregrid_consumption_paused",
     &[],
-    "1 while ingest is paused because entity state has reached the memory budget",
+    "1 while ingest is paused because entity state has reached its budget, or the process its limit",
 );
 /// Size of entity state.
 pub const STATE_BYTES: MetricDescriptor = MetricDescriptor {
@@ -200,6 +200,26 @@ pub const STATE_BYTES: MetricDescriptor = MetricDescriptor {
 pub const MEMORY_BUDGET: MetricDescriptor = MetricDescriptor {
     unit: BYTES,
     ..gauge("featuregrid_memory_budget_bytes", &[], "Bytes of entity state in memory at which ingest pauses")
+};
+/// The values of the label `use`.
+pub const MEMORY_USES: [&str; 5] = ["entities", "index", "frames", "snapshots", "other"];
+/// Memory of the process.
+pub const MEMORY: MetricDescriptor = MetricDescriptor {
+    unit: BYTES,
+    ..gauge(
+        "featuregrid_memory_bytes",
+        &["use"],
+        "Memory of the process by use: entities, index (with event ids and evicted entities), frames (rows buffered \
+         for other nodes), snapshots (waiting for upload) or other",
+    )
+};
+/// Limit of the process.
+pub const MEMORY_LIMIT: MetricDescriptor =
+    MetricDescriptor { unit: BYTES, ..gauge("featuregrid_memory_limit_bytes", &[], "Memory that the process may use") };
+/// The limit that would end a pause.
+pub const MEMORY_NEEDED: MetricDescriptor = MetricDescriptor {
+    unit: BYTES,
+    ..gauge("featuregrid_memory_needed_bytes", &[], "While the node waits for memory, the limit that it needs; else 0")
 };
 /// Entities.
 pub const ACTORS: MetricDescriptor = gauge(
@@ -467,6 +487,9 @@ pub const ALL: &[&MetricDescriptor] = &[
     &CONSUMPTION_PAUSED,
     &STATE_BYTES,
     &MEMORY_BUDGET,
+    &MEMORY,
+    &MEMORY_LIMIT,
+    &MEMORY_NEEDED,
     &ACTORS,
     &MEMBERS,
     &PARTITIONS,

@@ -30,6 +30,7 @@ impl SimNode {
         self.readers.values_mut().for_each(|reader| reader.commands.push(command.clone()));
         match command {
             ReplicaCommand::Restore { id, ranges, .. } => {
+                self.count_after_restart(context, "restored_after_restart", &ranges);
                 ranges.iter().for_each(|range| self.controller.drive(now, |engine, now| engine.restore(now, range)));
                 self.tasks.restores.push((id, ranges, RangePositions::new()));
             }
@@ -46,6 +47,7 @@ impl SimNode {
             }
             ReplicaCommand::Drop(ranges) => {
                 context.mark("drops");
+                self.count_after_restart(context, "dropped_after_restart", &ranges);
                 for range in ranges.iter() {
                     self.shard.as_mut().map(|shard| shard.remove_range(range));
                 }
@@ -58,6 +60,10 @@ impl SimNode {
                 self.controller.on_replica(now, ReplicaEvent::Cut(range, snapshot.map(Box::new)));
             }
         }
+    }
+
+    fn count_after_restart(&self, context: &mut SimNodeContext<'_>, mark: &'static str, ranges: &RangeSet) {
+        context.actions.extend((self.me.boot > 1).then(|| SimAction::Mark(mark, ranges.len() as u64)));
     }
 
     pub(super) fn continue_replica_tasks(&mut self, context: &mut SimNodeContext<'_>) {

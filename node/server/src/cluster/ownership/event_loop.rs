@@ -117,8 +117,7 @@ impl OwnershipEventLoop {
             .run_until(deadline, "reading the control log", |event_loop| event_loop.controller.engine.is_running())?;
         let Some(me) = event_loop.me else { return Err(OwnershipTaskError::Timeout("no lease".to_owned())) };
         event_loop.cluster_view.join(me, event_loop.cluster)?;
-        event_loop
-            .run_until(deadline, "discovering other nodes", |event_loop| event_loop.cluster_view.is_discovery_done())?;
+        event_loop.discover(deadline)?;
         event_loop.has_joined = true;
         event_loop.reconcile_file(deadline, settings, &plan)?;
         event_loop.run_until(deadline, "computing the ranges of this node", |event_loop| {
@@ -257,6 +256,15 @@ impl OwnershipEventLoop {
             if self.stopped || Instant::now() >= deadline {
                 return Err(OwnershipTaskError::Timeout(what.to_owned()));
             }
+        }
+        Ok(())
+    }
+
+    /// Each check sends a heartbeat, so the checks are a [`TICK`] apart.
+    fn discover(&mut self, deadline: Instant) -> Result<(), OwnershipTaskError> {
+        while !self.cluster_view.is_discovery_done() {
+            let next = Instant::now() + TICK;
+            self.run_until(deadline, "discovering other nodes", |_| Instant::now() >= next)?;
         }
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::OnceLock;
 
 use featuregrid_actors::ownership::placement::{
     AnnouncedClaims, MemberIntent, MemberLiveness, PlacementCandidate, PlacementMember,
@@ -141,6 +142,8 @@ pub(super) struct Membership {
     pub(super) unresponsive_nodes: Mutex<UnresponsiveNodes<NodeId>>,
     /// Notified of each heartbeat.
     pub(super) heard: Notify,
+    /// The location of the object store.
+    pub(super) store: OnceLock<String>,
 }
 
 impl Membership {

@@ -18,6 +18,7 @@ use super::membership::Membership;
 use super::message::SinkStatuses;
 use super::message::{Envelope, PeerMessage, SupportedLevel};
 use super::read_client::MESSAGE_BYTES_MAX;
+use super::seeds::ANY_CLUSTER;
 use crate::cluster::gossip::ClusterKeyring;
 use crate::cluster::ownership::OwnershipHandle;
 use crate::listening::{BoundPort, PENDING_RESETS_MAX, RunningServer};
@@ -90,6 +91,13 @@ impl Peer for PeerService {
         self.open(cluster, &request.into_inner().body)?;
         let reply = codec::encode(&*self.backfill.lock()).map_err(|error| Status::internal(error.to_string()))?;
         Ok(Response::new(Sealed { body: self.keyring.seal(cluster, &reply) }))
+    }
+
+    async fn store(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
+        let location = self.membership.me().and(self.membership.store.get());
+        let location = location.ok_or_else(|| Status::unavailable("this node is still starting"))?;
+        self.open(ANY_CLUSTER, &request.into_inner().body)?;
+        Ok(Response::new(Sealed { body: self.keyring.seal(ANY_CLUSTER, location.as_bytes()) }))
     }
 
     async fn ask(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {

@@ -4,19 +4,23 @@
 use futures_util::{StreamExt as _, stream};
 use tokio::sync::Semaphore;
 
+use crate::machine::affordable;
+
 /// Ranges per shard that are fetched or installed at a time.
 const PREFETCH: usize = 3;
 
 pub struct InstallPacer {
     /// For installations that can wait.
     permits: Semaphore,
+    /// For all installations, because each decodes a whole range before entities can be evicted.
+    memory: Semaphore,
 }
 
 impl InstallPacer {
     /// Leaves half of the threads to reads and ingest.
     #[must_use]
     pub fn new(threads: usize) -> Self {
-        Self { permits: Semaphore::new((threads / 2).max(1)) }
+        Self { permits: Semaphore::new((threads / 2).max(1)), memory: Semaphore::new(affordable(usize::MAX)) }
     }
 
     /// Installs the snapshots of one shard one after the other, so that its other messages get a turn in between.
@@ -30,6 +34,7 @@ impl InstallPacer {
         let mut fetched = stream::iter(fetches).buffer_unordered(PREFETCH);
         while let Some(snapshot) = fetched.next().await.transpose()? {
             let _permit = if can_wait(&snapshot) { self.permits.acquire().await.ok() } else { None };
+            let _memory = self.memory.acquire().await.ok();
             install(snapshot).await?;
         }
         Ok(())

@@ -6,10 +6,13 @@ use std::time::Duration;
 use std::time::Instant;
 
 use featuregrid_actors::host::{ShardHandle, ShardStopped};
+use featuregrid_actors::memory::{FULL_PERCENT, MemoryLoad};
 use featuregrid_actors::replicas::{InstallRequest, RestoreCause};
 use featuregrid_actors::shard::InstallError;
 use featuregrid_actors::snapshot::RebuildError;
 use featuregrid_base::crash::{self, CrashPoint};
+use featuregrid_base::memory;
+use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_protocol::position::{OffsetVector, RangePositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use futures_util::future::try_join_all;
@@ -17,9 +20,10 @@ use thiserror::Error;
 
 use super::ReplicaContext;
 use crate::cluster::ownership::{SnapshotLoadError, StoredSnapshot};
+use crate::ingest::pause::memory_advice;
 
-/// The pause before a snapshot is read again that the end of a backfill has overtaken.
-const OUTDATED_DELAY: Duration = Duration::from_millis(100);
+/// The pause while memory is full, and before a snapshot is read again that the end of a backfill has overtaken.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Why ranges were not restored. Their snapshots are unchanged.
 #[derive(Debug, Error)]
@@ -82,14 +86,26 @@ impl ReplicaContext {
         range: RangeId,
         mut stored: StoredSnapshot,
     ) -> Result<(), RestoreError> {
+        self.wait_for_memory().await;
         loop {
             match self.try_install(shard, range, stored).await {
                 Err(RestoreError::Rebuild(RebuildError::Install(InstallError::Outdated { .. }))) => {}
                 result => return result,
             }
-            tokio::time::sleep(OUTDATED_DELAY).await;
+            tokio::time::sleep(RETRY_DELAY).await;
             stored = self.ownership.restore(range).await?;
         }
+    }
+
+    async fn wait_for_memory(&self) {
+        let obstacle = ObstacleReporter::new(ObstacleCause::Memory);
+        while memory::is_above(FULL_PERCENT) {
+            let budget = self.ingest.memory_budget;
+            let load = MemoryLoad { limit: memory::limit(), used: memory::used(), budget, state: self.router.bytes() };
+            obstacle.report("memory to restore ranges", memory_advice(load));
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+        obstacle.clear();
     }
 
     async fn try_install(

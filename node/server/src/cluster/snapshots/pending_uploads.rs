@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use featuregrid_protocol::limits::PENDING_UPLOAD_BYTES_MAX;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::machine::pending_upload_bytes_max;
 
 /// Bytes per semaphore permit, because permit counts are 32-bit.
 const PERMIT_BYTES: usize = 4 << 10;
@@ -25,7 +26,7 @@ pub(super) struct UploadReservation {
 
 impl Default for PendingUploads {
     fn default() -> Self {
-        Self { capacity: Arc::new(Semaphore::new(PENDING_UPLOAD_BYTES_MAX / PERMIT_BYTES)), bytes: Arc::default() }
+        Self { capacity: Arc::new(Semaphore::new(pending_upload_bytes_max() / PERMIT_BYTES)), bytes: Arc::default() }
     }
 }
 
@@ -33,7 +34,7 @@ impl PendingUploads {
     /// Waits for capacity for a part of at most `bytes`. A part that may exceed the whole limit waits until no other is
     /// pending.
     pub(super) async fn reserve(&self, bytes: usize) -> Option<UploadReservation> {
-        let permits = permits(bytes).min(PENDING_UPLOAD_BYTES_MAX / PERMIT_BYTES);
+        let permits = permits(bytes).min(pending_upload_bytes_max() / PERMIT_BYTES);
         let permit = Arc::clone(&self.capacity).acquire_many_owned(permits as u32).await.ok()?;
         Some(UploadReservation { permit, bytes: Arc::clone(&self.bytes), taken: 0 })
     }
@@ -71,17 +72,17 @@ mod tests {
     #[tokio::test]
     async fn reservations_wait_for_capacity_and_release_it() {
         let pending = PendingUploads::default();
-        let mut half = pending.reserve(PENDING_UPLOAD_BYTES_MAX / 2).await.unwrap();
+        let mut half = pending.reserve(pending_upload_bytes_max() / 2).await.unwrap();
         tokio::select! {
             biased;
-            _ = pending.reserve(PENDING_UPLOAD_BYTES_MAX + 1) => panic!("there is a half"),
+            _ = pending.reserve(pending_upload_bytes_max() + 1) => panic!("there is a half"),
             () = std::future::ready(()) => {}
         }
         half.fill(10);
         assert_eq!(pending.bytes(), 10);
-        let mut most = pending.reserve(PENDING_UPLOAD_BYTES_MAX - PERMIT_BYTES).await.unwrap();
-        most.fill(PENDING_UPLOAD_BYTES_MAX - PERMIT_BYTES);
-        assert!(pending.bytes() <= PENDING_UPLOAD_BYTES_MAX as u64);
+        let mut most = pending.reserve(pending_upload_bytes_max() - PERMIT_BYTES).await.unwrap();
+        most.fill(pending_upload_bytes_max() - PERMIT_BYTES);
+        assert!(pending.bytes() <= pending_upload_bytes_max() as u64);
         drop((half, most));
         assert!(pending.reserve(usize::MAX).await.is_some());
         assert_eq!(pending.bytes(), 0);

@@ -39,7 +39,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::PowerOfTwo(RANGES_MAX),
         default: Some("256"),
         meaning: "Number of key ranges of a new cluster. Ranges are the unit of placement, ownership and snapshots. \
-            The number is fixed at the first start: a later value is ignored.",
+            The number is fixed at the first start: a later value is ignored, with a warning.",
         range: "a power of two, 1 to 16384",
         flag: Some(SettingFlag {
             name: "--ranges",
@@ -63,13 +63,28 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         }),
     },
     SettingSpec {
+        name: "node.memory_limit",
+        kind: SettingKind::Size,
+        default: None,
+        meaning: "Memory that the whole process may use; by default that of its container or machine. Queues and caches \
+                  are sized from it. From 70 % of it, the node evicts more entities, and at 85 % it pauses ingest. Set \
+                  it if the node shares a machine.",
+        range: "a size from 256MiB up, for example 16GiB",
+        flag: Some(SettingFlag {
+            name: "--memory-limit",
+            value_name: "MEMORY_LIMIT",
+            group: FlagGroup::Ingest,
+            help: "Memory for the whole process; by default that of its container or machine",
+        }),
+    },
+    SettingSpec {
         name: "node.memory_budget",
         kind: SettingKind::Budget,
         default: Some("half"),
         meaning: "Limit for entity state in memory. When it is reached, the node stops consuming events until there \
             is room; it still answers reads. At 75 % of the limit, the least recently used entities are \
             evicted to disk (node.disk_budget). A record or a read loads them again.",
-        range: "`half` (of the memory of the machine or container), or a size from 1 up, for example 8GiB",
+        range: "`half` (of node.memory_limit), or a size from 1 up, for example 8GiB",
         flag: Some(SettingFlag {
             name: "--memory-budget",
             value_name: "MEMORY_BUDGET",

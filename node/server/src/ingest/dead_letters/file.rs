@@ -7,6 +7,7 @@
 use std::path::Path;
 
 use featuregrid_base::log::RecordHeader;
+use featuregrid_base::memory;
 use featuregrid_protocol::codec::{self, CodecError, StoredRecord};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::time::Timestamp;
@@ -17,7 +18,7 @@ use super::{DeadLetter, DeadLetterError, DeadLetterStore};
 use crate::disk::database;
 
 /// Page cache size. The file is written sequentially and rarely read.
-const CACHE_BYTES: usize = 16 << 20;
+const CACHE_BYTES_MAX: usize = 16 << 20;
 const DEAD_LETTERS: TableDefinition<'_, (u32, u64), &[u8]> = TableDefinition::new("letters");
 const REPLAYED: TableDefinition<'_, (u32, u64), ()> = TableDefinition::new("replayed");
 
@@ -51,7 +52,7 @@ impl DeadLetterFile {
     pub fn open(path: &Path) -> Result<Self, DeadLetterError> {
         let path_text = path.display().to_string();
         let open = || -> Result<Database, redb::Error> {
-            let database = database::open(path, CACHE_BYTES)?;
+            let database = database::open(path, memory::share(256, CACHE_BYTES_MAX))?;
             let transaction = database.begin_write()?;
             transaction.open_table(DEAD_LETTERS)?;
             transaction.open_table(REPLAYED)?;

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use featuregrid_base::log::backoff::RetryBackoff;
+use featuregrid_base::memory;
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
@@ -68,7 +69,7 @@ impl DeadLetterWriter {
     #[must_use]
     pub fn is_full(&self) -> bool {
         let queue = self.shared.queue.lock();
-        queue.dead_letters.len() >= WAITING_MAX || queue.bytes >= WAITING_BYTES_MAX
+        queue.dead_letters.len() >= WAITING_MAX || queue.bytes >= memory::share(64, WAITING_BYTES_MAX)
     }
 
     /// Whether the last write failed.

@@ -85,6 +85,11 @@ impl SampledMetrics {
             gauge.set(bytes);
         }
         self.budget.set(state.memory_budget);
+        for (gauge, bytes) in self.memory.iter().zip(state.memory.uses) {
+            gauge.set(bytes);
+        }
+        self.memory_limit.set(state.memory.limit);
+        self.memory_needed.set(state.memory.needed);
         for (gauge, keys) in self.actors.iter().zip([state.keys - state.evicted, state.evicted]) {
             gauge.set(keys);
         }

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use super::*;
 
 /// The allowed label names, all of bounded cardinality.
-const LABELS: [&str; 21] = [
+const LABELS: [&str; 22] = [
+    "use",
     "sink",
     "table",
     "source",

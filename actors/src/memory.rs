@@ -1,0 +1,69 @@
+//! How a node responds to the memory that its process uses: first it evicts more, then backfills wait, then ingest does.
+
+/// The share of the limit from which entities are evicted although their budget has room.
+const EVICT_PERCENT: usize = 70;
+/// From here, backfills and large loads wait, and paused ingest does not resume.
+pub const SHORT_PERCENT: usize = 80;
+/// From here, ingest pauses and restores wait. The rest is for work in progress, and for the kernel.
+pub const FULL_PERCENT: usize = 85;
+/// The share of their budget at which entities are evicted.
+const STATE_EVICT_PERCENT: usize = 75;
+/// Advice names a multiple of this.
+const ADVICE_STEP: usize = 128 << 20;
+
+/// All in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct MemoryLoad {
+    /// Of the process.
+    pub limit: usize,
+    pub used: usize,
+    /// Of entity state.
+    pub budget: usize,
+    pub state: usize,
+}
+
+/// The size at which entities are evicted while the process has memory to spare.
+#[must_use]
+pub fn eviction_threshold(budget: usize) -> usize {
+    budget / 100 * STATE_EVICT_PERCENT
+}
+
+impl MemoryLoad {
+    /// The size at which entities are evicted now: what they have, plus what the process has to spare or minus its excess.
+    #[must_use]
+    pub fn state_allowed(&self) -> usize {
+        (self.state + self.limit / 100 * EVICT_PERCENT).saturating_sub(self.used).min(eviction_threshold(self.budget))
+    }
+
+    /// A limit under which this load would be below both thresholds of eviction, with the default budget of one half.
+    #[must_use]
+    pub fn needed_limit(&self) -> usize {
+        let for_state = self.state / STATE_EVICT_PERCENT * 100 * 2;
+        for_state.max(self.used / EVICT_PERCENT * 100).next_multiple_of(ADVICE_STEP)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn load(limit: usize, used: usize, state: usize) -> MemoryLoad {
+        MemoryLoad { limit: limit * MIB, used: used * MIB, budget: limit * MIB / 2, state: state * MIB }
+    }
+
+    #[test]
+    fn state_yields_to_other_uses() {
+        let allowed = |used, state| load(1000, used, state).state_allowed().div_ceil(MIB);
+        assert_eq!([allowed(100, 0), allowed(600, 375), allowed(750, 375), allowed(900, 100)], [375, 375, 325, 0]);
+    }
+
+    #[test]
+    fn under_the_needed_limit_nothing_is_evicted() {
+        for (used, state) in [(300, 256), (450, 20), (1000, 999)] {
+            let needed = load(512, used, state).needed_limit() / MIB;
+            assert!(needed > 512 && load(needed, used, state).state_allowed() >= state * MIB, "{needed}");
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! Which nodes a starting node waits for. Without them, it would restore their ranges too, and drop them again.
+
+use std::collections::BTreeSet;
+
+use featuregrid_protocol::ids::NodeId;
+use featuregrid_protocol::limits::ABSENCE_GRACE;
+use featuregrid_protocol::time::Span;
+
+use super::{MemberLiveness, PlacementMember};
+use crate::ports::{ListedObject, ObjectKey};
+
+/// Pods that are created together start within a few seconds, and DNS takes a few more to name them.
+const WAIT_MAX: Span = Span::seconds(15);
+
+#[derive(Clone, Debug, Default)]
+pub struct AwaitedMembers(BTreeSet<NodeId>);
+
+impl AwaitedMembers {
+    /// The nodes that ran shortly before `me` stopped, or later. `leases` are listed before `me` has its new one. A new
+    /// node counts from the last lease of any node.
+    #[must_use]
+    pub fn of(me: NodeId, leases: &[ListedObject]) -> Self {
+        let ages = || {
+            leases.iter().filter_map(|lease| match lease.key {
+                ObjectKey::Lease(holder) => Some((lease.age, holder.node)),
+                _ => None,
+            })
+        };
+        let (stopped, _) =
+            ages().filter(|(_, node)| *node == me).min().or_else(|| ages().min()).unwrap_or((Span(0), me));
+        Self(ages().filter(|(age, node)| *node != me && age.0 <= stopped.0 + ABSENCE_GRACE.0).map(|it| it.1).collect())
+    }
+
+    /// Whether the node should still wait, `waited` after it joined. A peer that serves knows all members.
+    #[must_use]
+    pub fn are_missing(&self, waited: Span, members: &[PlacementMember], has_serving_peer: bool) -> bool {
+        let is_there =
+            |node: &NodeId| members.iter().any(|it| it.node() == *node && it.liveness < MemberLiveness::Down);
+        waited < WAIT_MAX && !has_serving_peer && !self.0.iter().all(is_there)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_protocol::ids::Incarnation;
+
+    use super::*;
+
+    fn awaited(me: u32, ages: &[(u32, i64)]) -> Vec<u32> {
+        let lease = |(boot, &(node, seconds)): (u64, &(u32, i64))| ListedObject {
+            key: ObjectKey::Lease(Incarnation { node: NodeId(node), boot }),
+            bytes: 1,
+            age: Span::seconds(seconds),
+        };
+        let leases: Vec<_> = (1..).zip(ages).map(lease).collect();
+        AwaitedMembers::of(NodeId(me), &leases).0.into_iter().map(|node| node.0).collect()
+    }
+
+    #[test]
+    fn nodes_that_stopped_together_are_awaited_however_long_ago() {
+        let leases = [(0, 90_000), (0, 3_600), (1, 3_610), (2, 3_590), (2, 1), (3, 7_200)];
+        assert_eq!(awaited(0, &leases), [1, 2]);
+        assert_eq!(awaited(9, &leases), [2]);
+        assert!(awaited(0, &[]).is_empty());
+    }
+}

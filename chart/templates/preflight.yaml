@@ -1,0 +1,70 @@
+{{- if include "featuregrid.has_preflight" . }}
+{{- $name := printf "%s-preflight" (include "featuregrid.name" .) }}
+# Checks the new settings and definitions with the new image, before anything changes. At a first installation no other object of the
+# release exists, so the job has its own files, uses no service account, and takes every Secret as optional.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}
+  labels: {{- include "featuregrid.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade
+    helm.sh/hook-weight: "-1"
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+data: {{- include "featuregrid.files" . | nindent 2 }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}
+  labels: {{- include "featuregrid.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-output-log-policy: hook-failed
+spec:
+  backoffLimit: 0
+  # Ends a pod that never starts, for example because its image is missing.
+  activeDeadlineSeconds: 600
+  ttlSecondsAfterFinished: 3600
+  template:
+    metadata:
+      # The network policy of every version of the chart admits this name.
+      labels: { app.kubernetes.io/name: featuregrid-apply, app.kubernetes.io/instance: {{ .Release.Name | quote }} }
+    spec:
+      restartPolicy: Never
+      {{- include "featuregrid.pod" . | nindent 6 }}
+      containers:
+        - name: preflight
+          {{- include "featuregrid.container" . | nindent 10 }}
+          {{- include "featuregrid.small" . | nindent 10 }}
+          args: [validate, /etc/featuregrid/definitions.yaml]
+          env:
+            # An earlier image would refuse the flag --preflight. It ignores the variable, and checks the definitions alone.
+            - { name: FEATUREGRID_PREFLIGHT, value: "{{ include "featuregrid.name" . }}:7450" }
+            - { name: FEATUREGRID_CONFIG, value: /etc/featuregrid/config.yaml }
+            {{- if eq .Values.mode "grid" }}
+            - { name: FEATUREGRID_GOSSIP__LISTEN, value: "0.0.0.0:7946" }
+            - { name: FEATUREGRID_GOSSIP__INSECURE, value: "true" }
+            {{- end }}
+            {{- range include "featuregrid.environment" . | fromYamlArray }}
+            {{- range $kind, $reference := .valueFrom }}
+            {{- if hasSuffix "KeyRef" $kind }}{{ $_ := set $reference "optional" true }}{{ end }}
+            {{- end }}
+            - {{ toJson . }}
+            {{- end }}
+          {{- with .Values.secrets.connections }}
+          envFrom:
+            - { prefix: FEATUREGRID_CONNECTIONS__, secretRef: { name: {{ . | quote }}, optional: true } }
+          {{- end }}
+          volumeMounts:
+            - { name: config, mountPath: /etc/featuregrid, readOnly: true }
+            {{- include "featuregrid.certificates.mount" . | nindent 12 }}
+      volumes:
+        - name: config
+          configMap: { name: {{ $name }} }
+        {{- with .Values.secrets.tls }}
+        - name: tls
+          secret: { secretName: {{ . | quote }}, optional: true }
+        {{- end }}
+{{- end }}

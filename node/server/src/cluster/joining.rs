@@ -1,0 +1,157 @@
+//! Guards against a node in the wrong place: one that would create a second cluster beside that of its seeds, and one
+//! whose store is in use by nodes that it cannot reach.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use featuregrid_actors::ownership::placement::AwaitedMembers;
+use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix};
+use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::read::{StoreTimeoutError, get, try_get, try_list};
+use featuregrid_object_store::write_once::get_or_create;
+use featuregrid_protocol::codec::{self, StoredRecord};
+use featuregrid_protocol::control::{ControlDecision, ControlEntry};
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId};
+use featuregrid_protocol::lease::NodeName;
+use featuregrid_protocol::time::Span;
+use tokio::task::JoinHandle;
+
+use super::peers::{ClusterMembers, JoinedSeed};
+use crate::state::plans::PlanRegistry;
+
+/// A lease that is renewed is no older than this, by a store that reports whole seconds.
+const RENEWED_AGE: Span = Span::seconds(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A lease that is fresh in two listings this far apart has a running holder.
+const LISTING_INTERVAL: Duration = Duration::from_secs(5);
+const GENESIS: ObjectKey = ObjectKey::Control(ControlIndex(0));
+
+/// Returns at once unless the store is empty while a seed is a member of a cluster. Then it waits until the store has a
+/// cluster, also if the seeds stop: they may be about to get the same wrong setting.
+async fn refuse_second_cluster(members: &ClusterMembers, store: &dyn ObjectStore) -> Result<(), StoreTimeoutError> {
+    if get(store, &GENESIS, None).await?.is_some() {
+        return Ok(());
+    }
+    let Some(JoinedSeed { address, store: other }) = members.joined_seed().await else { return Ok(()) };
+    let other = other.unwrap_or_else(|| "another store".to_owned());
+    let obstacle = ObstacleReporter::new(ObstacleCause::Cluster);
+    // The seed may have created its cluster in this store a moment ago.
+    while get(store, &GENESIS, None).await?.is_none() {
+        obstacle.report(
+            format!(
+                "a cluster in {}, which is empty, while the seed {address} serves one from {other}",
+                store.location()
+            ),
+            "correct store.url; for a second cluster, set other seeds; to begin anew, stop all nodes first",
+        );
+        tokio::time::sleep(LISTING_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// Watches the other users of the store while the node starts, and stores its name. Stops on drop.
+#[derive(Default)]
+pub struct JoiningTasks(Vec<JoinHandle<()>>);
+
+impl JoiningTasks {
+    /// Returns when the node may take its lease.
+    ///
+    /// # Errors
+    ///
+    /// The store does not answer.
+    pub async fn start(members: &Arc<ClusterMembers>, store: &Arc<dyn ObjectStore>) -> Result<Self, StoreTimeoutError> {
+        refuse_second_cluster(members, &**store).await?;
+        let tasks = Self(vec![tokio::spawn(report_unreachable(Arc::clone(members), Arc::clone(store)))]);
+        loop {
+            let leases = try_list(&**store, ObjectPrefix::Leases).await.unwrap_or_default();
+            let running: BTreeSet<NodeId> = renewed(&leases).map(|holder| holder.node).collect();
+            // A second installation with the same names would take the leases of the first, which would then stop.
+            if running.len() < 2 || !running.contains(&members.node()) || members.joined_seed().await.is_some() {
+                members.prepare_join(store.location(), AwaitedMembers::of(members.node(), &leases));
+                return Ok(tasks);
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Stores the name as soon as the format level allows it.
+    pub fn store_name(&mut self, members: &ClusterMembers, store: Arc<dyn ObjectStore>, plans: Arc<PlanRegistry>) {
+        let key = ObjectKey::NodeName(members.node());
+        let name = NodeName(members.name().to_owned());
+        self.0.push(tokio::spawn(async move {
+            while plans.format_level() < FormatLevel::THREE || get_or_create(&*store, key.clone(), &name).await.is_err()
+            {
+                tokio::time::sleep(LISTING_INTERVAL).await;
+            }
+        }));
+    }
+}
+
+impl Drop for JoiningTasks {
+    fn drop(&mut self) {
+        self.0.iter().for_each(JoinHandle::abort);
+    }
+}
+
+fn renewed(leases: &[ListedObject]) -> impl Iterator<Item = Incarnation> {
+    leases.iter().filter_map(|lease| match lease.key {
+        ObjectKey::Lease(holder) if lease.age <= RENEWED_AGE => Some(holder),
+        _ => None,
+    })
+}
+
+/// Ends when the node serves and reaches all holders of leases.
+async fn report_unreachable(members: Arc<ClusterMembers>, store: Arc<dyn ObjectStore>) {
+    let obstacle = ObstacleReporter::new(ObstacleCause::Cluster);
+    let mut earlier = BTreeSet::new();
+    loop {
+        let leases = try_list(&*store, ObjectPrefix::Leases).await.unwrap_or_default();
+        let known = members.all();
+        let is_unknown = |holder: &Incarnation| !known.iter().any(|it| it.member.incarnation == *holder && it.is_up());
+        let unknown: BTreeSet<Incarnation> = renewed(&leases).filter(is_unknown).collect();
+        let mut names = Vec::new();
+        for holder in unknown.intersection(&earlier) {
+            let stored = try_get(&*store, &ObjectKey::NodeName(holder.node), None).await.flatten();
+            let name = stored.and_then(|object| codec::decode(&object.bytes).ok());
+            names.push(name.map_or_else(|| format!("the node with the id {}", holder.node.0), |NodeName(name)| name));
+        }
+        names.sort();
+        match names.is_empty() {
+            true => obstacle.clear(),
+            false => obstacle.report(
+                format!("nodes that use {} and that this one cannot reach: {}", store.location(), names.join(", ")),
+                "a second cluster needs its own store.url; to join these nodes, check seeds, gossip keys and network",
+            ),
+        }
+        if unknown.is_empty() && members.is_serving() {
+            return;
+        }
+        earlier = unknown;
+        tokio::time::sleep(LISTING_INTERVAL).await;
+    }
+}
+
+/// The text of the definitions in force; `None` if the store has no cluster.
+///
+/// # Errors
+///
+/// The store does not answer, or an entry is damaged.
+pub async fn stored_definitions(store: &dyn ObjectStore) -> anyhow::Result<Option<String>> {
+    let mut text = None;
+    for index in (0..).map(ControlIndex) {
+        let Some(entry) = record::<ControlEntry>(store, ObjectKey::Control(index)).await? else { break };
+        let decision = record::<ControlDecision>(store, ObjectKey::Decision(index)).await?;
+        if index.0 == 0 || decision.is_some_and(|decision| decision.activation().is_some()) {
+            text = Some(entry.change.definitions().to_owned());
+        }
+    }
+    Ok(text)
+}
+
+async fn record<T: StoredRecord>(store: &dyn ObjectStore, key: ObjectKey) -> anyhow::Result<Option<T>> {
+    let decoded = get(store, &key, None).await?.map(|object| codec::decode(&object.bytes)).transpose();
+    decoded.map_err(|error| anyhow::anyhow!("{key} in {}: {error}", store.location()))
+}

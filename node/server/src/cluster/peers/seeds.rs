@@ -1,0 +1,71 @@
+//! Asks the seeds whether they are members of a cluster, before this node is one.
+
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use featuregrid_protocol::ids::Nonce;
+use featuregrid_protocol::wire::peer::Sealed;
+use featuregrid_protocol::wire::peer::peer_client::PeerClient;
+use futures_util::future::join_all;
+use tonic::Code;
+use tonic::transport::Endpoint;
+
+use crate::cluster::gossip::ClusterKeyring;
+use crate::tls::NodeDialer;
+
+/// Seals what is exchanged before the nonce of the cluster is known.
+pub(super) const ANY_CLUSTER: Nonce = Nonce(0);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a name is tried that does not resolve. That of a headless service appears with its first pod.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
+const RESOLVE_DELAY: Duration = Duration::from_millis(250);
+
+/// A seed that is a member of some cluster.
+#[derive(Clone, Debug)]
+pub struct JoinedSeed {
+    pub address: SocketAddr,
+    /// Where its cluster is stored. `None` if it runs an earlier release, or has other gossip keys.
+    pub store: Option<String>,
+}
+
+pub(super) struct SeedProbe<'a> {
+    pub(super) keyring: &'a ClusterKeyring,
+    pub(super) dialer: &'a NodeDialer,
+}
+
+impl SeedProbe<'_> {
+    /// Prefers a seed that names its store.
+    pub(super) async fn find(&self, seeds: &[String]) -> Option<JoinedSeed> {
+        let addresses = join_all(seeds.iter().map(|name| resolve(name))).await.concat();
+        let replies = addresses.into_iter().map(|address| tokio::time::timeout(REPLY_TIMEOUT, self.ask(address)));
+        join_all(replies).await.into_iter().flatten().flatten().max_by_key(|seed| seed.store.is_some())
+    }
+
+    async fn ask(&self, address: SocketAddr) -> Option<JoinedSeed> {
+        let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;
+        let mut client = PeerClient::new(self.dialer.connect(&endpoint).await.ok()?);
+        let request = Sealed { body: self.keyring.seal(ANY_CLUSTER, &[]) };
+        let reply = match client.store(request.clone()).await {
+            // Every release refuses this message only after it has joined.
+            Err(status) if status.code() == Code::Unimplemented => client.ask(request).await,
+            reply => reply,
+        };
+        let store = match reply {
+            Ok(reply) => self.keyring.open(ANY_CLUSTER, &reply.into_inner().body),
+            Err(status) if status.code() == Code::PermissionDenied => None,
+            Err(_) => return None,
+        };
+        Some(JoinedSeed { address, store: store.and_then(|bytes| String::from_utf8(bytes).ok()) })
+    }
+}
+
+async fn resolve(name: &str) -> Vec<SocketAddr> {
+    let deadline = Instant::now() + RESOLVE_TIMEOUT;
+    loop {
+        match tokio::net::lookup_host(name).await {
+            Ok(addresses) => return addresses.collect(),
+            Err(_) if Instant::now() >= deadline => return Vec::new(),
+            Err(_) => tokio::time::sleep(RESOLVE_DELAY).await,
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! Measures the memory of the process, lowers the bounds of the shards while it is short, and reports it by use.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use featuregrid_actors::host::ShardStatus;
+use featuregrid_actors::memory::{MemoryLoad, eviction_threshold};
+use featuregrid_base::memory;
+use featuregrid_base::obstacles::{self, ObstacleCause};
+use tokio::task::JoinHandle;
+
+use crate::routing::ReadRouter;
+use crate::state::progress::IngestProgress;
+use crate::telemetry::names::MEMORY_USES;
+
+/// At full speed, ingest allocates a few megabytes in this time.
+const MEASURE_INTERVAL: Duration = Duration::from_millis(50);
+
+/// All in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemoryStatus {
+    pub limit: u64,
+    /// A higher limit if the node waits for memory, and otherwise 0.
+    pub needed: u64,
+    /// Parallel to [`MEMORY_USES`].
+    pub uses: [u64; MEMORY_USES.len()],
+}
+
+impl MemoryStatus {
+    pub(super) fn of(shards: &[ShardStatus], progress: &IngestProgress, uploads: u64, budget: usize) -> Self {
+        let sum = |bytes: fn(&ShardStatus) -> usize| shards.iter().map(bytes).sum::<usize>();
+        let load = MemoryLoad { limit: memory::limit(), used: memory::used(), budget, state: sum(|it| it.bytes) };
+        let is_waiting = obstacles::active().iter().any(|obstacle| obstacle.cause == ObstacleCause::Memory);
+        let needed = Some(load.needed_limit()).filter(|needed| is_waiting && *needed > load.limit);
+        let index = sum(|it| it.index_bytes);
+        let mut uses = [load.state - index, index, progress.frame_bytes(), uploads as usize, 0];
+        uses[uses.len() - 1] = load.used.saturating_sub(uses.iter().sum());
+        Self { limit: load.limit as u64, needed: needed.unwrap_or(0) as u64, uses: uses.map(|bytes| bytes as u64) }
+    }
+}
+
+/// Stops on drop.
+pub(super) struct MemoryTask(JoinHandle<()>);
+
+impl MemoryTask {
+    pub(super) fn start(router: Arc<ReadRouter>, budget: usize) -> Self {
+        Self(tokio::spawn(async move {
+            let mut was_lowered = false;
+            loop {
+                let load =
+                    MemoryLoad { limit: memory::limit(), used: memory::measure(), budget, state: router.bytes() };
+                let allowed = load.state_allowed();
+                // Shards are left alone while the state is far from what is allowed.
+                let is_lowered = allowed < eviction_threshold(budget) && load.state >= allowed / 2;
+                if is_lowered || was_lowered {
+                    let allowed = if is_lowered { allowed } else { eviction_threshold(budget) };
+                    let shards = router.handles();
+                    // A stopped shard has no state.
+                    shards.iter().for_each(|shard| _ = shard.set_limit(allowed / shards.len()));
+                }
+                was_lowered = is_lowered;
+                tokio::time::sleep(MEASURE_INTERVAL).await;
+            }
+        }))
+    }
+}
+
+impl Drop for MemoryTask {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}

@@ -13,7 +13,7 @@ use featuregrid_protocol::snapshot::SnapshotPage;
 use featuregrid_protocol::time::Timestamp;
 use hashbrown::HashTable;
 
-use super::install::{decode_pages, insert_page};
+use super::install::insert_page;
 use super::mark::PageMark;
 use super::range::{RangeState, spread};
 use super::snapshot::canonical;
@@ -236,8 +236,7 @@ impl Shard {
             self.records.obsolete.push(number);
             // A scan that started after the eviction reads the record instead.
             let mark = evicted.mark.visited(state.generation).used();
-            let placed = decode_pages(&state.layout, state.range, &pages)?;
-            placed.into_iter().for_each(|placed| insert_page(state, &mut self.slab, placed, mark));
+            pages.iter().try_for_each(|page| insert_page(state, &mut self.slab, page, mark))?;
         }
         Ok(())
     }

@@ -11,14 +11,13 @@ use featuregrid_protocol::snapshot::SnapshotPage;
 use featuregrid_protocol::varint::CorruptState;
 use thiserror::Error;
 
-use super::layout::PlanLayout;
 use super::mark::PageMark;
 use super::range::first_id_after;
 use super::range::{PageEntry, RangeState, find, horizon_of, spread};
 use super::scan::{FIRST_GENERATION, GenerationStarts};
 use super::slab::PageSlab;
 use super::{RangeSnapshot, Shard};
-use crate::entity::{StandalonePage, decode, tail_words};
+use crate::entity::{decode, tail_words};
 
 /// Why a part cannot be installed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -57,14 +56,6 @@ pub enum InstallError {
     /// The part's bytes are invalid.
     #[error("range {range}: {damaged}")]
     Damaged { range: RangeId, damaged: CorruptState },
-}
-
-/// A decoded page with its ladder and key.
-pub(super) struct DecodedPage {
-    ladder: usize,
-    hash: KeyHash,
-    key: Vec<u8>,
-    page: StandalonePage,
 }
 
 impl Shard {
@@ -118,7 +109,7 @@ impl Shard {
         }
         self.register_plan(Arc::clone(&plan));
         let layout = self.layout_of(Arc::clone(&plan));
-        let pages = decode_pages(&layout, range, &part.pages)?;
+
         for list in &head.ids {
             let horizon = horizon_of(&layout.plan, list.partition, list.view, &head.positions);
             if list.known.iter().any(|known| !range.contains(known.key)) {
@@ -140,7 +131,7 @@ impl Shard {
         let Some(at) = self.find_range(range) else { return Ok(()) };
         let state = &mut self.ranges[at];
         let mark = PageMark::restored(FIRST_GENERATION);
-        pages.into_iter().for_each(|decoded| insert_page(state, &mut self.slab, decoded, mark));
+        part.pages.iter().try_for_each(|page| insert_page(state, &mut self.slab, page, mark))?;
         for list in &head.ids {
             let first =
                 if number == 0 { 0 } else { first_id_after(&state.layout.plan, list.partition, list.view, &before) };
@@ -154,36 +145,27 @@ impl Shard {
     }
 }
 
-/// Decodes and validates pages of a range and finds their ladders.
-pub(super) fn decode_pages(
-    layout: &PlanLayout,
-    range: RangeId,
-    pages: &[SnapshotPage],
-) -> Result<Vec<DecodedPage>, InstallError> {
-    let mut decoded = Vec::with_capacity(pages.len());
-    for page in pages {
-        let unknown = InstallError::Unknown { range, view: page.view, ladder: page.ladder };
-        let ladders = layout.view(page.view).map(|view| layout.views[view].ladders.clone());
-        let ladder = ladders.and_then(|mut ladders| ladders.nth(page.ladder.into())).ok_or(unknown)?;
-        let hash = KeyHash::of(&page.key);
-        if !range.contains(hash) {
-            return Err(InstallError::ForeignKey { range });
-        }
-        let loose = decode(&layout.shapes[ladder], &page.key, &page.bytes)
-            .map_err(|damaged| InstallError::Damaged { range, damaged })?;
-        decoded.push(DecodedPage { ladder, hash, key: page.key.clone(), page: loose });
+/// Decodes and validates a page, and inserts it in place of any older one.
+pub(super) fn insert_page(
+    state: &mut RangeState,
+    slab: &mut PageSlab,
+    SnapshotPage { view, ladder, key, bytes }: &SnapshotPage,
+    mark: PageMark,
+) -> Result<(), InstallError> {
+    let RangeState { range, ref layout, ref mut tables, .. } = *state;
+    let unknown = InstallError::Unknown { range, view: *view, ladder: *ladder };
+    let ladders = layout.view(*view).map(|view| layout.views[view].ladders.clone());
+    let ladder = ladders.and_then(|mut ladders| ladders.nth((*ladder).into())).ok_or(unknown)?;
+    let hash = KeyHash::of(key);
+    if !range.contains(hash) {
+        return Err(InstallError::ForeignKey { range });
     }
-    Ok(decoded)
-}
-
-/// Inserts a page, replacing any older one.
-pub(super) fn insert_page(state: &mut RangeState, slab: &mut PageSlab, decoded: DecodedPage, mark: PageMark) {
-    let DecodedPage { ladder, hash, key, page } = decoded;
-    let table = &mut state.tables[ladder];
-    let shape = &state.layout.shapes[ladder];
+    let shape = &layout.shapes[ladder];
+    let page = decode(shape, key, bytes).map_err(|damaged| InstallError::Damaged { range, damaged })?;
+    let table = &mut tables[ladder];
     let tail = tail_words(shape, &page.words);
     let slot = slab.store(page, tail);
-    let older = find(table, shape, slab, hash, &key);
+    let older = find(table, shape, slab, hash, key);
     match older.and_then(|bucket| table.get_bucket_mut(bucket)) {
         Some(entry) => {
             slab.free(entry.slot);
@@ -193,4 +175,5 @@ pub(super) fn insert_page(state: &mut RangeState, slab: &mut PageSlab, decoded: 
             table.insert_unique(spread(hash.0), PageEntry { hash: hash.0, slot, mark }, |entry| spread(entry.hash));
         }
     }
+    Ok(())
 }

@@ -8,6 +8,7 @@
 //! [`replicas`] decides which ranges a node holds and serves, [`schemas`] what the schema id of a record means, and
 //! [`sinks`] which records leave the cluster. [`backfill`] decides what is read for new features, and when they answer.
 //! [`joins`] computes joined views from the results of other views, and [`tables`] copies topics and files to table logs.
+//! [`memory`] divides the memory limit of a node.
 
 pub mod ports;
 pub mod schemas;

@@ -12,7 +12,7 @@ use crate::control::{ControlDecision, ControlEntry, PartitionStart};
 use crate::format_level::FormatLevel;
 use crate::history::{HistoryBookmark, HistoryCoverage};
 use crate::import::ImportIndex;
-use crate::lease::Lease;
+use crate::lease::{Lease, NodeName};
 use crate::limits::OBJECT_BYTES_MAX;
 use crate::log_ends::LogEnds;
 use crate::manifest::Manifest;
@@ -62,6 +62,7 @@ stored! {
     23 1 ImportIndex, "index of an import";
     40 1 SinkPositions, "positions of sinks";
     41 1 SinkDeadLetters, "dead letters of a sink";
+    45 1 NodeName, "name of a node";
 }
 
 // The version of a control log record is its format level. Every node reads the control log before it acts, so a

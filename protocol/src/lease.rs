@@ -2,7 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::codec::StoredRecord;
 use crate::ids::{Incarnation, Nonce};
 use crate::node_record::NodeRecord;
 
@@ -32,9 +31,3 @@ pub enum LeaseState {
 /// Leases name only the id of a node, which is a hash of this. Format level 3.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeName(pub String);
-
-impl StoredRecord for NodeName {
-    const KIND: u16 = 45;
-    const VERSION: u16 = 1;
-    const NAME: &'static str = "name of a node";
-}

@@ -84,7 +84,8 @@ def test_nodes_that_start_together_restore_only_their_ranges(servers, kafka):
         node.kill()
         node.log_file.write_text("")
     for node in cluster:
-        until("the node has joined", lambda node=node.start(): "definitions are active" in node.log())
+        node.start()
+        until("the node has joined", lambda node=node: "definitions are active" in node.log())
     cluster.complete()
     restored = [int(it) for node in cluster for it in re.findall(r'replicas restored.*?ranges"?[=:](\d+)', node.log())]
     assert sum(restored) == 2 * 16

@@ -22,6 +22,7 @@ mod json;
 mod log_ends;
 mod record_decoder;
 mod project;
+mod rounding;
 pub mod trigger;
 mod typed;
 
@@ -31,10 +32,12 @@ pub use fault::FieldFault;
 pub use featuregrid_protocol::frame::DecodedChunk;
 pub use field::DecodedField;
 pub use headers::{LazyHeaders, RecordHeader, RecordHeaders};
+pub use json::lenient::{quote_non_finite, without_prefix};
 pub use json::{JsonDecoder, follow_json};
 pub use log_ends::{LogEndHistory, LogEndSample};
 pub(crate) use record_decoder::DraftTimes;
 pub use record_decoder::{DeadReason, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
+pub use rounding::RoundingTally;
 
 #[cfg(test)]
 mod tests;

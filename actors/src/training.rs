@@ -23,3 +23,4 @@ pub use drafts::{DraftBatch, RecordDrafter, RecordOrigin};
 pub use history::{AcceptedDrafts, EventOrder, TrainingHistory, TrainingHistoryError};
 pub use queries::{QueryHandler, TrainingMode, TrainingQueries, VisibilityCutoff};
 pub use replay::{ReplayShard, TrainingPart};
+pub use retention::ViewEvents;

@@ -14,6 +14,7 @@ feature_views:
   user_spend:
     entity: user
     source: payments
+    missing: empty
     features:
       spend: { sum: amount, windows: [1h, 24h] }
       payments: { count: true, windows: [1h] }

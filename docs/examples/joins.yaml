@@ -22,17 +22,20 @@ feature_views:
   spend:
     entity: user
     source: payments
+    missing: empty
     features:
       n: { count: true, window: 24h }
       shop: { last: merchant_id, window: lifetime }
   user_disputes:
     entity: user
     source: disputes
+    missing: empty
     features:
       n: { count: true, window: 24h }
   merchant_disputes:
     entity: merchant
     source: disputes
+    missing: empty
     features:
       n: { count: true, window: 24h }
 joined_views:

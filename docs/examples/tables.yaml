@@ -16,6 +16,7 @@ feature_views:
   spend:
     entity: user
     source: payments
+    missing: empty
     features:
       n: { count: true, window: 24h }
       shop: { last: merchant_id, window: lifetime }

@@ -20,6 +20,7 @@ mod feast;
 mod get;
 mod huge_pages;
 mod import;
+mod init;
 mod load;
 mod members;
 mod node;
@@ -71,6 +72,11 @@ struct CliArguments {
 
 #[derive(Debug, Subcommand)]
 enum CliCommand {
+    /// Write first definitions for a file of events or a topic.
+    ///
+    /// Finds the format, the key, the time and the type of each field in a sample, and adds a feature view with a count
+    /// and some means. For the changes that Debezium captures, it writes a table. The same sample gives the same file.
+    Init(init::InitArguments),
     /// Check a definitions file.
     ///
     /// Prints all errors, or the views with their features and the largest size that the state of one entity can reach.
@@ -243,6 +249,7 @@ fn run(command: CliCommand) -> anyhow::Result<ExitCode> {
         CliCommand::Commands(arguments) => Ok(commands::run(&arguments)),
         CliCommand::Reference { table } => Ok(reference::run(table)),
         CliCommand::Demo(arguments) => block_on(demo::run(arguments)),
+        CliCommand::Init(arguments) => init::run(&arguments),
         CliCommand::Eval(arguments) => eval::run(&arguments),
         CliCommand::Feast(arguments) => feast::run(&arguments),
         CliCommand::Validate(arguments) => definitions::validate(&arguments),

@@ -2,7 +2,8 @@
 //!
 //! The stages are `document` (a YAML tree), `draft` (syntax checks, using `shape`) and `compile` (names, types,
 //! columns, ladders). Each continues after an error where possible, so that one run reports all errors. `change`
-//! compares two plans, `running` checks a change for a running cluster, and `activation` follows the control log.
+//! compares two plans, with `side_effects`. `running` checks a change for a running cluster, and `activation` follows
+//! the control log.
 
 mod activation;
 mod change;
@@ -11,11 +12,14 @@ mod document;
 mod draft;
 mod running;
 mod shape;
+mod side_effects;
 mod warnings;
 
 pub use self::activation::next_plan;
 pub use self::change::{ChangeEffect, ChangeKind, PlanChange, changes, lost_coverage};
 pub use self::running::{ChangeRefusal, compile_change};
+pub use self::shape::RESERVED;
+pub use self::side_effects::side_effects;
 pub use self::warnings::{may_accept_more, warnings};
 use crate::backfill::BackfillRequest;
 use crate::backfill::SourceBackfill;

@@ -242,6 +242,8 @@ pub const DEFINITION_ERRORS_MAX: usize = 100;
 pub const NAME_CHARS_MAX: usize = 128;
 /// Join keys of one entity: with parts of [`KEY_PART_BYTES_MAX`] a row's key length still fits 16 bits.
 pub const JOIN_KEYS_MAX: usize = 8;
+/// Values in a list of `nulls`.
+pub const NULLS_MAX: usize = 32;
 /// Fields of one source: each is looked for in every record.
 pub const FIELDS_MAX: usize = 1024;
 /// Steps of the path of one field.

@@ -78,6 +78,29 @@ pub fn parse_wide(text: &str, scale: u8) -> Option<i128> {
     Some(if negative { -magnitude } else { magnitude })
 }
 
+/// The digits that a number has after the point, if `scale` does not hold them. The error of a double does not count:
+/// a scale of 1 holds 0.30000000000000004.
+#[must_use]
+pub fn digits_beyond(text: &str, scale: u8) -> Option<usize> {
+    // The last digits and the byte before them settle most numbers.
+    let mark = text.bytes().rposition(|byte| !byte.is_ascii_digit())?;
+    if text.as_bytes()[mark] == b'.' && text.len() - mark - 1 <= scale.into() {
+        return None;
+    }
+    let text = shortest(text)?;
+    let digits = text.split_once('.').map(|(_, fraction)| fraction.len()).filter(|digits| *digits > scale.into())?;
+    let significant = text.bytes().skip_while(|byte| !matches!(byte, b'1'..=b'9')).filter(u8::is_ascii_digit).count();
+    if !(f64::DIGITS as usize + 1..=17).contains(&significant) {
+        return Some(digits);
+    }
+    let float: f64 = text.parse().ok()?;
+    let holds = |scale: &usize| {
+        let scaled = float * 10f64.powi(*scale as i32);
+        (scaled - scaled.round()).abs() <= (2.0 * f64::EPSILON * scaled.abs()).max(1e-9)
+    };
+    Some((scale.into()..digits).find(holds).unwrap_or(digits)).filter(|needed| *needed > scale.into())
+}
+
 /// Whether the number is negative, and the text after its sign.
 #[inline]
 fn split_sign(text: &[u8]) -> (bool, &[u8]) {

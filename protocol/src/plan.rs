@@ -15,6 +15,7 @@ mod field;
 mod format;
 mod joined;
 mod key_spelling;
+mod missing;
 mod operator;
 mod past;
 mod session;
@@ -31,9 +32,10 @@ pub use coverage::CoverageStart;
 pub(crate) use coverage::first_whole_time;
 pub use derived::{DerivedFeature, FormulaInput, RequestValue};
 pub use entity_size::{LargestEntity, LargestPage};
-pub use field::{ErrorPolicy, FieldEncoding, FieldPlan, FieldRules, ReadingVersion, RecordPart};
+pub use field::{ErrorPolicy, FieldEncoding, FieldPlan, FieldRules, NULL_SPELLINGS, ReadingVersion, RecordPart};
 pub use format::{BinaryFormat, CsvFormat, RecordFormat, SchemaIdKind};
 pub use joined::{JoinInput, JoinPlan, JoinedViewPlan, ReadableView};
+pub use missing::MissingPolicy;
 pub use operator::{
     AccumulatorSet, AnomalyBaseline, Operator, OperatorArgument, PercentileLevel, ResultType, SECONDS, SigmaThreshold,
     VarianceKind,
@@ -142,19 +144,19 @@ impl Plan {
     }
 
     /// The result names of each of `views` (read indexes). A name that occurs in several of them is prefixed
-    /// with the view's name.
+    /// with the view's name, and so is every name if `are_full`.
     ///
     /// # Panics
     /// If the plan has no such view.
     #[must_use]
-    pub fn result_names(&self, views: &[usize]) -> Vec<Vec<String>> {
+    pub fn result_names(&self, views: &[usize], are_full: bool) -> Vec<Vec<String>> {
         let mut occurrences: BTreeMap<&str, usize> = BTreeMap::new();
         for result in views.iter().flat_map(|view| self.readable(*view).results()) {
             *occurrences.entry(result).or_default() += 1;
         }
         let name = |view: ReadableView<'_>, result: &str| match occurrences.get(result) {
-            Some(2..) => format!("{}__{result}", view.name()),
-            _ => result.to_owned(),
+            Some(1) if !are_full => result.to_owned(),
+            _ => format!("{}__{result}", view.name()),
         };
         let of_view = |view: ReadableView<'_>| view.results().map(|result| name(view, result)).collect();
         views.iter().map(|view| of_view(self.readable(*view))).collect()
@@ -318,6 +320,8 @@ pub struct ViewPlan {
     pub filter: Option<Expression>,
     /// Values get the status `OUTSIDE_MAX_AGE` if the newest event is older.
     pub max_age: Option<Span>,
+    #[serde(default)]
+    pub missing: MissingPolicy,
     /// Shared by features; index 0 is always the view's rows (no filter, no value).
     pub measures: Vec<Measure>,
     /// Never empty; a view whose windows were extended after activation has several.

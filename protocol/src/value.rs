@@ -199,6 +199,16 @@ fn quote(text: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     f.write_char('"')
 }
 
+impl FeatureReading {
+    pub const NOT_FOUND: Self = Self {
+        value: Value::Null,
+        status: ValueStatus::NotFound,
+        inexact_input: false,
+        partial_coverage: false,
+        rounded: false,
+    };
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

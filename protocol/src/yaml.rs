@@ -5,7 +5,8 @@
 
 use saphyr_parser::{Event, Marker, Parser, ScalarStyle};
 
-use crate::diagnostics::location::{LocatedText, LocatedValue, TextLocation, YamlStyle};
+pub use crate::diagnostics::location::YamlStyle;
+use crate::diagnostics::location::{LocatedText, LocatedValue, TextLocation};
 use crate::limits;
 
 #[derive(Debug, Default)]

@@ -70,7 +70,7 @@ def without_times(text: str) -> str:
 def quick_start(binary: Path, address: str, feast: str) -> Iterator[None]:
     """Runs the README's commands and compares their output. The node that they start runs until the context ends."""
     section = (ROOT / "README.md").read_text().split("\n## Quick start\n")[1].split("\n## ")[0]
-    _install, definitions, commands, output = (content for _, content in blocks(section))
+    _install, _init, definitions, commands, output = (content for _, content in blocks(section))
     Path("definitions.yaml").write_text(definitions)
     script = f"""
         binary=$1

@@ -3,6 +3,7 @@
 import os
 import re
 import signal
+import sys
 import tempfile
 from contextlib import suppress
 from pathlib import Path
@@ -14,7 +15,7 @@ pytest.register_assert_rewrite("shop_tables", "user_backlog")
 
 from kubernetes_release import build_image  # noqa: E402
 from python_package import import_package  # noqa: E402
-from servers import Servers, release  # noqa: E402
+from servers import PROGRAM, ROOT, Servers, release, run  # noqa: E402
 from sink_grid import SinkGrid  # noqa: E402
 
 SOAK_TIMEOUT_SECONDS = 6 * 3600
@@ -55,6 +56,21 @@ def grid(servers, kafka):
 def package():
     """The Python package."""
     return import_package()
+
+
+@pytest.fixture(scope="session")
+def uv(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("uv")
+    run(sys.executable, "-m", "pip", "install", "--quiet", "--target", folder, "uv")
+    return folder / "bin/uv"
+
+
+@pytest.fixture(scope="session")
+def wheels(tmp_path_factory):
+    """A folder with the pure wheel of the package, and the one that contains the program."""
+    folder = tmp_path_factory.mktemp("wheels")
+    run(ROOT / "protocol/python/build", PROGRAM, folder)
+    return folder
 
 
 @pytest.fixture(scope="session")

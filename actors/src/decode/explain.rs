@@ -97,7 +97,12 @@ impl RecordDecoder {
             DecodedField::Missing => {
                 format!("{}: {} is missing{}", field.name, field.location(), self.path_advice(field, record))
             }
-            _ => format!("{}: {}", field.name, value::describe(field, fault)),
+            _ => format!(
+                "{}: {}{}",
+                field.name,
+                value::describe(field, fault),
+                value::consequence(self.source_plan(), field, fault)
+            ),
         }
     }
 

@@ -26,6 +26,7 @@ pub struct FieldExtractor {
     outside: Vec<(FieldSlot, OutsideValue)>,
     /// The slots whose values may have to be rewritten before expressions can borrow them.
     rewritten: Vec<(FieldSlot, FieldPlan)>,
+    with_nulls: Vec<(FieldSlot, FieldPlan)>,
     payload_decimals: Option<Box<ConnectDecimals>>,
     key_decimals: Option<Box<ConnectDecimals>>,
 }
@@ -50,6 +51,7 @@ impl FieldExtractor {
             let may_be_text = matches!(field.kind, None | Some(FieldKind::Text));
             field.rules.encoding.is_some() || may_be_text && source.reading == ReadingVersion::Two
         });
+        let with_nulls = slots().filter(|(_, field)| !field.rules.nulls.is_empty());
         Self {
             payload: JsonDecoder::new(paths, source.reading),
             exploder: JsonExploder::new(source),
@@ -57,6 +59,7 @@ impl FieldExtractor {
             slots: slots().count(),
             outside: outside.collect(),
             rewritten: rewritten.map(|(slot, field)| (slot, field.clone())).collect(),
+            with_nulls: with_nulls.map(|(slot, field)| (slot, field.clone())).collect(),
             payload_decimals: ConnectDecimals::new(source, RecordPart::Payload).map(Box::new),
             key_decimals: ConnectDecimals::new(source, RecordPart::Key).map(Box::new),
         }
@@ -121,11 +124,16 @@ impl FieldExtractor {
     }
 
     pub(super) fn rewrites(&self) -> bool {
-        !self.rewritten.is_empty()
+        !self.rewritten.is_empty() || !self.with_nulls.is_empty()
     }
 
-    /// Decodes encoded values, and prints typed values that may be used as text.
+    /// Applies `nulls`, decodes encoded values, and prints typed values that may be used as text.
     pub(super) fn rewrite(&self, fields: &mut [DecodedField<'_>]) {
+        for (slot, field) in &self.with_nulls {
+            if fields[*slot].is_listed_as_null(field) {
+                fields[*slot] = DecodedField::Null;
+            }
+        }
         for (slot, field) in &self.rewritten {
             let value = &mut fields[*slot];
             let printed = || value.text().map(|text| text.into_owned().into());

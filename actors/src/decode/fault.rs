@@ -4,6 +4,7 @@ use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::plan::FieldSlot;
 
 use super::field::{DecodedField, excerpt};
+use super::rounding::RoundingTally;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct FieldFault {
@@ -35,14 +36,18 @@ pub(super) enum FaultKind {
     Unavailable,
 }
 
-/// The faults of one record, at most one for each slot.
 #[derive(Debug, Default)]
-pub(super) struct FieldFaults(pub(super) Vec<FieldFault>);
+pub(super) struct FieldFaults {
+    /// Those of one record, at most one for each slot.
+    pub(super) list: Vec<FieldFault>,
+    /// Of all records until it is taken.
+    pub(super) rounding: RoundingTally,
+}
 
 impl FieldFaults {
     #[cold]
     pub(super) fn add(&mut self, slot: FieldSlot, kind: FaultKind, fields: &[DecodedField<'_>]) {
-        if self.0.iter().any(|fault| fault.slot == slot) {
+        if self.list.iter().any(|fault| fault.slot == slot) {
             return;
         }
         let value = match fields.get(slot).unwrap_or(&DecodedField::Missing) {
@@ -55,6 +60,6 @@ impl FieldFaults {
             short => short.clone().into_owned(),
         };
         let may_be_uuid = matches!(fields.get(slot), Some(DecodedField::Bytes(bytes)) if bytes.len() == 16);
-        self.0.push(FieldFault { slot, kind, value, may_be_uuid });
+        self.list.push(FieldFault { slot, kind, value, may_be_uuid });
     }
 }

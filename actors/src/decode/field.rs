@@ -6,7 +6,9 @@ use std::borrow::Cow;
 
 use ethnum::I256;
 use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::number;
 use featuregrid_protocol::number::{NumericDomain, ParsedNumber, parse_wide};
+use featuregrid_protocol::plan::FieldKind;
 use featuregrid_protocol::plan::{FieldPlan, FieldRules, ReadingVersion, TimeUnit};
 use featuregrid_protocol::time::{Timestamp, civil, epoch};
 
@@ -109,6 +111,33 @@ impl<'a> DecodedField<'a> {
             Self::Time { count, unit } => unit.timestamp(*count)?.to_string().into(),
             Self::Missing | Self::Null | Self::Bool(_) | Self::Composite(_) | Self::Invalid(_) => return None,
         })
+    }
+
+    pub(super) fn is_listed_as_null(&self, field: &FieldPlan) -> bool {
+        let FieldPlan { rules, kind, .. } = field;
+        // Most lists have only words, and printing a number costs more than the rest of its decoding.
+        let has_numbers = || rules.nulls.iter().any(|null| null.ends_with(|last: char| last.is_ascii_digit()));
+        match self {
+            Self::Text(text) => {
+                let is_number = field.scale().is_some() || *kind == Some(FieldKind::Float);
+                rules.lists_as_null(text, is_number && has_numbers())
+            }
+            Self::Float(float) if !float.is_finite() => rules.lists_as_null(&float.to_string(), false),
+            Self::Bytes(_) => self.text().is_some_and(|text| rules.lists_as_null(&text, false)),
+            _ => has_numbers() && self.text().is_some_and(|text| rules.lists_as_null(&text, true)),
+        }
+    }
+
+    /// As [`number::digits_beyond`].
+    #[inline]
+    pub(super) fn digits_beyond(&self, scale: u8) -> Option<usize> {
+        match self {
+            Self::Number(text) | Self::Text(text) => number::digits_beyond(text, scale),
+            Self::Int(_) | Self::Time { .. } => None,
+            Self::Decimal { scale: own, .. } if *own <= scale => None,
+            Self::Float(float) if exactly_scaled(*float, scale).is_some() => None,
+            _ => number::digits_beyond(&self.text()?, scale),
+        }
     }
 
     /// Whether it is null as a number, boolean or time.

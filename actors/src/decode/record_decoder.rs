@@ -30,6 +30,7 @@ use super::field::DecodedField;
 use super::headers::RecordHeaders;
 use super::project::RowChange;
 use super::project::{ProjectionInput, ProjectionOutcome, ViewProjector, WrongType};
+use super::rounding::RoundingTally;
 use super::trigger::TriggerProjector;
 
 /// A raw record from the log.
@@ -309,7 +310,12 @@ impl RecordDecoder {
     /// The values of the last record that were needed and could not be used.
     #[must_use]
     pub fn faults(&self) -> &[FieldFault] {
-        &self.faults.0
+        &self.faults.list
+    }
+
+    /// The rounding of numbers under the active plan since the last call.
+    pub fn take_rounding(&mut self) -> RoundingTally {
+        std::mem::take(&mut self.faults.rounding)
     }
 
     /// The slots whose path was in no event under the active plan.
@@ -341,7 +347,7 @@ impl RecordDecoder {
             return None;
         }
         self.position.next = offset + 1;
-        self.faults.0.clear();
+        self.faults.list.clear();
         let outcome = classify(self);
         let deltas = &mut self.open.deltas;
         deltas.records += 1;
@@ -456,6 +462,7 @@ impl RecordDecoder {
             self.unseen.retain(|slot| matches!(event.fields.get(*slot), Some(DecodedField::Missing)));
         }
         let source = source_of(&self.plan, self.partition);
+        self.faults.rounding.begin_event();
         let id = event_id(source, event.fields, max_before, &mut self.faults);
         let event = &mut ProjectionInput { source, fields: event.fields, ts, place: RowPlace::of(event.offset), id };
         if let Some(row) = row {
@@ -549,6 +556,7 @@ impl RecordDecoder {
         self.open = OpenChunk::at(&self.position, self.projectors.len());
         self.plan = plan;
         self.prepared = None;
+        self.faults.rounding = RoundingTally::default();
         self.unseen = (0..self.source_plan().slots().count()).collect();
         before
     }

@@ -5,7 +5,7 @@
 
 use featuregrid_protocol::expression::{Expression, ValueType};
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::number::{self, DEFAULT_DOMAIN, NumericDomain, ParsedNumber};
+use featuregrid_protocol::number::{DEFAULT_DOMAIN, NumericDomain, ParsedNumber};
 use featuregrid_protocol::plan::{FieldRules, FieldSlot, ReadingVersion};
 use featuregrid_protocol::time::Timestamp;
 use smallvec::SmallVec;
@@ -96,24 +96,27 @@ impl<'r> RecordCells<'r> {
             DecodedField::Number(text) | DecodedField::Text(text) => domain.parse(text),
             typed => typed.number(domain),
         };
-        match parsed {
-            ParsedNumber::Unscaled(unscaled) => {
-                if domain == DEFAULT_DOMAIN && event.source.fields[slot].kind.is_none() && loses_digits(field) {
-                    self.faults.add(slot, FaultKind::Rounded, event.fields);
-                }
-                Some(ExpressionCell::Number(unscaled.into()))
+        let plan = &event.source.fields[slot];
+        let unscaled = match parsed {
+            ParsedNumber::Unscaled(unscaled) => unscaled.into(),
+            ParsedNumber::Bad
+                if plan.is_wide()
+                    && let Some(unscaled) = field.wide_number(domain.scale()) =>
+            {
+                unscaled
             }
             ParsedNumber::Bad => {
-                if event.source.fields[slot].is_wide()
-                    && let Some(unscaled) = field.wide_number(domain.scale())
-                {
-                    return Some(ExpressionCell::Number(unscaled));
-                }
                 self.faults.add(slot, FaultKind::OutOfRange(domain.into()), event.fields);
-                Some(ExpressionCell::Bad)
+                return Some(ExpressionCell::Bad);
             }
-            ParsedNumber::NotANumber => field.is_null(&event.source.fields[slot].rules).then_some(ExpressionCell::Null),
+            ParsedNumber::NotANumber => return field.is_null(&plan.rules).then_some(ExpressionCell::Null),
+        };
+        if plan.kind.is_some() {
+            self.faults.rounding.count(slot, unscaled, || field.digits_beyond(domain.scale()));
+        } else if domain == DEFAULT_DOMAIN && field.digits_beyond(domain.scale()).is_some() {
+            self.faults.add(slot, FaultKind::Rounded, event.fields);
         }
+        Some(ExpressionCell::Number(unscaled))
     }
 
     /// Notes the inputs of a computed key that has no usable value.
@@ -153,16 +156,4 @@ fn by_rules<'r>(
         },
         _ => return None,
     })
-}
-
-/// Whether a number has more digits after the point than the type of undeclared numbers.
-fn loses_digits(field: &DecodedField<'_>) -> bool {
-    let scale = usize::from(DEFAULT_DOMAIN.scale());
-    let Some(text) = field.text() else { return false };
-    // Most numbers are decided by their last digits and the byte before those.
-    let Some(mark) = text.bytes().rposition(|byte| !byte.is_ascii_digit()) else { return false };
-    if text.as_bytes()[mark] == b'.' {
-        return text.bytes().skip(mark + 1 + scale).any(|digit| digit != b'0');
-    }
-    number::shortest(&text).is_some_and(|text| text.split_once('.').is_some_and(|(_, fraction)| fraction.len() > scale))
 }

@@ -8,6 +8,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::schema::ParsedSchema;
 
+use crate::decode::RoundingTally;
 use crate::decode::{DecodedChunk, RawRecord, RecordDecoder, RecordOutcome};
 use crate::ownership::control::ActivationHistory;
 use crate::schemas::NeededSchema;
@@ -132,6 +133,10 @@ impl PartitionDecoder {
     #[must_use]
     pub fn record_decoder(&self) -> &RecordDecoder {
         &self.interpreter
+    }
+
+    pub fn take_rounding(&mut self) -> RoundingTally {
+        self.interpreter.take_rounding()
     }
 
     /// Ends the open chunk, whatever its size.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use featuregrid_protocol::ids::{ControlIndex, SourceId, ViewId};
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::plan::{FormulaInput, Plan, ViewPlan, Window, WindowShift};
+use featuregrid_protocol::plan::{LadderLevel, MissingPolicy};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::frontier::max_event_time;
@@ -36,11 +37,11 @@ pub(crate) struct ViewLayout {
     /// Its ladders in [`PlanLayout::shapes`].
     pub(crate) ladders: Range<usize>,
     pub(crate) max_age: Option<Span>,
+    pub(crate) missing: MissingPolicy,
     pub(crate) features: Vec<FeatureLayout>,
     /// Per result: its dependencies in evaluation order, ending with itself.
     pub(crate) dependencies: Vec<Vec<usize>>,
-    /// Per result: whether it depends only on request values.
-    pub(crate) is_of_request_alone: Vec<bool>,
+
     /// The indices of all results.
     pub(crate) all: Arc<[usize]>,
     pub(crate) derivations: DerivedEvaluators,
@@ -61,6 +62,7 @@ pub(crate) struct FeatureLayout {
     pub(crate) is_basic: bool,
     /// Values at earlier evaluation times have partial coverage.
     pub(crate) whole_from: Timestamp,
+    pub(crate) reach: Option<LadderLevel>,
 }
 
 /// A window that a feature reads.
@@ -118,7 +120,7 @@ impl PlanLayout {
             let all = (0..view.results().count()).collect();
             let derivations = DerivedEvaluators::new(view);
             let ladders = first..shapes.len();
-            let is_of_request_alone = (0..dependencies.len()).map(|result| view.is_request_only(result)).collect();
+
             let ids = if enabled(Mutation::G1IdsNotHandedOver) { id } else { view.ids() };
             views.push(ViewLayout {
                 id,
@@ -127,9 +129,9 @@ impl PlanLayout {
                 source,
                 ladders,
                 max_age,
+                missing: view.missing,
                 features,
                 dependencies,
-                is_of_request_alone,
                 all,
                 derivations,
             });
@@ -208,6 +210,7 @@ fn features(plan: &Plan, view: &ViewPlan, shapes: &[LadderShape]) -> Vec<Feature
             baseline: baseline.map(|baseline| access(baseline.window, None)),
             answer,
             whole_from: plan.whole_from(view, feature),
+            reach: feature.reach(),
         }
     };
     view.features.iter().map(layout).collect()

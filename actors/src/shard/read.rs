@@ -7,6 +7,7 @@ use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
+use featuregrid_protocol::plan::MissingPolicy;
 use featuregrid_protocol::plan::{Plan, WindowShift};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::request::TypedRequestRow;
@@ -157,6 +158,9 @@ impl Shard {
             AsOf::Now { clock } if mutations::enabled(Mutation::TFromWallClock) => clock,
             _ => plan.t_max(self.frontiers.clocks(self.ranges[at].frontier)),
         };
+        if key.is_empty() {
+            return Some(self.read_null_key(at, results, as_of, readings));
+        }
         let seen = self.fold_entity(at, &layout, plan, t_max, hash, key);
         if let Some(table) = &layout.shapes[plan.ladders.start].table {
             return Some(self.read_version((at, plan.ladders.start, table), results, (as_of, t_max), readings));
@@ -168,11 +172,11 @@ impl Shard {
         // A feature that excludes the current event is evaluated one tick earlier.
         let before = resolve(requested - Span::TICK);
         self.mark_needed_groups(&layout, plan, results);
-        let found =
-            evaluation_time.filter(|evaluation_time| self.evaluate(at, &layout, plan, evaluation_time.at, before));
+        let found = evaluation_time.filter(|evaluation_time| {
+            self.evaluate(at, &layout, plan, evaluation_time.at, before) || plan.missing == MissingPolicy::Empty
+        });
         let absent = if evaluation_time.is_none() { ValueStatus::OutOfRange } else { ValueStatus::NotFound };
-        let is_outside =
-            found.is_some_and(|evaluation_time| self.is_outside_max_age(at, &layout, plan, evaluation_time));
+        let too_old = found.and_then(|evaluation_time| self.newest_outside_max_age(at, &layout, plan, evaluation_time));
         let time = evaluation_time.map_or_else(|| nominal_time(as_of), |evaluation_time| evaluation_time.at);
         let of_feature = |shard: &Self, feature: &FeatureLayout| match found {
             None => feature.null_with_status(absent, time),
@@ -180,7 +184,7 @@ impl Shard {
         };
         let shapes = &layout.shapes[plan.ladders.clone()];
         for result in results {
-            let is_too_old = is_outside && !plan.is_of_request_alone[*result];
+            let is_too_old = too_old.is_some_and(|newest| plan.ages_with(*result, newest, time));
             let mut reading = match plan.features.get(*result) {
                 Some(feature) if feature.is_basic && found.is_some() && !is_too_old => {
                     // Appended at once: merged with the other cases, it would take a detour through memory.
@@ -206,6 +210,24 @@ impl Shard {
             newest_event: seen.newest,
             range: self.ranges[at].range,
         })
+    }
+
+    fn read_null_key(
+        &self,
+        at: usize,
+        results: &[usize],
+        as_of: AsOf,
+        readings: &mut impl ReadingList,
+    ) -> ReadingContext {
+        results.iter().for_each(|_| readings.append_reading(FeatureReading::NOT_FOUND));
+        let state = &self.ranges[at];
+        ReadingContext {
+            evaluation_time: nominal_time(as_of),
+            edge: EdgePrecision::Exact,
+            index: state.layout.plan.index,
+            newest_event: None,
+            range: state.range,
+        }
     }
 
     /// Calls `read` with each item, while the pages of the next ones are prefetched. `key_of` gives the view and the key
@@ -318,16 +340,16 @@ impl Shard {
         found
     }
 
-    /// Whether the newest row in the view's longest windows is older than `max_age`. Always false for a rounded
+    /// The time of the newest row in the view's longest windows, if it is older than `max_age`. `None` for a rounded
     /// evaluation time, where exact row times are unavailable.
-    fn is_outside_max_age(
+    fn newest_outside_max_age(
         &mut self,
         at: usize,
         layout: &PlanLayout,
         view: &ViewLayout,
         evaluation_time: EvaluationTime,
-    ) -> bool {
-        let (Some(max_age), EdgePrecision::Exact) = (view.max_age, evaluation_time.edge) else { return false };
+    ) -> Option<Timestamp> {
+        let max_age = view.max_age.filter(|_| evaluation_time.edge == EdgePrecision::Exact)?;
         let newest = view.ladders.clone().zip(&self.scratch.buckets).filter_map(|(ladder, bucket)| {
             let shape = &layout.shapes[ladder];
             let entry = self.ranges[at].tables[ladder].get_bucket_mut((*bucket)?)?;
@@ -337,7 +359,7 @@ impl Shard {
             // Ignore rows outside the longest window: they may be pruned at any time.
             (newest > Timestamp::MIN && page.is_in_longest_window(newest, evaluation_time.at)).then_some(newest)
         });
-        newest.max().is_some_and(|newest| evaluation_time.at - newest > max_age)
+        newest.max().filter(|newest| evaluation_time.at - *newest > max_age)
     }
 
     /// Computes a derived result after its dependencies.
@@ -349,7 +371,8 @@ impl Shard {
         of_feature: impl Fn(&Self, &FeatureLayout) -> FeatureReading,
     ) -> Option<FeatureReading> {
         let mut known = std::mem::take(&mut self.scratch.readings);
-        known.resize_with(view.dependencies.len(), not_computed);
+        // The results that are not needed are never read.
+        known.resize(view.dependencies.len(), FeatureReading::NOT_FOUND);
         for needed in view.dependencies.get(result)? {
             known[*needed] = match view.features.get(*needed) {
                 Some(feature) => of_feature(self, feature),
@@ -421,6 +444,15 @@ impl FeatureLayout {
 }
 
 impl ViewLayout {
+    /// Whether a result is too old if the event at `newest` is. With `missing: empty`, only its own windows matter.
+    fn ages_with(&self, result: usize, newest: Timestamp, time: Timestamp) -> bool {
+        let mut features = self.dependencies[result].iter().filter_map(|needed| self.features.get(*needed));
+        features.any(|feature| {
+            self.missing == MissingPolicy::NotFound
+                || feature.reach.is_none_or(|reach| !reach.begins_after(newest, time))
+        })
+    }
+
     /// Whether the evaluation time of any feature was rounded.
     fn edge(&self, evaluation_time: EvaluationTime, before: Option<EvaluationTime>) -> EdgePrecision {
         let is_rounded = before.is_some_and(|before| before.edge == EdgePrecision::Rounded)
@@ -449,13 +481,6 @@ fn window_aggregate<'s>(
             (rows, collected.map(Cow::Owned))
         }
     }
-}
-
-/// A placeholder for results that are not needed. Never read.
-fn not_computed() -> FeatureReading {
-    let value = Value::Null;
-    let status = ValueStatus::NotFound;
-    FeatureReading { value, status, inexact_input: false, partial_coverage: false, rounded: false }
 }
 
 /// Flags a reading as too old but keeps its value. Other statuses, such as `Defaulted`, take precedence.

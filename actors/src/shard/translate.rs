@@ -5,6 +5,7 @@
 //! The old plan then has the same measure under the same id.
 
 use featuregrid_protocol::ids::ControlIndex;
+
 use featuregrid_protocol::plan::{LadderPlan, Plan, ViewPlan};
 use featuregrid_protocol::row::{Row, RowHead, TextBuffer};
 
@@ -122,6 +123,7 @@ mod tests {
             filter: None,
             measures: measures.iter().map(measure).collect(),
             max_age: None,
+            missing: featuregrid_protocol::plan::MissingPolicy::NotFound,
             derived: Vec::new(),
             request: Vec::new(),
             ladders: vec![LadderPlan { levels: Vec::new(), lifetime: true, exact: false, quarters: None, columns }],

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::plan::FieldSlot;
 use featuregrid_protocol::position::PartitionPosition;
@@ -12,6 +13,7 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::history::EventOrder;
 use super::queries::{QueryMatch, TrainingQueries};
+use crate::decode::RoundingTally;
 use crate::decode::{DraftTimes, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
 
 /// What the input tells about a record, apart from its content.
@@ -45,6 +47,8 @@ pub struct DraftBatch {
     pub(super) entities: Vec<Option<QueryMatch>>,
     /// For each partition, the slots whose path is in none of its records.
     pub(super) unseen: BTreeMap<PartitionId, Vec<FieldSlot>>,
+    /// Of all its records, with or without a draft.
+    pub(super) rounding: Vec<(SourceId, RoundingTally)>,
 }
 
 /// Builds one [`DraftBatch`] after the other, for [`TrainingHistory::add_batch`](super::TrainingHistory::add_batch).
@@ -107,6 +111,7 @@ impl RecordDrafter {
         let next = DraftBatch { records, rows: self.batch.rows.empty_like(), ..DraftBatch::default() };
         let mut batch = std::mem::replace(&mut self.batch, next);
         self.queries.find_all(&batch.rows, &mut batch.entities);
+        batch.rounding = self.decoders.iter_mut().map(|(id, decoder)| (id.source(), decoder.take_rounding())).collect();
         batch.unseen = self.decoders.iter_mut().map(|(id, decoder)| (*id, decoder.take_unseen_slots())).collect();
         batch
     }

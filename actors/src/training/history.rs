@@ -5,6 +5,7 @@ mod batch;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition};
@@ -14,8 +15,10 @@ use thiserror::Error;
 pub use self::batch::AcceptedDrafts;
 use super::queries::{QueryMatch, TrainingMode, TrainingQueries, VisibilityTimes};
 use super::retention::RowRetention;
+use super::retention::ViewEvents;
 use super::rows::RetainedRows;
 use super::visibility::{VisibilityCheckpoints, VisiblePosition};
+use crate::decode::RoundingTally;
 use crate::decode::{ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
 use crate::dedup::DedupHorizon;
 
@@ -88,6 +91,7 @@ struct HistoryPartition {
     checkpoints: VisibilityCheckpoints,
 
     first_offset: Option<Offset>,
+    first_applied_at: Option<Timestamp>,
     /// The offsets in the current chunk, ascending, of replayed records whose original was read too.
     repeated: Vec<Offset>,
 }
@@ -104,6 +108,7 @@ impl HistoryPartition {
         if applied_at.is_none() && self.checkpoints.needs_applied_at() {
             return Err(TrainingHistoryError::NoAppliedAt { partition, offset });
         }
+        self.first_applied_at = self.first_applied_at.or(applied_at);
         let applied_at = applied_at.unwrap_or(Timestamp::MIN);
         self.checkpoints.observe(VisiblePosition { next, max }, offset, applied_at).map_err(|unordered| {
             TrainingHistoryError::AppliedOutOfOrder { partition, offset, applied_at, before: unordered.before }
@@ -123,6 +128,8 @@ pub struct TrainingHistory {
     /// Reused buffer: the entity of each row of the current chunk.
     found: Vec<Option<QueryMatch>>,
     budget: usize,
+    /// That of the drafters, which have seen each record one time.
+    rounding: BTreeMap<SourceId, RoundingTally>,
 }
 
 impl TrainingHistory {
@@ -136,6 +143,7 @@ impl TrainingHistory {
             queries: Arc::new(queries),
             partitions: BTreeMap::new(),
             budget,
+            rounding: BTreeMap::new(),
         }
     }
 
@@ -250,6 +258,7 @@ impl TrainingHistory {
         plan.source(id.source()).ok_or(TrainingHistoryError::UnknownSource(id))?;
         let partition = HistoryPartition {
             first_offset: None,
+            first_applied_at: None,
             repeated: Vec::new(),
             interpreter: RecordDecoder::new(Arc::clone(plan), id, PartitionPosition::start(0)),
             checkpoints: VisibilityCheckpoints::new(
@@ -321,16 +330,27 @@ impl TrainingHistory {
         self.retention.matched
     }
 
-    /// Whether a queried key has an event of the view. Final after the queries were evaluated.
+    /// Final after the queries were evaluated.
     #[must_use]
-    pub fn has_match(&self, view: usize) -> bool {
-        self.retention.views[view].has_match
+    pub fn events_of(&self, view: usize) -> &ViewEvents {
+        &self.retention.views[view].events
     }
 
-    /// The key of some event of the view.
+    /// When the first record of a source became visible, if its records tell.
     #[must_use]
-    pub fn sample_key(&self, view: usize) -> Option<&[u8]> {
-        self.retention.views[view].sample_key.as_deref()
+    pub fn first_applied_at(&self, source: SourceId) -> Option<Timestamp> {
+        self.partitions.iter().filter(|(id, _)| id.source() == source).filter_map(|(_, it)| it.first_applied_at).min()
+    }
+
+    /// One line for each field whose values were rounded.
+    pub fn take_rounding(&mut self) -> Vec<String> {
+        let mut tallies: BTreeMap<SourceId, RoundingTally> = BTreeMap::new();
+        for (id, partition) in &mut self.partitions {
+            tallies.entry(id.source()).or_default().add(&partition.interpreter.take_rounding());
+        }
+        // These decoders have seen only the records with something to report, unless none could be drafted.
+        tallies.extend(std::mem::take(&mut self.rounding).into_iter().filter(|(_, drafted)| !drafted.is_empty()));
+        tallies.iter().flat_map(|(id, tally)| tally.lines(&self.queries.plan.sources[usize::from(id.0)])).collect()
     }
 
     /// The number of duplicate rows of the requested entities.

@@ -3,6 +3,7 @@
 use featuregrid_protocol::ids::{PartitionId, ViewId};
 use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::row::{Row, RowHead};
+use featuregrid_protocol::time::Timestamp;
 
 use super::history::EventOrder;
 use super::queries::{QueryMatch, TrainingQueries};
@@ -13,10 +14,18 @@ use crate::dedup::KnownIds;
 #[derive(Debug)]
 pub(super) struct RetainedView {
     id: ViewId,
-    /// The key of its first row.
-    pub(super) sample_key: Option<Vec<u8>>,
+    pub(super) events: ViewEvents,
+}
+
+/// What the rows of a view tell about why its entities were not found.
+#[derive(Clone, Debug, Default)]
+pub struct ViewEvents {
+    /// The key of the first row.
+    pub sample_key: Option<Vec<u8>>,
     /// Whether a queried key had a row.
-    pub(super) has_match: bool,
+    pub has_match: bool,
+    /// The oldest and the newest event time.
+    pub times: Option<(Timestamp, Timestamp)>,
 }
 
 #[derive(Debug)]
@@ -35,7 +44,7 @@ pub(super) struct RowRetention {
 
 impl RowRetention {
     pub(super) fn new(queries: &TrainingQueries) -> Self {
-        let views = queries.plan.views.iter().map(|it| RetainedView { id: it.id, sample_key: None, has_match: false });
+        let views = queries.plan.views.iter().map(|it| RetainedView { id: it.id, events: ViewEvents::default() });
         Self {
             order: EventOrder::Arrival,
             known: KnownIds::default(),
@@ -58,7 +67,10 @@ impl RowRetention {
         is_repeated: bool,
     ) {
         let view = &mut self.views[usize::from(row.head.view)];
-        view.sample_key.get_or_insert_with(|| row.key.to_vec());
+        view.events.sample_key.get_or_insert_with(|| row.key.to_vec());
+        let (oldest, newest) = view.events.times.get_or_insert((row.head.ts, row.head.ts));
+        *oldest = row.head.ts.min(*oldest);
+        *newest = row.head.ts.max(*newest);
         if found.is_none() && self.counted_keys.is_none_or(|(part, parts)| row.head.hash.0 % parts != part) {
             return;
         }
@@ -83,7 +95,7 @@ impl RowRetention {
             IdOccurrence::Duplicate => return,
             IdOccurrence::Replaces(index) => index.into_iter().for_each(|index| self.rows.discard(entity, index)),
         }
-        view.has_match = true;
+        view.events.has_match = true;
         if !is_needed {
             return;
         }

@@ -55,7 +55,7 @@ pub use self::settings::{KafkaSettings, KafkaSettingsError};
 pub use self::topic::create_if_missing;
 pub use self::topic::{create_topic, ensure_topic, missing_topics, wait_for_topics};
 pub use self::topic_config::{TopicCleanup, batch_limit, check_topics, topic_cleanup};
-pub use self::whole_topic::read_topic;
+pub use self::whole_topic::{read_newest, read_topic};
 
 /// Timeout of broker requests; long enough for a broker restart.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);

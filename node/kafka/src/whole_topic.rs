@@ -11,15 +11,25 @@ use super::{KafkaCluster, KafkaLog, SourceTopics};
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Blocks until every transaction that is open at the call has ended, since committed records may follow it.
-pub fn read_topic(
+pub fn read_topic(cluster: &KafkaCluster, topic: &str, take: impl FnMut(u32, &RawRecord<'_>)) -> Result<(), LogError> {
+    read_newest(cluster, topic, u64::MAX, take)
+}
+
+/// Like [`read_topic`], for the last `offsets` of the topic, of which each partition has an equal share.
+pub fn read_newest(
     cluster: &KafkaCluster,
     topic: &str,
+    offsets: u64,
     mut take: impl FnMut(u32, &RawRecord<'_>),
 ) -> Result<(), LogError> {
     let log = KafkaLog::new(cluster, SourceTopics::one(topic))?;
     let partitions = log.partitions()?;
     let mut ends = log.uncommitted_ends(&partitions)?.0;
-    let starts = partitions.iter().map(|partition| Ok((*partition, log.bounds(*partition)?.earliest)));
+    let share = if offsets == u64::MAX { offsets } else { offsets.div_ceil(partitions.len().max(1) as u64) };
+    let starts = partitions.iter().map(|partition| {
+        let bounds = log.bounds(*partition)?;
+        Ok((*partition, bounds.earliest.max(bounds.end.saturating_sub(share))))
+    });
     let mut consumer = log.open(&starts.collect::<Result<Vec<_>, LogError>>()?)?;
     let mut progressed = Instant::now();
     ends.retain(|_, end| *end > 0);

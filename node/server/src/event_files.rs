@@ -26,8 +26,7 @@ use featuregrid_protocol::plan::{Plan, RecordFormat, SourcePlan};
 pub(crate) use self::block::{BlockRows, RecordBlock, SharedSchemas};
 pub(crate) use self::feed::{EventFeed, InputPiece};
 pub(crate) use self::imported::{ImportBlock, ImportReader, ImportedRow, write_frame};
-pub(crate) use self::log_record::FileRecord;
-use self::log_record::LogColumn;
+pub(crate) use self::log_record::{FileRecord, LogColumn};
 pub(crate) use self::visitor::{RecordVisitor, RowOfBlock};
 use crate::input::{self, ExpectedRows, FileRows, InputFile, ParquetTable, ParquetTypes};
 

@@ -14,6 +14,7 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::EdgePrecision;
+use featuregrid_protocol::value::FeatureReading;
 use futures_util::future::try_join_all;
 
 pub(crate) use self::groups::{ViewGroup, group_by_join_keys, route};
@@ -157,7 +158,11 @@ impl ReadConditions<'_> {
         let mut table = AnswerTable::default();
         let token = Arc::default();
         for row in 0..answers.rows {
-            let results = self.with_row(row, sent, answers, |row| evaluator.results(row));
+            let mut direct = evaluator.view.joins.iter().filter_map(|join| answers.place(join.read));
+            let results = match direct.any(|(group, _)| answers.groups[group].keys[row].is_empty()) {
+                true => vec![FeatureReading::NOT_FOUND; evaluator.view.derived.len()],
+                false => self.with_row(row, sent, answers, |row| evaluator.results(row)),
+            };
             let joins = evaluator.view.joins.iter().filter_map(|join| answers.at(join.read, row));
             let reading = ViewReading {
                 readings: selection.results.iter().map(|result| results[*result].clone()).collect(),

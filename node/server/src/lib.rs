@@ -12,6 +12,7 @@
 //! | [`tables`] | the loaders of tables |
 //! | [`backfill`] | plans changes of definitions, and reads past events for them |
 //! | [`table_sources`] | the topics and the files of tables |
+//! | [`inference`] | writes first definitions from a sample of events |
 //! | [`training`] | training sets |
 //! | [`import`], [`history`] | imported events; the event history |
 //! | `event_files` | the records in files of events |
@@ -36,6 +37,7 @@ mod event_files;
 pub mod files;
 pub mod history;
 pub mod import;
+pub mod inference;
 pub mod ingest;
 mod input;
 mod joins;

@@ -4,7 +4,7 @@
 //! Parts: [`spine`] and [`events`] read the input, [`results`] holds the values, `queries` lists what
 //! is computed, `joins` adds joined views, [`table`] writes
 //! the output, [`compare`] checks it against served values. [`completeness`], [`versions`] and [`table_loads`] check the spine
-//! against the event history, [`progress`] counts the work, `parallel` spreads it, and `warnings` points out suspicious input.
+//! against the event history, [`progress`] counts the work, `parallel` spreads it, and [`summary`] and `warnings` point out suspicious input.
 
 pub mod results;
 pub mod compare;
@@ -15,6 +15,7 @@ mod parallel;
 pub mod progress;
 mod queries;
 pub mod spine;
+pub mod summary;
 pub mod table;
 pub mod table_loads;
 pub mod versions;
@@ -30,6 +31,7 @@ use featuregrid_actors::training::{
 use featuregrid_protocol::definition;
 use featuregrid_protocol::limits::TRAINING_PARTS_MAX;
 use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::ReadableView;
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_protocol::request::TypedRequestColumns;
 
@@ -41,7 +43,8 @@ use self::progress::TrainingProgress;
 use self::queries::QueryRound;
 use self::results::TrainingResults;
 use self::spine::Spine;
-use self::warnings::KeyMatches;
+use self::summary::{SummaryBuilder, TrainingSummary};
+
 pub use crate::input::{DateOrder, DecimalMark, TableNotation};
 use crate::schemas::RegistryClient;
 
@@ -60,6 +63,7 @@ pub struct TrainingSet {
     pub parts: u64,
     /// Why records did not count, and what else suggests a mistake in the input.
     pub warnings: Vec<String>,
+    pub summary: TrainingSummary,
 }
 
 #[derive(Clone, Debug)]
@@ -130,7 +134,8 @@ struct PassTotals {
     applied: usize,
     duplicate: u64,
     findings: EventFindings,
-    matches: KeyMatches,
+    rounding: Vec<String>,
+    summary: SummaryBuilder,
 }
 
 impl TrainingJob<'_> {
@@ -149,9 +154,11 @@ impl TrainingJob<'_> {
             let mut answers = TrainingResults::new(self.plan, &spine);
             let error = match self.evaluate_rounds(&spine, left, parts, &mut answers) {
                 Ok(totals) => {
-                    let warnings = self.review(&spine, &totals)?;
+                    let mut warnings = self.review(&spine, &totals)?;
+                    let (summary, causes) = totals.summary.finish(self.plan, &spine, self.options.known);
+                    warnings.extend(causes.into_iter().filter(|_| totals.counters.records > 0));
                     let PassTotals { counters, applied, duplicate, .. } = totals;
-                    return Ok(TrainingSet { spine, answers, counters, applied, duplicate, parts, warnings });
+                    return Ok(TrainingSet { spine, answers, counters, applied, duplicate, parts, warnings, summary });
                 }
                 Err(error) => error,
             };
@@ -219,7 +226,7 @@ impl TrainingJob<'_> {
             let findings = &mut totals.findings;
             let sink = &mut EventSink { plan, history: &mut history, progress, findings };
             events::read(self.events, &self.options, sink)?;
-            let answers = &Mutex::new(&mut *answers);
+            let answers = &Mutex::new((&mut *answers, &mut totals.summary));
             parallel::map(history.parts()?, || {
                 let mut shard = ReplayShard::new(Arc::clone(plan));
                 let mut queries = SpineQueries { plan, spine, places: &places, answers, progress, pending: Vec::new() };
@@ -231,7 +238,8 @@ impl TrainingJob<'_> {
             totals.counters = history.counters();
             totals.applied += history.rows();
             totals.duplicate += history.duplicates();
-            totals.matches.add(plan, &history);
+            totals.summary.add_events(plan, &history);
+            totals.rounding = history.take_rounding();
         }
         answers.arrange(round.reads());
         Ok(())
@@ -243,6 +251,7 @@ impl TrainingJob<'_> {
         let mut lines = definition::warnings(self.plan);
         lines.extend(files.iter().map(|(warning, file)| format!("{file}: {warning}")));
         lines.extend(records.lines());
+        lines.extend_from_slice(&totals.rounding);
         let has_files = self.events.iter().any(|events| matches!(events, EventInput::File(_)));
         if let Some(failure) = records.failure().filter(|_| has_files) {
             lines.push(failure);
@@ -251,9 +260,7 @@ impl TrainingJob<'_> {
         lines.extend(warnings::about_counts(&totals.counters));
         lines.extend(warnings::about_spine(spine));
         lines.extend_from_slice(spine.warnings());
-        if totals.counters.records > 0 {
-            lines.extend(totals.matches.warnings(self.plan, spine));
-        }
+
         Ok(lines)
     }
 }
@@ -263,7 +270,7 @@ struct SpineQueries<'a, 'r> {
     plan: &'a Plan,
     spine: &'a Spine,
     places: &'a [(u32, u16)],
-    answers: &'a Mutex<&'r mut TrainingResults>,
+    answers: &'a Mutex<(&'r mut TrainingResults, &'r mut SummaryBuilder)>,
     progress: &'a TrainingProgress,
     /// Results that are not stored yet, by query.
     pending: Vec<(usize, ViewReading)>,
@@ -274,13 +281,17 @@ impl SpineQueries<'_, '_> {
     const PENDING_MAX: usize = 64;
 
     fn store(&mut self) {
-        let mut answers = self.answers.lock();
+        let mut locked = self.answers.lock();
+        let (answers, summary) = &mut *locked;
         for (query, reading) in &self.pending {
             let (row, view) = self.places[*query];
             answers.put(row as usize, view.into(), &reading.readings, reading.edge);
+            if let ReadableView::Stored(stored) = self.plan.readable(view.into()) {
+                summary.add_reading(view.into(), stored, reading);
+            }
         }
         self.progress.evaluated.add(self.pending.len() as u64);
-        drop(answers);
+        drop(locked);
         self.pending.clear();
     }
 }

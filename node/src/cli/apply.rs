@@ -16,6 +16,7 @@ use serde_json::json;
 use super::backfill::is_refusal;
 use super::backfill::{ChangeArguments, WaitArguments, message, offsets_json, show_changes};
 use super::output::OutputFormat;
+use super::output::print_warnings;
 
 /// The exit code of a refusal, with `--detailed-exit-code`.
 const REFUSED: u8 = 4;
@@ -82,7 +83,8 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
             .map(|()| ApplyRequest { cancel, ..ApplyRequest::default() })?,
     };
     let mut backfills = false;
-    if request.backfill {
+    let is_planned = request.backfill;
+    if is_planned {
         let planned = match client.apply(ApplyRequest { dry_run: true, ..request.clone() }).await {
             Ok(reply) => reply.into_inner(),
             Err(status) => return failed(status),
@@ -101,6 +103,9 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
         Ok(reply) => reply.into_inner(),
         Err(status) => return failed(status),
     };
+    if !is_planned && output == OutputFormat::Table {
+        print_warnings(&begun.warnings);
+    }
     if cancel && output == OutputFormat::Table {
         say!("the backfill is cancelled");
     }

@@ -17,6 +17,7 @@ use featuregrid_protocol::wire::v1::{
 use serde_json::{Value, json};
 use tonic::transport::Channel;
 
+use super::output::print_warnings;
 use super::output::{OutputFormat, table};
 
 /// The exit code if `--wait` ends before the backfill does.
@@ -272,7 +273,7 @@ pub(super) fn show_changes(planned: &ApplyResponse) {
         false => table(&["change", "what", "effect"], &planned.changes.iter().map(row).collect::<Vec<_>>()),
     }
     show_partial(&planned.partial_features);
-    planned.warnings.iter().for_each(|warning| eprintln!("warning: {}", escaped(warning)));
+    print_warnings(&planned.warnings);
     say!("");
 }
 

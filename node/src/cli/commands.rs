@@ -8,7 +8,7 @@ use featuregrid_base::say;
 
 /// Titles of the page, each with its commands in order.
 const GROUPS: [(&str, &[&str]); 6] = [
-    ("Define features", &["validate", "plan", "eval", "schema", "ops", "feast"]),
+    ("Define features", &["init", "validate", "plan", "eval", "schema", "ops", "feast"]),
     ("Run a node", &["serve", "doctor", "config", "demo"]),
     ("Write events and read features", &["produce", "push", "get", "training-set"]),
     (

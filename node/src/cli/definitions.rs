@@ -127,6 +127,7 @@ pub(super) async fn plan(arguments: PlanArguments) -> anyhow::Result<ExitCode> {
     } else {
         ApplyResponse {
             changes: definition::changes(&old, &new).iter().map(Into::into).collect(),
+            warnings: definition::side_effects(&old, &new),
             ..ApplyResponse::default()
         }
     };

@@ -12,7 +12,8 @@ use featuregrid_server::training::events::EventInput;
 use featuregrid_server::training::spine::Spine;
 use featuregrid_server::training::{evaluate, table};
 
-use super::event_files::{EventFileArguments, print_warnings};
+use super::event_files::EventFileArguments;
+use super::output::print_warnings;
 
 /// `featuregrid eval`
 #[derive(Debug, clap::Args)]
@@ -33,11 +34,12 @@ pub(super) struct EvalArguments {
 pub(super) fn run(arguments: &EvalArguments) -> anyhow::Result<ExitCode> {
     let plan = Arc::new(files::plan(&arguments.definitions)?);
     let options = arguments.files.options(&plan, TrainingMode::AsHappened)?;
-    let spine = Spine::read_without_cutoffs(&arguments.spine, &plan, options.memory, &options.notation)?;
+    let mut spine = Spine::read_without_cutoffs(&arguments.spine, &plan, options.memory, &options.notation)?;
+    spine.added.has_full_names = arguments.files.full_names;
     let events: Vec<EventInput> = arguments.events.iter().cloned().map(EventInput::File).collect();
     let set = evaluate(&plan, spine, &events, options)?;
     table::print(&plan, &set, std::io::stdout().lock())?;
-    print_warnings(&set);
+    print_warnings(&set.warnings);
     let PartitionCounters { records, late, dead_lettered, tombstones, unmatched, routed, views } = set.counters;
     eprintln!(
         "records {records} = late {late} + dead_lettered {dead_lettered} + tombstones {tombstones} + unmatched \

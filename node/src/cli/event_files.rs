@@ -1,20 +1,27 @@
-//! The flags and warnings that `eval`, `training-set` and `import` share.
+//! The flags that `eval`, `training-set`, `import` and `init` share.
 
 use clap::ValueEnum;
+use clap::builder::PossibleValue;
 use featuregrid_actors::training::{EventOrder, TrainingMode};
-use featuregrid_base::terminal::escaped;
+
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::zone;
 use featuregrid_server::config::{FlagValue, effective, registry_settings};
 use featuregrid_server::machine::memory_budget;
 use featuregrid_server::schemas::RegistryClient;
-use featuregrid_server::training::{DateOrder, DecimalMark, TableNotation, TrainingOptions, TrainingSet};
+use featuregrid_server::training::{DateOrder, DecimalMark, TableNotation, TrainingOptions};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct EventFileArguments {
     /// Order in which events count [default: time for CSV, Parquet and JSON arrays without `offset`, else arrival].
     #[arg(long, value_enum)]
     order: Option<OrderArgument>,
+    /// Column of the spine that has the times [default: as_of].
+    #[arg(long, value_name = "COLUMN")]
+    as_of_column: Option<String>,
+    /// Name every result VIEW__RESULT, so that no other view can change the name.
+    #[arg(long)]
+    pub(super) full_names: bool,
     #[command(flatten)]
     format: FileFormatArguments,
     /// Memory to use, for example 8GiB [default: half of the memory].
@@ -64,7 +71,7 @@ impl EventFileArguments {
             order,
             memory: memory_budget(self.memory),
             registry,
-            notation: self.format.notation(),
+            notation: TableNotation { as_of_column: self.as_of_column.clone(), ..self.format.notation() },
         })
     }
 }
@@ -75,14 +82,30 @@ impl FileFormatArguments {
             decimal_mark: self.decimal_mark,
             date_order: self.date_order,
             zone: self.zone.clone(),
-            lacks_flags: false,
+            ..TableNotation::default()
         }
     }
 
+    /// The flags that were set, for another command.
+    pub(super) fn flags(&self) -> Vec<(&'static str, String)> {
+        let name = |value: Option<PossibleValue>| value.map(|value| value.get_name().to_owned());
+        let flags = [
+            ("zone", self.zone.clone()),
+            ("decimal-mark", name(self.decimal_mark.and_then(|mark| mark.to_possible_value()))),
+            ("date-order", name(self.date_order.and_then(|order| order.to_possible_value()))),
+        ];
+        flags.into_iter().filter_map(|(flag, value)| Some((flag, value?))).chain(self.registry_flag()).collect()
+    }
+
+    pub(super) fn registry_flag(&self) -> Option<(&'static str, String)> {
+        self.schema_registry.clone().map(|url| ("schema-registry", url))
+    }
+
     pub(super) fn registry(&self, plan: &Plan) -> anyhow::Result<Option<RegistryClient>> {
-        if !plan.sources.iter().any(|source| source.format.is_binary()) {
-            return Ok(None);
-        }
+        if plan.sources.iter().any(|source| source.format.is_binary()) { self.any_registry() } else { Ok(None) }
+    }
+
+    pub(super) fn any_registry(&self) -> anyhow::Result<Option<RegistryClient>> {
         let flag = |value| FlagValue { name: "schema_registry.url", flag: "--schema-registry", value };
         let settings = effective(None, self.schema_registry.clone().map(flag).as_slice())?;
         registry_settings(&settings)?.map(RegistryClient::new).transpose()
@@ -91,10 +114,4 @@ impl FileFormatArguments {
 
 fn known_zone(name: &str) -> Result<String, &'static str> {
     zone::find(name).map(|_| name.to_owned()).ok_or("write UTC or a name of the IANA database, such as Europe/Berlin")
-}
-
-pub(super) fn print_warnings(set: &TrainingSet) {
-    for warning in &set.warnings {
-        eprintln!("warning: {}", escaped(warning));
-    }
 }

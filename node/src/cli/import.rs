@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail, ensure};
-use featuregrid_base::terminal::{escaped, thousands};
+use featuregrid_base::terminal::thousands;
 use featuregrid_base::{clock, say};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::format_level::FormatLevel;
@@ -23,6 +23,10 @@ use tonic::transport::Channel;
 use super::backfill::{ProgressLine, WaitArguments, changes_json, message, show_changes};
 use super::event_files::FileFormatArguments;
 use super::output::OutputFormat;
+use super::output::print_warnings;
+
+/// A script may import directly after `featuregrid serve &`, before the node listens.
+const STARTUP_WAIT: Duration = Duration::from_secs(20);
 
 /// `featuregrid import`
 #[derive(Debug, clap::Args)]
@@ -65,7 +69,7 @@ pub(super) struct ImportArguments {
 pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> {
     let ImportArguments { source, dry_run, allow_gap, output, .. } = &arguments;
     let prepared = prepare(&arguments).await?;
-    prepared.warnings.iter().for_each(|warning| eprintln!("warning: {}", escaped(warning)));
+    print_warnings(&prepared.warnings);
     let request = ImportRequest {
         source: source.clone(),
         index: codec::encode(&prepared.index)?,
@@ -110,6 +114,7 @@ async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedImport> 
         until <= now,
         "--until {until} is in the future, so live events would not count; set it to the end of the files"
     );
+    client::admin(&arguments.address, STARTUP_WAIT).await?;
     let (plan, level) = super::definitions::running(&arguments.address).await?;
     level.require(FormatLevel::THREE, "an import")?;
     let name = &arguments.source;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use clap::ValueEnum;
 use featuregrid_base::say;
 use featuregrid_base::terminal::TerminalStyle;
+use featuregrid_base::terminal::escaped;
 use featuregrid_protocol::wire::v1;
 use serde_json::value::{RawValue, to_raw_value};
 
@@ -101,6 +102,12 @@ fn lines(heading: &[&str], rows: &[Vec<String>]) -> Vec<String> {
     let first = line(&mut heading.iter().copied().zip(numbers.iter().copied()));
     let rest = rows.iter().map(|row| line(&mut row.iter().map(String::as_str).zip(numbers.iter().copied())));
     [first].into_iter().chain(rest).collect()
+}
+
+pub(super) fn print_warnings(warnings: &[String]) {
+    for warning in warnings {
+        eprintln!("warning: {}", escaped(warning));
+    }
 }
 
 #[cfg(test)]

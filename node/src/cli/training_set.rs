@@ -2,6 +2,7 @@
 
 mod history_checks;
 mod parent;
+mod summary;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -16,6 +17,7 @@ use featuregrid_server::history::HistoryReader;
 use featuregrid_server::training::compare::{TrainingComparison, compare};
 use featuregrid_server::training::events::EventInput;
 use featuregrid_server::training::events::replaced_tables;
+use featuregrid_server::training::spine::AddedColumns;
 use featuregrid_server::training::spine::Spine;
 use featuregrid_server::training::table_loads::TableLoads;
 use featuregrid_server::training::versions::with_stored_past;
@@ -25,7 +27,8 @@ use serde_json::json;
 use self::history_checks::{HistoryCheckArguments, HistoryFindings};
 use self::parent::{ParentProcessArguments, error_report};
 use super::ReportFormat;
-use super::event_files::{EventFileArguments, print_warnings};
+use super::event_files::EventFileArguments;
+use super::output::print_warnings;
 
 /// `featuregrid training-set`
 #[derive(Debug, clap::Args)]
@@ -53,6 +56,9 @@ pub(super) struct TrainingSetArguments {
     /// Feature views to compute, with commas [default: all whose join keys the spine has].
     #[arg(long, value_delimiter = ',')]
     views: Vec<String>,
+    /// Leave out the statuses and the flags, so that only values follow the columns of the spine.
+    #[arg(long)]
+    no_status: bool,
     /// Events that count.
     #[arg(long, value_enum, default_value = "as-known")]
     known: KnownArgument,
@@ -94,8 +100,9 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
         KnownArgument::AsHappened => TrainingMode::AsHappened,
     };
     let options = arguments.files.options(&plan, known)?;
-    let spine =
+    let mut spine =
         Spine::read(&arguments.spine, &plan, options.memory, &options.notation)?.with_views(&plan, &arguments.views)?;
+    spine.added = AddedColumns { has_full_names: arguments.files.full_names, has_only_values: arguments.no_status };
     table::check(&plan, &spine, &arguments.output)?;
     let events = arguments.events.iter().map(|given| events(given)).collect::<anyhow::Result<Vec<_>>>()?;
     let inputs = [&arguments.definitions, &arguments.spine].into_iter().chain(&arguments.compare).map(PathBuf::as_path);
@@ -112,7 +119,7 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
         }
     }
     let set = build_with_progress(&plan, spine, &events, options, &progress)?;
-    print_warnings(&set);
+    print_warnings(&set.warnings);
     table::write(&set, &arguments.output)?;
     let found = arguments.compare.as_deref().map(|path| compare(&set, path)).transpose()?;
     print(arguments.report, &set, found.as_ref(), findings.as_ref());
@@ -145,6 +152,7 @@ fn print(
              {unmatched} + routed {routed}"
         );
         say!("events of the requested keys: {applied} rows, {duplicate} duplicates");
+        summary::show(&set.summary, answers.rows());
         if *parts > 1 {
             say!("the events were read {parts} times, because they do not fit into memory; increase --memory");
         }
@@ -158,6 +166,7 @@ fn print(
         "dead_lettered": dead_lettered, "tombstones": tombstones, "unmatched": unmatched, "routed": routed,
         "applied": applied, "duplicate": duplicate, "parts": parts, "warnings": set.warnings,
     });
+    summary::add_to(&mut result, &set.summary);
     if let Some(found) = found {
         result["compared"] = found.compared.into();
         result["differing"] = found.differing.into();

@@ -191,6 +191,9 @@ impl ChangeCollector {
         if before.max_age != now.max_age {
             self.add(ChangeKind::Changed, format!("max_age of view {}", now.name), ChangeEffect::Immediate);
         }
+        if before.missing != now.missing {
+            self.add(ChangeKind::Changed, format!("missing of view {}", now.name), ChangeEffect::Immediate);
+        }
         self.request(before, now);
         let old = signatures(before);
         let new = signatures(now);
@@ -315,7 +318,7 @@ impl ChangeCollector {
 }
 
 /// The name and signature of each result. Equal signatures mean equal semantics.
-fn signatures(view: &ViewPlan) -> Vec<(&str, String)> {
+pub(super) fn signatures(view: &ViewPlan) -> Vec<(&str, String)> {
     let features = view.features.iter().map(|feature| {
         let column = view.ladders[feature.ladder].columns[feature.column];
         let operator = feature.operator;

@@ -16,6 +16,7 @@ use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText, TextLo
 use crate::expression::{self, ExpressionText, SyntaxTree};
 use crate::format_level::FormatLevel;
 use crate::limits;
+use crate::plan::MissingPolicy;
 use crate::plan::{
     FieldKind, FieldPlan, LatePolicy, LatenessClock, Operator, PathStep, ReadingVersion, RecordFormat, UndatedPolicy,
     Window, WindowShift,
@@ -103,6 +104,7 @@ pub(super) struct ViewDraft {
     pub(super) source: Option<LocatedText>,
     pub(super) filter: Option<SyntaxTree>,
     pub(super) max_age: Option<Span>,
+    pub(super) missing: MissingPolicy,
     /// How long state is kept after an entity's last event.
     pub(super) ttl: Option<LocatedValue<Span>>,
     pub(super) features: Vec<FeatureDraft>,

@@ -8,7 +8,7 @@ use crate::time::Span;
 use crate::yaml::{YamlNode, YamlScalar, YamlValue};
 
 /// Keywords and reserved words of CEL, which are not allowed as names.
-pub(super) const RESERVED: [&str; 21] = [
+pub const RESERVED: [&str; 21] = [
     "true",
     "false",
     "null",
@@ -173,15 +173,28 @@ pub(super) fn duration(word: &LocatedText, what: &str, errors: &mut ErrorCollect
             word.at,
             format!("{what}: {} is longer than the limit of {}", word.value, limits::DURATION_MAX),
         ),
-        Err(_) => reject(
-            errors,
-            word.at,
-            format!(
-                "{what}: {} is not a duration; write a whole number and one of us, ms, s, m, h, d, for example 5m",
-                quoted(&word.value)
-            ),
-        ),
+        Err(_) => {
+            let advice = match in_known_unit(&word.value) {
+                Some(span) => format!("did you mean {span}?"),
+                None => "write a whole number and one of us, ms, s, m, h, d, for example 5m".to_owned(),
+            };
+            reject(errors, word.at, format!("{what}: {} is not a duration; {advice}", quoted(&word.value)))
+        }
     }
+}
+
+/// A duration in the units of pandas and SQL.
+fn in_known_unit(text: &str) -> Option<Span> {
+    let (count, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
+    let seconds = match unit.trim().to_lowercase().trim_end_matches('s') {
+        "sec" | "second" => 1,
+        "min" | "minute" => 60,
+        "h" | "hr" | "hour" => 3600,
+        "d" | "day" => 86_400,
+        "w" | "week" => 7 * 86_400,
+        _ => return None,
+    };
+    Span::seconds(seconds).0.checked_mul(count.parse().ok()?).map(Span)
 }
 
 /// Parses a non-zero duration within bounds. `noun` names it in messages: "a window".

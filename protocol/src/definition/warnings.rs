@@ -7,6 +7,7 @@ use crate::expression::{CompareOp, Expression, ExpressionFunction, ExpressionKin
 use crate::plan::ErrorPolicy;
 use crate::plan::RecordPart;
 use crate::plan::sink::SinkDestination;
+use crate::plan::{ConstantValue, FeaturePlan, MissingPolicy, Operator};
 use crate::plan::{FieldPlan, FieldSlot, JoinKey, PathStep, Plan, SourcePlan, ViewPlan};
 
 /// One sentence for each doubtful field or sink.
@@ -16,6 +17,7 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
     for view in &plan.views {
         let source = plan.source_of(view);
         found.extend(counted_snapshot(source, view));
+        found.extend(view.features.iter().filter_map(|feature| unused_default(view, feature)));
         for (slot, of) in expressions(view).flat_map(Expression::inputs) {
             let field = &source.fields[slot];
             if field.kind.is_none() && of.domain().is_some() {
@@ -54,6 +56,25 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
         }
     }
     found.into_iter().collect()
+}
+
+/// A default replaces only the null of a window, and these operators have none.
+fn unused_default(view: &ViewPlan, feature: &FeaturePlan) -> Option<String> {
+    use Operator::{Count, DecayedCount, DecayedSum, DistinctCount, Rate, Sum};
+    let is_zero = matches!(feature.default.as_ref()?, ConstantValue::Number { unscaled: 0, .. });
+    let advice = match (view.missing, is_zero) {
+        (MissingPolicy::Empty, true) => return None,
+        (MissingPolicy::NotFound, true) => "for 0 in place of NOT_FOUND, write `missing: empty` in the view",
+        (_, false) => "remove it",
+    };
+    matches!(feature.operator, Count | Sum | Rate | DecayedCount | DecayedSum | DistinctCount).then(|| {
+        format!(
+            "feature view `{}`: the `default` of `{}` is never used, because `{}` is 0 for an empty window; {advice}",
+            view.name,
+            feature.name,
+            feature.operator.name()
+        )
+    })
 }
 
 /// A tombstone has only the key of its record.

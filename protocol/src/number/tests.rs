@@ -48,3 +48,24 @@ proptest! {
         prop_assert_eq!(NumericDomain::Decimal(scale).parse(&text), ParsedNumber::Unscaled(want as i64));
     }
 }
+
+#[test]
+fn error_of_a_double_needs_no_digits() {
+    let cases = [
+        ("12.50", None),
+        ("12.500", None),
+        ("0.004", Some(3)),
+        ("4e-3", Some(3)),
+        ("1.5e3", None),
+        ("-0.001", Some(3)),
+        ("0.30000000000000004", None),
+        ("0.09999999999999432", None),
+        ("5.551115123125783e-17", None),
+        ("0.0040000000000000036", Some(3)),
+        ("1234567890123.456", Some(3)),
+        ("1.000000000000000001", Some(18)),
+    ];
+    for (text, digits) in cases {
+        assert_eq!(super::digits_beyond(text, 2), digits, "{text}");
+    }
+}

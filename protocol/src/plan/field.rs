@@ -3,10 +3,16 @@
 use std::fmt::Write as _;
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::{FieldKind, ZoneName};
+use crate::number;
 use crate::path::PathStep;
 use crate::time::epoch::TimeUnit;
+
+/// How pandas, R, spreadsheets and databases write null. None is null unless `nulls` lists it.
+pub const NULL_SPELLINGS: [&str; 14] =
+    ["NA", "N/A", "n/a", "#N/A", "<NA>", "NaN", "nan", "NaT", "NULL", "null", "None", "\\N", "-", "?"];
 
 /// A declared field, the event timestamp or the event id.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,6 +116,9 @@ pub struct FieldRules {
     pub pattern: Option<String>,
     pub encoding: Option<FieldEncoding>,
     pub on_error: ErrorPolicy,
+    /// The values that stand for null, in ascending order.
+    #[serde(default)]
+    pub nulls: Vec<String>,
 }
 
 impl FieldRules {
@@ -123,6 +132,14 @@ impl FieldRules {
         Self { reading, on_error, ..Self::default() }
     }
 
+    /// Whether `nulls` has the text, or another spelling of it if it is that of a number.
+    #[must_use]
+    pub fn lists_as_null(&self, text: &str, is_number: bool) -> bool {
+        let is_same_number =
+            |null: &str| number::shortest(null).is_some_and(|null| number::shortest(text) == Some(null));
+        self.nulls.iter().any(|null| null == text || is_number && is_same_number(null))
+    }
+
     /// The settings that differ from [`Self::of`], each after a comma. The text is hashed into stored column ids.
     pub(crate) fn settings(&self) -> String {
         let settings = [
@@ -131,6 +148,7 @@ impl FieldRules {
             ("encoding", self.encoding.map(|encoding| encoding.name().to_owned())),
             ("on_error", (self.on_error != Self::of(self.reading).on_error).then(|| self.on_error.name().to_owned())),
             ("pattern", self.pattern.clone()),
+            ("nulls", (!self.nulls.is_empty()).then(|| Value::from(self.nulls.clone()).to_string())),
         ];
         let mut text = String::new();
         for (key, value) in settings {

@@ -36,7 +36,7 @@ fn is_whole_float(text: &str) -> bool {
 }
 
 impl Plan {
-    /// The canonical bytes of a requested key.
+    /// The canonical bytes of a requested key. They are empty for a null key, which no entity has.
     pub fn encode_read_key<'t>(&self, view: &ViewPlan, parts: impl Iterator<Item = &'t str>) -> Vec<u8> {
         let mut bytes = Vec::new();
         self.write_read_key(view, parts, &mut bytes);
@@ -46,19 +46,28 @@ impl Plan {
     /// Like [`Self::encode_read_key`], into a buffer whose content it replaces.
     pub fn write_read_key<'t>(&self, view: &ViewPlan, parts: impl Iterator<Item = &'t str>, bytes: &mut Vec<u8>) {
         bytes.clear();
-        if self.source_of(view).reading == ReadingVersion::One {
-            key::encode(parts, bytes);
-        } else {
-            parts.enumerate().for_each(|(at, part)| key::encode([&*self.read_key(view, at, part)], bytes));
+        for (at, part) in parts.enumerate() {
+            match self.read_key(view, at, part) {
+                Some(part) => key::encode([&*part], bytes),
+                None => return bytes.clear(),
+            }
         }
     }
 
     /// The key of each row, from one column for each of its parts.
     #[must_use]
-    pub fn encode_read_keys(&self, view: &ViewPlan, columns: &[impl AsRef<[String]>], rows: usize) -> Vec<Arc<[u8]>> {
+    pub fn encode_read_keys(
+        &self,
+        view: &ViewPlan,
+        columns: &[Vec<Option<impl AsRef<str>>>],
+        rows: usize,
+    ) -> Vec<Arc<[u8]>> {
         let mut bytes = Vec::new();
         let encode = |row: usize| {
-            self.write_read_key(view, columns.iter().map(|column| column.as_ref()[row].as_str()), &mut bytes);
+            if columns.iter().any(|column| column[row].is_none()) {
+                return Arc::default();
+            }
+            self.write_read_key(view, columns.iter().flat_map(|column| &column[row]).map(AsRef::as_ref), &mut bytes);
             bytes.as_slice().into()
         };
         (0..rows).map(encode).collect()
@@ -67,18 +76,27 @@ impl Plan {
     /// Whether two views with the same join keys are certain to spell each key in the same way.
     #[must_use]
     pub fn spell_keys_alike(&self, one: &ViewPlan, other: &ViewPlan) -> bool {
-        one.source == other.source
-            || [one, other].iter().all(|view| self.source_of(view).reading == ReadingVersion::One)
+        let is_verbatim = |view: &ViewPlan| {
+            let source = self.source_of(view);
+            let has_nulls =
+                |key: &JoinKey| matches!(key, JoinKey::Field(slot) if !source.fields[*slot].rules.nulls.is_empty());
+            source.reading == ReadingVersion::One && !view.keys.iter().any(|(_, key)| has_nulls(key))
+        };
+        one.source == other.source || is_verbatim(one) && is_verbatim(other)
     }
 
-    /// The spelling under which a view stores `text`, part number `part` of a requested key.
+    /// The spelling under which a view stores `text`, part number `part` of a requested key. `None` if it
+    /// stands for null.
     #[must_use]
-    pub fn read_key<'t>(&self, view: &ViewPlan, part: usize, text: &'t str) -> Cow<'t, str> {
+    pub fn read_key<'t>(&self, view: &ViewPlan, part: usize, text: &'t str) -> Option<Cow<'t, str>> {
         let source = self.source_of(view);
-        match view.keys.get(part) {
-            Some((_, JoinKey::Field(slot))) => source.fields[*slot].text_key(text),
+        Some(match view.keys.get(part) {
+            Some((_, JoinKey::Field(slot))) => {
+                let field = &source.fields[*slot];
+                Some(field.text_key(text)).filter(|_| !field.rules.lists_as_null(text, field.scale().is_some()))?
+            }
             Some((_, JoinKey::Computed(key))) if key.of.domain().is_some() => source.reading.number_key(text),
             _ => text.into(),
-        }
+        })
     }
 }

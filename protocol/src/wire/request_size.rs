@@ -66,7 +66,8 @@ mod tests {
         };
         assert_eq!(refusal(&entities(4096).encode_to_vec(), true), None);
         assert!(refusal(&entities(4097).encode_to_vec(), true).unwrap().contains("has 4097 entities"));
-        let keys = vec![KeyColumn { name: "user_id".to_owned(), values: vec![String::new(); 1_000_000] }];
+        let keys =
+            vec![KeyColumn { name: "user_id".to_owned(), values: vec![String::new(); 1_000_000], nulls: Vec::new() }];
         let request = GetFeaturesRequest { keys, ..Default::default() };
         assert!(refusal(&request.encode_to_vec(), true).unwrap().contains("has 1000002 keys"));
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
 use featuregrid_protocol::limits;
+use featuregrid_protocol::plan::MissingPolicy;
 use featuregrid_protocol::plan::{FeaturePlan, LadderPlan, Plan, ViewPlan, Window, WindowShift};
 use featuregrid_protocol::position::{OffsetVector, PartitionCounters};
 use featuregrid_protocol::request::TypedRequestValue;
@@ -271,16 +272,22 @@ impl<'a> ReferenceState<'a> {
             let tail = longest_tail(ladder, rows, evaluation_time);
             rows.iter().filter(move |row| tail <= row.ts && row.ts < evaluation_time)
         });
-        let Some(newest) = found.map(|row| row.ts).max() else {
+        let newest = found.map(|row| row.ts).max();
+        if newest.is_none() && view.missing == MissingPolicy::NotFound {
             return Ok(ReferenceAnswer {
                 evaluation_time,
                 edge: shown_edge,
                 readings: without_value(ValueStatus::NotFound, evaluation_time),
             });
-        };
+        }
         // Only tiles are known at a rounded evaluation time, so the maximum age is not checked.
-        let is_outside =
-            edge == EdgePrecision::Exact && view.max_age.is_some_and(|max_age| evaluation_time - newest > max_age);
+        let too_old = newest.filter(|newest| {
+            edge == EdgePrecision::Exact && view.max_age.is_some_and(|max_age| evaluation_time - *newest > max_age)
+        });
+        let is_aged = |feature: &FeaturePlan| {
+            let tail = feature.reach().map(|it| crate::timestamp::floor(evaluation_time - it.span, it.hop));
+            too_old.is_some() && (view.missing == MissingPolicy::NotFound || too_old >= tail)
+        };
         // Cache the bounds: features share windows, and finding the start of a month or session is slow.
         let mut known: Vec<((usize, Window, Timestamp), WindowBounds)> = Vec::new();
         let mut bounds = |feature: &FeaturePlan, window: Window| {
@@ -310,9 +317,8 @@ impl<'a> ReferenceState<'a> {
         });
         let readings = with_derived(view, readings.collect(), request_values);
         // Results that depend only on request values are not subject to the maximum age.
-        let readings = readings.into_iter().enumerate().map(|(result, reading)| {
-            if derived::depends_on_entity(view, result) { aged(reading, is_outside) } else { reading }
-        });
+        let readings = readings.into_iter().enumerate();
+        let readings = readings.map(|(result, reading)| aged(reading, derived::depends_on(view, result, &is_aged)));
         Ok(ReferenceAnswer { evaluation_time, edge: shown_edge, readings: readings.collect() })
     }
 

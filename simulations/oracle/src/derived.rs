@@ -3,6 +3,7 @@
 //! An input that overflowed counts as null. A resulting null has the overflow status and is not replaced by a default.
 
 use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::plan::FeaturePlan;
 use featuregrid_protocol::plan::{DerivedFeature, Operator, ViewPlan};
 use featuregrid_protocol::request::TypedRequestValue;
 use featuregrid_protocol::time::Timestamp;
@@ -53,12 +54,12 @@ pub(crate) fn answer(
     }
 }
 
-/// Whether a result depends on a feature, and not only on request values.
-pub(crate) fn depends_on_entity(view: &ViewPlan, result: usize) -> bool {
-    let Some(derived) = result.checked_sub(view.features.len()) else { return true };
+/// Whether a result is, or depends on, a feature that `is_meant`.
+pub(crate) fn depends_on(view: &ViewPlan, result: usize, is_meant: &dyn Fn(&FeaturePlan) -> bool) -> bool {
+    let Some(derived) = result.checked_sub(view.features.len()) else { return is_meant(&view.features[result]) };
     let results = view.features.len() + view.derived.len();
     let inputs = view.derived.get(derived).map(|derived| derived.formula.inputs()).unwrap_or_default();
-    inputs.into_iter().any(|(input, _)| input < results && depends_on_entity(view, input))
+    inputs.into_iter().any(|(input, _)| input < results && depends_on(view, input, is_meant))
 }
 
 fn result(reading: Option<&FeatureReading>) -> ReferenceValue {

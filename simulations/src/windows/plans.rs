@@ -5,6 +5,7 @@ use std::sync::Arc;
 use featuregrid_protocol::expression::{Expression, ValueType, read};
 use featuregrid_protocol::ids::{ColumnId, ControlIndex, SourceId, ViewId};
 use featuregrid_protocol::number::NumericDomain;
+use featuregrid_protocol::plan::MissingPolicy;
 use featuregrid_protocol::plan::{
     AccumulatorSet, CalendarUnit, CalendarWindow, ColumnPlan, ConstantValue, DerivedFeature, ExponentialDecay,
     FeaturePlan, FieldKind, FieldPlan, JoinKey, LadderLevel, LadderPlan, LatePolicy, LatenessClock, Measure,
@@ -87,6 +88,7 @@ pub fn draw(random: &mut RandomStream, extent: &CaseParameters) -> Vec<Arc<Plan>
             filter: filter(random),
             measures: vec![Measure { id: ColumnId(0), filter: None, value: None, rank: None }],
             max_age: None,
+            missing: MissingPolicy::NotFound,
             derived: Vec::new(),
             request: Vec::new(),
             ladders: Vec::new(),
@@ -129,6 +131,8 @@ pub fn draw(random: &mut RandomStream, extent: &CaseParameters) -> Vec<Arc<Plan>
             declare(view, random);
             derive(view, random);
             view.max_age = random.chance(500).then(|| Span::millis(random.between(1, 30_000)));
+            view.missing =
+                if view.features.len().is_multiple_of(3) { MissingPolicy::Empty } else { MissingPolicy::NotFound };
         }
         plans.push(Arc::new(plan.clone()));
     }

@@ -21,7 +21,7 @@ fn differences(report: &WindowsReport) -> String {
 
 #[test]
 fn product_matches_reference() {
-    let report = compare(3, 1_000_000);
+    let report = compare(3, 1_300_000);
     assert_eq!(report.differing, 0, "{}", differences(&report));
     let drawn = &report.drawn;
     for (name, histogram) in drawn.histograms() {

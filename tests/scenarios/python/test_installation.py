@@ -7,7 +7,8 @@ import time
 
 import pytest
 
-from servers import PROGRAM, PUSH, ROOT, featuregrid, run
+from python_package import environment
+from servers import PUSH, ROOT, featuregrid, run
 
 READ_TOTAL = "import featuregrid as fg, sys; print(fg.Client(sys.argv[1], timeout=30).get('spend', {'user_id': 'u1'})['total_24h'])"
 EVALUATE = """
@@ -26,20 +27,6 @@ assert fg.Client(sys.argv[1], timeout=30).get("spend", {"user_id": "u1"}) == {it
 """
 
 
-@pytest.fixture(scope="module")
-def uv(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("uv")
-    run(sys.executable, "-m", "pip", "install", "--quiet", "--target", folder, "uv")
-    return folder / "bin/uv"
-
-
-@pytest.fixture(scope="module")
-def wheels(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("wheels")
-    run(ROOT / "protocol/python/build", PROGRAM, folder)
-    return folder
-
-
 @pytest.fixture
 def node(servers):
     node = servers.node("--definitions", PUSH).ready()
@@ -47,14 +34,6 @@ def node(servers):
         "push", "payments", json.dumps({"id": 1, "user_id": "u1", "amount": 12.5, "ts": int(time.time() - 1) * 1000})
     )
     return node
-
-
-def environment(servers, uv, *requirements):
-    """The folder of the programs of a new virtual environment."""
-    folder = servers.path("environment")
-    run(uv, "venv", "--quiet", "--python", sys.executable, folder)
-    run(uv, "pip", "install", "--quiet", "--python", folder, *requirements)
-    return folder / "bin"
 
 
 @pytest.mark.parametrize("installer", ["pip", "uv"])

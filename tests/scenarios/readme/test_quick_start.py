@@ -41,6 +41,14 @@ def test_own_features_without_kafka_print_what_the_readme_shows(servers):
     assert plain(done.stdout) == plain(blocks("text")[0])
 
 
+@pytest.mark.quick
+def test_init_prints_what_the_readme_shows(servers):
+    command, shown, _ = blocks("console")[0].splitlines()
+    (servers.folder / "docs").symlink_to(ROOT / "docs")
+    assert featuregrid(*command.split()[2:], cwd=servers.folder).stdout.splitlines()[0] == shown
+    featuregrid("validate", servers.folder / "definitions.yaml")
+
+
 def check_demo(servers, clone):
     """Returns the installed program."""
     root = servers.path("installed")

@@ -85,7 +85,7 @@ def compile_protobuf(servers, *texts):
     return lambda name: message_factory.GetMessageClass(pool.FindMessageTypeByName(name))
 
 
-def avro_record(name, **fields):
+def avro_record(name, /, **fields):
     """A field is a type, or a dict with `type` and `aliases`."""
     members = [
         {"name": key} | (it if isinstance(it, dict) and "aliases" in it else {"type": it}) for key, it in fields.items()

@@ -1,4 +1,4 @@
-"""The Python package of this tree, without an installation."""
+"""The Python package of this tree: without an installation, or in an environment of its own."""
 
 import functools
 import shutil
@@ -21,3 +21,11 @@ def import_package():
     (metadata / "METADATA").write_text(f"Name: featuregrid\nVersion: {featuregrid('--version').stdout.split()[1]}\n")
     sys.path.insert(0, str(folder))
     return __import__("featuregrid")
+
+
+def environment(servers, uv, *requirements):
+    """The folder of the programs of a new virtual environment."""
+    folder = servers.path("environment")
+    run(uv, "venv", "--quiet", "--python", sys.executable, folder)
+    run(uv, "pip", "install", "--quiet", "--python", folder, *requirements)
+    return folder / "bin"

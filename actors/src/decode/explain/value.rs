@@ -5,6 +5,7 @@ use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
 use featuregrid_protocol::limits::{TABLE_ROW_BYTES_MAX, TABLE_TEXT_BYTES_MAX};
 use featuregrid_protocol::number::{self, SCALE_MAX, WIDE_DIGITS};
 use featuregrid_protocol::plan::FieldKind;
+use featuregrid_protocol::plan::{ErrorPolicy, NULL_SPELLINGS, SourcePlan};
 use featuregrid_protocol::plan::{FieldEncoding, FieldPlan, FieldRules, ReadingVersion};
 use featuregrid_protocol::time::{civil, epoch};
 
@@ -51,6 +52,31 @@ pub(super) fn describe(field: &FieldPlan, fault: &FieldFault) -> String {
         }
     };
     format!("{} {problem}", show(value))
+}
+
+/// What a value of the wrong type costs, and the settings that prevent it. It begins with `; `, or is empty.
+pub(super) fn consequence(source: &SourcePlan, field: &FieldPlan, fault: &FieldFault) -> String {
+    let FaultKind::WrongType(_) = fault.kind else { return String::new() };
+    let as_null = match &fault.value {
+        DecodedField::Text(text) if NULL_SPELLINGS.iter().any(|null| null.eq_ignore_ascii_case(text)) => {
+            let is_plain = text.bytes().all(|byte| byte.is_ascii_alphabetic());
+            Some(format!(
+                "`nulls: [{}]` reads it as null",
+                if is_plain { text.to_string() } else { show(&fault.value) }
+            ))
+        }
+        _ => None,
+    };
+    let rejection = (field.rules.on_error == ErrorPolicy::Reject).then(|| {
+        let setting = if source.reading == ReadingVersion::One { "reading: 2" } else { "on_error: ignore" };
+        let loss = if source.table.is_some() {
+            "the table loses the row"
+        } else {
+            "all features of the view lose the whole event"
+        };
+        format!("{loss}; `{setting}` leaves out only the value")
+    });
+    suffix(rejection) + &suffix(as_null)
 }
 
 fn suffix(advice: Option<String>) -> String {

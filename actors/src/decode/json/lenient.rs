@@ -6,7 +6,8 @@ pub(super) const BARE_NAN: &str = r#""\u004eaN""#;
 const NON_FINITE: [(&str, &str); 3] = [("NaN", BARE_NAN), ("-Infinity", "\"-Infinity\""), ("Infinity", "\"Infinity\"")];
 
 /// The payload without a byte order mark, or without the zero byte and schema id of a registry's serializer.
-pub(in crate::decode) fn without_prefix(payload: &[u8]) -> &[u8] {
+#[must_use]
+pub fn without_prefix(payload: &[u8]) -> &[u8] {
     match payload {
         [0xef, 0xbb, 0xbf, rest @ ..] | [0, 0, 0, 0, 0, 0, _, _, _, rest @ ..] | [0, _, _, _, _, rest @ ..] => rest,
         _ => payload,
@@ -14,7 +15,8 @@ pub(in crate::decode) fn without_prefix(payload: &[u8]) -> &[u8] {
 }
 
 /// Quotes `NaN` and `Infinity` as Python writes them. `None` if there are none.
-pub(super) fn quote_non_finite(text: &str) -> Option<String> {
+#[must_use]
+pub fn quote_non_finite(text: &str) -> Option<String> {
     let mut repaired = String::new();
     let mut copied = 0;
     let mut at = 0;

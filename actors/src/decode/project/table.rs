@@ -106,7 +106,7 @@ impl ViewProjector {
                 return Err(WrongType::REJECTS);
             }
         }
-        let mut faults = cells.faults.0.iter().filter(|fault| fault.kind != FaultKind::Rounded);
+        let mut faults = cells.faults.list.iter().filter(|fault| fault.kind != FaultKind::Rounded);
         if faults.any(|fault| event.source.fields[fault.slot].rules.on_error == ErrorPolicy::Reject) {
             return Err(WrongType::REJECTS);
         }

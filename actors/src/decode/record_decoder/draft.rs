@@ -38,7 +38,7 @@ impl RecordDecoder {
         // The maximum of a table is not among the times of its rows.
         let is_used = !self.is_table && matches!(outcome, Some(RecordOutcome::Routed(_) | RecordOutcome::Unmatched));
         let is_plausible = [oldest, newest].into_iter().all(|time| epoch::implausibility(time).is_none());
-        (is_used && is_plausible && self.faults.0.is_empty() && self.new_schema().is_none())
+        (is_used && is_plausible && self.faults.list.is_empty() && self.new_schema().is_none())
             .then_some(DraftTimes { oldest, newest })
     }
 

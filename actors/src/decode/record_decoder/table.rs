@@ -63,6 +63,7 @@ impl RecordDecoder {
         let ts = dated.map_or(time, |dated| time + dated.delay);
         let input =
             ProjectionInput { source, fields: event.fields, ts, place: RowPlace::of(event.offset), id: Ok(None) };
+        self.faults.rounding.begin_event();
         counters.rows += 1;
         if projector.project_version(&input, change, &mut self.open.rows, &mut self.faults) == ProjectionOutcome::Row {
             return RecordOutcome::Routed(1);

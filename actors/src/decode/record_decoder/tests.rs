@@ -1,5 +1,6 @@
 //! Tests of record classification and of resuming at any position.
 
+use featuregrid_protocol::plan::MissingPolicy;
 use proptest::prelude::*;
 
 use featuregrid_protocol::expression::{Expression, ValueType, read};
@@ -34,6 +35,7 @@ fn view(name: &str, id: u64, filter: Option<Expression>, key: usize) -> ViewPlan
             },
         ],
         max_age: None,
+        missing: MissingPolicy::NotFound,
         derived: Vec::new(),
         request: Vec::new(),
         ladders: vec![LadderPlan {

@@ -9,6 +9,7 @@ use featuregrid_protocol::ids::{ColumnId, ControlIndex, Offset, PartitionId, Sou
 use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::limits::ID_OFFSETS_MAX;
 use featuregrid_protocol::number::NumericDomain;
+use featuregrid_protocol::plan::MissingPolicy;
 use featuregrid_protocol::plan::{
     AccumulatorSet, CalendarUnit, CalendarWindow, ColumnPlan, ExponentialDecay, FeaturePlan, FieldPlan, JoinKey,
     LadderLevel, LadderPlan, LatePolicy, LatenessClock, Measure, MeasureType, Operator, OperatorArgument, Plan,
@@ -155,6 +156,7 @@ pub(super) fn view(ladders: Vec<LadderPlan>, windows: &[Vec<(Span, Span)>], meas
         filter: None,
         measures,
         max_age: None,
+        missing: MissingPolicy::NotFound,
         derived: Vec::new(),
         request: Vec::new(),
         ladders,

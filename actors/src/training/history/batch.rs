@@ -30,6 +30,9 @@ impl TrainingHistory {
         items: usize,
         mut decode: impl FnMut(&mut Self, Range<usize>) -> Result<(), E>,
     ) -> Result<AcceptedDrafts, E> {
+        for (source, tally) in &batch.rounding {
+            self.rounding.entry(*source).or_default().add(tally);
+        }
         let mut accepted = AcceptedDrafts::default();
         let mut rows = batch.rows.iter();
         let mut next_row = 0;

@@ -191,7 +191,11 @@ async fn run(context: SnapshotContext, scheduler: Arc<Mutex<SnapshotScheduler>>,
                     matches!(done, Err(SnapshotAttemptError::Durable(SnapshotCommitError::Refused(CommitError::NotOwner(_)))));
                 if let (Err(error), false) = (&done, is_gone || is_leaving) {
                     context.durability.failed.fetch_add(1, Ordering::Relaxed);
-                    if now - last_warning >= WARN_INTERVAL {
+                    // A slow start, and a switch of definitions during the attempt, are no faults.
+                    let is_expected = matches!(error, SnapshotAttemptError::ShardRestarting | SnapshotAttemptError::Durable(SnapshotCommitError::Refused(CommitError::NotLeased(_) | CommitError::OldIndex { .. })));
+                    if is_expected {
+                        tracing::debug!(%range, %error, "the snapshot of a range is repeated");
+                    } else if now - last_warning >= WARN_INTERVAL {
                         last_warning = now;
                         tracing::warn!(%range, %error, "cannot write the snapshot of a range; trying again");
                     }

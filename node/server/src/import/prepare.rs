@@ -74,6 +74,7 @@ impl PreparedImport {
         let mut warnings: Vec<String> =
             about_files.iter().map(|(text, path)| format!("{}: {text}", path.display())).collect();
         warnings.extend(checker.report().lines());
+        warnings.extend(checker.take_rounding());
         if let Some(failure) = checker.report().failure().or_else(|| nothing_to_import(&checker.counts, options.until))
         {
             warnings.push(failure);

@@ -100,6 +100,10 @@ impl<'p> RowChecker<'p> {
         &self.trial.report
     }
 
+    pub(super) fn take_rounding(&mut self) -> Vec<String> {
+        self.trial.decoder.take_rounding().lines(self.trial.decoder.source_plan())
+    }
+
     pub(super) fn add_block(&mut self, block: &RecordBlock<'_>) -> anyhow::Result<()> {
         block.read(0..block.len(), &mut BlockChecker { checker: self, block, table: None })?;
         self.trial.decoder.cut();

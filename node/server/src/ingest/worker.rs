@@ -410,6 +410,7 @@ impl IngestWorker {
                 let has_dead_letters = chunk.deltas.late + chunk.deltas.dead_lettered > 0;
                 state.decoded.push_back((chunk, if has_dead_letters { ticket } else { 0 }));
             }
+            state.count_rounding(&self.context);
             state.count();
         }
         if let Err(error) = polled
@@ -604,6 +605,15 @@ impl PartitionState {
         self.meter = decoder
             .and_then(|decoder| context.metrics.partition(partition, decoder.next(), &decoder.position().counters));
         self.counted = self.meter.as_ref().map_or(Offset::MAX, |meter| meter.next());
+    }
+
+    /// Must precede [`Self::count`], after which the records are no longer new.
+    fn count_rounding(&mut self, context: &IngestContext) {
+        let Some(decoder) = self.feed.decoder() else { return };
+        let tally = decoder.take_rounding();
+        if !tally.is_empty() && decoder.next() > self.counted {
+            context.metrics.input_problems.add_rounding(decoder.record_decoder(), &tally);
+        }
     }
 
     /// Adds what was read since the last call to the metrics.

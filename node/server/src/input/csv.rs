@@ -37,23 +37,28 @@ pub(super) struct CsvLayout {
 }
 
 impl CsvLayout {
-    /// Chooses the separator and the row with the most `expected` names, or without any, the widest row.
+    /// Chooses the separator and the row with the most `expected` names, or else those that look most like a table.
     pub(super) fn detect(head: &[u8], expected: &[String]) -> Self {
         let count = |wanted: u8| head.iter().filter(|byte| **byte == wanted).count();
         let has_line_feeds = 2 * count(b'\n') >= count(b'\r');
         let mut best = Self { separator: b',', has_line_feeds, title_rows: 0, known_columns: 0 };
-        let mut widest = 0;
+        let mut best_shape = (0, 0);
         let is_known = |cell: &&[u8]| {
             let cell = str::from_utf8(cell).map_or_else(|_| windows_1252(cell).unwrap_or_default().into(), Cow::from);
             expected.iter().any(|name| names::are_alike(name, unpadded(&cell)))
         };
         for separator in SEPARATORS {
             let rows = Self { separator, ..best }.parser(head).into_byte_records();
-            for (title_rows, row) in rows.map_while(Result::ok).take(HEADER_ROWS_MAX).enumerate() {
+            let rows: Vec<ByteRecord> = rows.map_while(Result::ok).take(HEADER_ROWS_MAX).collect();
+            for (title_rows, row) in rows.iter().enumerate() {
                 let known_columns = row.iter().filter(is_known).count();
-                if known_columns > best.known_columns || best.known_columns == 0 && row.len() > widest {
+                let names = row.iter().filter(|cell| !cell.trim_ascii().is_empty()).count();
+                let rows_alike = rows[title_rows..].iter().filter(|other| other.len() == row.len()).count();
+                // A title has few cells, and the wrong separator does not split the header like the other rows.
+                let shape = (if row.len() > 1 && 2 * names > row.len() { rows_alike } else { 0 }, row.len());
+                if known_columns > best.known_columns || best.known_columns == 0 && shape > best_shape {
                     best = Self { separator, has_line_feeds, title_rows, known_columns };
-                    widest = row.len();
+                    best_shape = shape;
                 }
             }
         }
@@ -129,6 +134,19 @@ impl CsvTable {
     pub(crate) fn rewrite(&mut self, columns: impl Iterator<Item = (usize, ColumnKind)>, notation: &TableNotation) {
         let own = columns.filter_map(|(column, kind)| Some((column, self.names.get(column)?.as_str(), kind)));
         self.rewriter = ColumnRewriter::new(own, notation, self.layout.separator);
+    }
+
+    /// Like [`Self::rewrite`] for rows that were read before, in the columns that look like numbers or dates.
+    pub(crate) fn rewrite_sample(
+        &self,
+        columns: &mut [StringArray],
+        lines: &[usize],
+        notation: &TableNotation,
+    ) -> anyhow::Result<()> {
+        let kinds = columns.iter().zip(&self.names).enumerate();
+        let kinds = kinds.filter_map(|(at, (cells, name))| Some((at, name.as_str(), ColumnKind::guess(cells)?)));
+        ColumnRewriter::new(kinds, notation, self.layout.separator)
+            .rewrite(columns, |row| RowLocation::Line(&self.path, lines[row]))
     }
 
     /// What the user should know about the rows that were read.

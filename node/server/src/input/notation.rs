@@ -10,6 +10,7 @@ use std::borrow::Cow;
 
 use anyhow::bail;
 use arrow_array::StringArray;
+use featuregrid_protocol::plan::NULL_SPELLINGS;
 use featuregrid_protocol::time::{Timestamp, civil};
 
 use super::RowLocation;
@@ -22,6 +23,8 @@ pub struct TableNotation {
     pub date_order: Option<DateOrder>,
     /// That of times without an offset.
     pub zone: Option<String>,
+    /// The column of a spine that has the evaluation times, unless it is `as_of`.
+    pub as_of_column: Option<String>,
     /// Set for the loader of a table, whose messages must not advise flags.
     pub lacks_flags: bool,
 }
@@ -51,6 +54,19 @@ pub(crate) enum ColumnKind {
     TimeWithoutZone {
         is_required: bool,
     },
+}
+
+impl ColumnKind {
+    /// What most cells are in some notation, apart from those that may stand for null.
+    pub(super) fn guess(cells: &StringArray) -> Option<Self> {
+        let values = || cells.iter().flatten().filter(|cell| !NULL_SPELLINGS.contains(cell));
+        let fits = |Convention { read, .. }: Convention, cell: &str| read(cell, 0).or_else(|| read(cell, 1)).is_some();
+        if 2 * values().filter(|cell| fits(NUMBERS, cell)).count() > values().count() {
+            return Some(Self::Number);
+        }
+        let is_time = |cell: &&str| fits(DATES, cell) || local_time(cell, "UTC").is_some();
+        (2 * values().filter(is_time).count() > values().count()).then_some(Self::Time)
+    }
 }
 
 /// Two ways to write something.

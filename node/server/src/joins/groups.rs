@@ -19,7 +19,7 @@ pub(crate) struct ViewGroup {
     pub(crate) selections: Vec<ResultSelection>,
     /// The request values of each view.
     pub(crate) sent: Vec<TypedRequestColumns>,
-    /// Canonical key bytes, one for each row.
+    /// Canonical key bytes, one for each row. Those of a null key are empty.
     pub(crate) keys: Vec<Arc<[u8]>>,
 }
 

@@ -67,11 +67,12 @@ pub(super) async fn apply(
 /// Activates a change, unless this is a dry run, and describes it.
 pub(super) async fn carry_out(
     node: &Node,
-    PlannedChange { served, target, change, warnings }: PlannedChange,
+    PlannedChange { served, target, change, mut warnings }: PlannedChange,
     dry_run: bool,
     deadline: Option<Instant>,
 ) -> Result<v1::ApplyResponse, Status> {
     let backfills = matches!(change, ControlChange::Backfill { .. });
+    warnings.extend(definition::side_effects(&served, &target));
     let response = v1::ApplyResponse { backfills, warnings, ..in_force(node, &served, &target) };
     if dry_run {
         return Ok(response);

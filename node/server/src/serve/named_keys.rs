@@ -73,6 +73,7 @@ fn key_columns<'r>(
     let column = |(part, name): (usize, &String)| v1::KeyColumn {
         name: name.clone(),
         values: request.entities.iter().map(|entity| entity.parts[part].clone()).collect(),
+        nulls: Vec::new(),
     };
     Ok(names.iter().enumerate().map(column).collect())
 }
@@ -83,7 +84,7 @@ fn count_rows(request: &v1::GetFeaturesRequest) -> Result<usize, Status> {
         "send `keys` or `entities`, not both".to_owned()
     } else if rows > READ_ENTITIES_MAX {
         format!("the request has {rows} entities; the limit is {READ_ENTITIES_MAX}: split it")
-    } else if let Some(v1::KeyColumn { name, values }) = request.keys.iter().find(|it| it.values.len() != rows) {
+    } else if let Some(v1::KeyColumn { name, values, .. }) = request.keys.iter().find(|it| it.values.len() != rows) {
         format!("keys: `{name}` has {} values and the first column {rows}; send the same number for each", values.len())
     } else {
         return Ok(rows);
@@ -112,7 +113,14 @@ fn encode_keys(
         if let Some(row) = column.values.iter().position(|value| value.len() > KEY_PART_BYTES_MAX) {
             return refuse(format!("of row {row} is longer than {KEY_PART_BYTES_MAX} bytes"));
         }
-        columns.push(&column.values);
+        let mut values: Vec<_> = column.values.iter().map(Some).collect();
+        for row in &column.nulls {
+            let Some(value) = values.get_mut(*row as usize) else {
+                return refuse(format!("has row {row} in `nulls`, but only {rows} values"));
+            };
+            *value = None;
+        }
+        columns.push(values);
     }
     Ok(plan.encode_read_keys(view, &columns, rows))
 }

@@ -46,7 +46,7 @@ struct DecodedEvent {
     keys: Vec<(usize, Arc<[u8]>)>,
     /// The values that can be join keys, by name: those of the views that accept the event, and the declared fields.
     named_keys: BTreeMap<String, String>,
-    warning: Option<String>,
+    warnings: Vec<String>,
 }
 
 pub(super) async fn push(
@@ -111,7 +111,7 @@ pub(super) async fn push(
     let lateness = times.map_or(PushLateness::InTime, |times| {
         PushLateness::of(source, times, at, [&positions_before, &positions_after])
     });
-    let warnings: Vec<String> = lateness.warning(source).into_iter().chain(decoded.warning).collect();
+    let warnings: Vec<String> = lateness.warning(source).into_iter().chain(decoded.warnings).collect();
     Ok(v1::PushResponse {
         partition: at.partition.number(),
         offset: at.offset,
@@ -192,7 +192,8 @@ fn decode_event(mut reader: RecordDecoder, new: &NewRecord) -> Result<DecodedEve
     // A record with an empty list has no event time.
     let ts = if ts == Timestamp::MIN { new.timestamp } else { ts };
     let oldest = rows.heads().iter().map(|head| head.ts).min().unwrap_or(ts);
-    Ok(DecodedEvent { ts, oldest, keys, named_keys, warning })
+    let warnings = warning.into_iter().chain(reader.take_rounding().lines(reader.source_plan())).collect();
+    Ok(DecodedEvent { ts, oldest, keys, named_keys, warnings })
 }
 
 fn dead_letter_status(reason: DeadReason, why: &str) -> Status {

@@ -86,7 +86,7 @@ impl NodeSinks {
     }
 }
 
-/// `None` if the read has none of the sink's features. Those that it lacks are null.
+/// `None` if the read has none of the sink's features. Those that it lacks, or whose key is null, are null.
 fn record(
     evaluator: &SinkEvaluator,
     (served, joined): (&[ServedViews<'_>], &[(ResultSelection, AnswerTable)]),
@@ -100,7 +100,7 @@ fn record(
             .zip(views.answers.of_entity(row))
             .map(|(selection, answer)| (selection, answer, &views.keys[row]))
     });
-    let direct: Vec<_> = direct.collect();
+    let direct: Vec<_> = direct.filter(|(.., key)| !key.is_empty()).collect();
     let key_part = |name: &String| {
         direct.iter().find_map(|(selection, _, key)| {
             let mut keys = evaluator.plan.views[selection.view].keys.iter().zip(key::parts(key));
@@ -111,7 +111,8 @@ fn record(
     for view in &evaluator.sink.views {
         let of_joined_view = || {
             let (selection, table) = joined.iter().find(|(selection, _)| selection.view == view.view)?;
-            let parts: Vec<String> = evaluator.plan.joined_view(view.view)?.keys.iter().filter_map(key_part).collect();
+            let parts: Vec<String> =
+                evaluator.plan.joined_view(view.view)?.keys.iter().map(key_part).collect::<Option<_>>()?;
             let mut key = Vec::new();
             key::encode(parts.iter().map(String::as_str), &mut key);
             Some((selection, table.row(row), key))

@@ -1,7 +1,8 @@
-//! Counts bad field values, and remembers a recent example of each problem with records for `featuregrid status`.
+//! Counts bad and rounded values, and remembers a recent example of each problem with records for `featuregrid status`.
 
 use std::collections::BTreeMap;
 
+use featuregrid_actors::decode::RoundingTally;
 use featuregrid_actors::decode::{RawRecord, RecordDecoder, RecordOutcome, SchemaComparison};
 use featuregrid_base::clock;
 use featuregrid_protocol::ids::{ControlIndex, SourceId};
@@ -23,6 +24,7 @@ const SAMPLE_OFFSETS: u64 = 1024;
 #[derive(Debug)]
 pub struct InputProblems {
     bad: Family<MetricLabels, IntCounter, fn() -> IntCounter>,
+    rounded: Family<MetricLabels, IntCounter, fn() -> IntCounter>,
     state: Mutex<ProblemState>,
 }
 
@@ -45,6 +47,8 @@ struct SourceProblems {
     unseen: Option<Vec<(FieldSlot, String)>>,
     schemas: SchemaComparison,
     has_tombstone: bool,
+    rounding: RoundingTally,
+    rounding_lines: Vec<String>,
 }
 
 /// Selects the records of one partition that need attention: all that are refused or have a bad value, and a sample.
@@ -74,7 +78,8 @@ impl ProblemSampler {
 impl InputProblems {
     pub(super) fn new(registry: &mut Registry) -> Self {
         let bad = family(registry, &names::FIELDS_BAD, IntCounter::default as fn() -> IntCounter);
-        Self { bad, state: Mutex::default() }
+        let rounded = family(registry, &names::FIELDS_ROUNDED, IntCounter::default as fn() -> IntCounter);
+        Self { bad, rounded, state: Mutex::default() }
     }
 
     /// Notes the record that `decoder` processed last, and returns its explanation if one was made. `is_new` is false
@@ -89,27 +94,22 @@ impl InputProblems {
     ) -> Option<String> {
         let now = clock::wall().0 / 1_000_000;
         let source = decoder.source_plan();
-        let index = decoder.plan().index;
         let mut state = self.state.lock();
         let ProblemState { second, explained, sources } = &mut *state;
         if std::mem::replace(second, now) != now {
             *explained = 0;
         }
         let mut outdated = SourceProblems::default();
-        let mut problems = sources.entry(decoder.partition().source()).or_default();
-        let is_current = index >= problems.index;
-        if index > problems.index {
-            *problems = SourceProblems { index, ..SourceProblems::default() };
-        } else if index < problems.index {
-            problems = &mut outdated;
-        }
+        let current = SourceProblems::current(sources, decoder);
+        let is_current = current.is_some();
+        let problems = current.unwrap_or(&mut outdated);
         for fault in decoder.faults().iter().filter(|_| is_new) {
             let field = || source.slots().nth(fault.slot).map_or("", |field| field.name.as_str());
             let register = || of(&self.bad, &names::FIELDS_BAD, &[source.name.as_str(), field()]);
             problems.counters.entry(fault.slot).or_insert_with(register).inc();
         }
         let has_event = outcome.is_accepted() && decoder.last_event_time() > Timestamp::MIN;
-        if has_event && index == problems.index {
+        if has_event && is_current {
             problems.update_unseen(decoder, record);
         }
 
@@ -140,6 +140,19 @@ impl InputProblems {
         Some(text)
     }
 
+    /// Adds the numbers that `decoder` has read since the last call.
+    pub fn add_rounding(&self, decoder: &RecordDecoder, tally: &RoundingTally) {
+        let source = decoder.source_plan();
+        for (field, count) in tally.rounded(source) {
+            of(&self.rounded, &names::FIELDS_ROUNDED, &[source.name.as_str(), field.name.as_str()]).inc_by(count);
+        }
+        if let Some(problems) = SourceProblems::current(&mut self.state.lock().sources, decoder) {
+            problems.rounding.add(tally);
+            let lines = problems.rounding.lines(source).into_iter();
+            problems.rounding_lines = lines.map(|line| format!("{}: {line}", source.name)).collect();
+        }
+    }
+
     /// One line for each problem that was found under control entry `index`.
     #[must_use]
     pub fn lines(&self, index: ControlIndex) -> Vec<String> {
@@ -148,12 +161,23 @@ impl InputProblems {
             lines.extend(problems.examples.values().map(|(_, text)| text.clone()));
             lines.extend(problems.unseen.iter().flatten().map(|(_, text)| text.clone()));
             lines.extend(problems.schemas.lines().cloned());
+            lines.extend_from_slice(&problems.rounding_lines);
         }
         lines
     }
 }
 
 impl SourceProblems {
+    /// `None` if the decoder has an earlier plan than another one of its source.
+    fn current<'s>(sources: &'s mut BTreeMap<SourceId, Self>, decoder: &RecordDecoder) -> Option<&'s mut Self> {
+        let index = decoder.plan().index;
+        let problems = sources.entry(decoder.partition().source()).or_default();
+        if index > problems.index {
+            *problems = Self { index, ..Self::default() };
+        }
+        (index == problems.index).then_some(problems)
+    }
+
     fn update_unseen(&mut self, decoder: &RecordDecoder, record: &RawRecord<'_>) {
         let slots = decoder.unseen_slots();
         let source = &decoder.source_plan().name;

@@ -91,6 +91,12 @@ pub const FIELDS_BAD: MetricDescriptor = counter(
     &["source", "field"],
     "Records in which a needed field had the wrong type, was out of range, or lost digits for lack of a type",
 );
+/// Numbers that lost digits.
+pub const FIELDS_ROUNDED: MetricDescriptor = counter(
+    "featuregrid_fields_rounded_total",
+    &["source", "field"],
+    "Numbers that had more digits after the point than their declared type",
+);
 /// Late records.
 pub const EVENTS_LATE: MetricDescriptor = counter(
     "featuregrid_events_late_total",
@@ -470,6 +476,7 @@ pub const ALL: &[&MetricDescriptor] = &[
     &EVENTS_REJECTED,
     &EVENTS_LATE,
     &FIELDS_BAD,
+    &FIELDS_ROUNDED,
     &DEAD_LETTERS_WRITTEN,
     &VIEW_ROWS,
     &EVENT_TO_FEATURE,

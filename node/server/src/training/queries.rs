@@ -47,16 +47,13 @@ impl QueryRound<'_> {
                 }
                 anyhow::Ok(())
             };
-            let mut has_view = self.direct.is_empty();
+
             for (view, columns) in self.direct.iter().filter(|(view, _)| row.query(*view).is_some()) {
                 if self.write_key(plan, &plan.views[*view], columns, number, &mut bytes)? {
-                    has_view = true;
                     add(*view, *view, &bytes)?;
                 }
             }
-            if !has_view {
-                bail!("{}: no view has a value for each of its join keys in this row", self.spine.location(number));
-            }
+
             for join in &self.keyed {
                 if let Some(key) = self.joins.key(*join, number, results)? {
                     add(join.read, join.view, &key)?;

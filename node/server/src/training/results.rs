@@ -25,7 +25,7 @@ const HEAP_VALUE_BYTES: usize = 64;
 /// One result of one view.
 #[derive(Debug)]
 pub struct TrainingColumn {
-    /// Prefixed with the view's name if another view has a result of the same name.
+    /// As [`Plan::result_names`] has it.
     pub name: String,
     /// Whether a joined view of the training set reads its view.
     pub(super) is_joined: bool,
@@ -127,7 +127,7 @@ impl TrainingResults {
     /// The names of the results that a spine asks for.
     #[must_use]
     pub fn names(plan: &Plan, spine: &Spine) -> Vec<String> {
-        plan.result_names(&spine.outputs(plan)).concat()
+        plan.result_names(&spine.outputs(plan), spine.added.has_full_names).concat()
     }
 
     /// Bytes that the answers to a spine will take.
@@ -150,7 +150,7 @@ impl TrainingResults {
 
     fn of_rows(plan: &Plan, spine: &Spine, rows: usize) -> Self {
         let shown = spine.outputs(plan);
-        let names = plan.result_names(&shown);
+        let names = plan.result_names(&shown, spine.added.has_full_names);
         let outputs = names.iter().map(Vec::len).sum();
         let hidden = spine.reads(plan).into_keys().filter(|read| !shown.contains(read));
         let hidden = hidden.map(|read| (read, plan.readable(read).results().map(str::to_owned).collect()));

@@ -67,6 +67,15 @@ pub struct SpineRow {
     pub served: Box<[ServedView]>,
 }
 
+/// The columns that a training set adds to a spine.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct AddedColumns {
+    /// Whether every result is `VIEW__RESULT`, and not only one whose name several views have.
+    pub has_full_names: bool,
+    /// Whether statuses and flags are left out.
+    pub has_only_values: bool,
+}
+
 /// A spine, column by column.
 #[derive(Debug)]
 pub struct Spine {
@@ -76,6 +85,7 @@ pub struct Spine {
     origin: SpineOrigin,
     /// The read indexes of the views to compute; if empty, all whose join keys are columns.
     selected: Vec<usize>,
+    pub added: AddedColumns,
     /// In file order.
     pub columns: Vec<SpineColumn>,
     pub rows: Vec<SpineRow>,
@@ -108,20 +118,28 @@ impl Spine {
         has_cutoffs: bool,
     ) -> anyhow::Result<Self> {
         let mut budget = Budget { path, left: memory, given: memory };
-        let (origin, columns) = load::load(plan, &mut budget, notation)?;
+        let time = notation.as_of_column.as_deref().unwrap_or(AS_OF);
+        let (origin, columns) = load::load(plan, &mut budget, notation, time)?;
         let count = origin.rows;
         if u32::try_from(count).is_err() {
             bail!("{}: the spine has {count} rows; the limit is {}: split it", path.display(), u32::MAX);
         }
         budget.take(count * size_of::<SpineRow>())?;
-        let mut spine =
-            Self { path: path.to_owned(), bytes: 0, origin, selected: Vec::new(), columns, rows: Vec::new() };
+        let mut spine = Self {
+            path: path.to_owned(),
+            bytes: 0,
+            origin,
+            selected: Vec::new(),
+            added: AddedColumns::default(),
+            columns,
+            rows: Vec::new(),
+        };
         if count == 0 && spine.columns.is_empty() && !has_cutoffs {
             return Ok(spine);
         }
-        let as_of = spine.time_column()?;
+        let as_of = spine.time_column(time)?;
         // Next to `as_of`, a column `Token` is a label.
-        let is_exact = spine.columns[as_of].name == AS_OF;
+        let is_exact = spine.columns[as_of].name == time;
         let cutoff =
             |name| spine.column(name).filter(|at| has_cutoffs && (!is_exact || spine.columns[*at].name == name));
         let token = cutoff(TOKEN);
@@ -133,7 +151,7 @@ impl Spine {
                 let place = || format!("{}, column `{}`", spine.location(row), spine.columns[column].name);
                 spine.columns[column].cells.timestamp(row, notation.zone.as_deref()).with_context(place)
             };
-            let as_of = timestamp(as_of)?.with_context(|| format!("{}: `{AS_OF}` is missing", spine.location(row)))?;
+            let as_of = timestamp(as_of)?.with_context(|| format!("{}: `{time}` is missing", spine.location(row)))?;
             let (served, bytes) = tokens::parse(plan, tokens.and_then(|column| spine.columns[column].cells.json(row)))
                 .with_context(|| format!("{}, column `{}`", spine.location(row), tokens::TOKENS))?;
             budget.take(bytes)?;
@@ -205,16 +223,27 @@ impl Spine {
         names::find(self.names(), name)
     }
 
-    fn time_column(&self) -> anyhow::Result<usize> {
+    fn time_column(&self, name: &str) -> anyhow::Result<usize> {
         let path = self.path.display();
-        self.column(AS_OF).with_context(|| match self.column("event_timestamp") {
-            Some(_) => format!("{path}: `event_timestamp` is called `{AS_OF}` in a spine; rename the column"),
-            None if self.columns.is_empty() => format!("{path}: it is empty; add `{AS_OF}` and the join keys"),
+        let columns = || names::listed(self.names());
+        self.column(name).with_context(|| match self.column("event_timestamp") {
+            _ if self.columns.is_empty() => format!("{path}: it is empty; add `{name}` and the join keys"),
+            _ if name != AS_OF => format!("{path}: there is no column `{name}` for the times; the columns are {}", columns()),
+            Some(_) => format!("{path}: `event_timestamp` is called `{AS_OF}` in a spine; rename the column, or add `--as-of-column event_timestamp`"),
             None => format!(
-                "{path}: add `{AS_OF}`, a time such as 2026-01-01T12:00:00Z; the columns are {}",
-                names::listed(self.names())
+                "{path}: add `{AS_OF}`, a time such as 2026-01-01T12:00:00Z; the columns are {}; if one of them has the times, name it with `--as-of-column`",
+                columns()
             ),
         })
+    }
+
+    /// The views that are not computed although no `--views` excludes them, with the join keys that the spine lacks.
+    pub(super) fn left_out(&self, plan: &Plan) -> Vec<(String, Vec<String>)> {
+        let views = plan.readable_views().filter(|_| self.selected.is_empty()).map(|view| {
+            let missing = view.join_keys().into_iter().filter(|key| self.column(key).is_none());
+            (view.name().to_owned(), missing.map(str::to_owned).collect::<Vec<_>>())
+        });
+        views.filter(|(_, missing)| !missing.is_empty()).collect()
     }
 
     /// The read indexes of the selected views whose join keys are columns. The output has their results.
@@ -276,11 +305,10 @@ impl Spine {
         let SpineColumn { name, cells } = &self.columns[column];
         let key = cells.key(row).with_context(|| format!("{}, column `{name}`", self.location(row)))?;
         let reading = plan.source_of(view).reading;
-        Ok(key.map(
-            |(text, is_number)| {
-                if is_number { reading.number_key(&text).into() } else { plan.read_key(view, part, &text).into() }
-            },
-        ))
+        Ok(key.and_then(|(text, is_number)| {
+            let text = if is_number { reading.number_key(&text) } else { text.as_ref().into() };
+            plan.read_key(view, part, &text).map(String::from)
+        }))
     }
 }
 

@@ -44,8 +44,11 @@ impl TableFormat {
 }
 
 /// The columns that follow those of the spine in CSV and Parquet.
-fn added_columns(results: impl Iterator<Item = String>) -> impl Iterator<Item = String> {
-    results.flat_map(|name| [name.clone(), status_column(&name)]).chain([FLAGS.to_owned()])
+fn added_columns(spine: &Spine, results: impl Iterator<Item = String>) -> Vec<String> {
+    if spine.added.has_only_values {
+        return results.collect();
+    }
+    results.flat_map(|name| [name.clone(), status_column(&name)]).chain([FLAGS.to_owned()]).collect()
 }
 
 fn status_column(result: &str) -> String {
@@ -56,8 +59,9 @@ fn status_column(result: &str) -> String {
 /// computed.
 pub fn check(plan: &Plan, spine: &Spine, path: &Path) -> anyhow::Result<()> {
     let added_columns: Vec<String> = match TableFormat::of(path)? {
+        TableFormat::Json if spine.added.has_only_values => vec!["features".to_owned()],
         TableFormat::Json => ["features", "status", FLAGS].map(str::to_owned).to_vec(),
-        _ => added_columns(TrainingResults::names(plan, spine).into_iter()).collect(),
+        _ => added_columns(spine, TrainingResults::names(plan, spine).into_iter()),
     };
     match spine.columns.iter().find(|column| added_columns.contains(&column.name)) {
         None => Ok(()),

@@ -107,6 +107,7 @@ pub(super) fn plan(
         keys: view.keys,
         filter: view.filter,
         max_age: view.max_age,
+        missing: view.missing,
         measures: view.measures,
         ladders,
         backfilled,

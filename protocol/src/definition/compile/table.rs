@@ -10,6 +10,7 @@ use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::expression::{self, NameResolver, TypeClass};
 use crate::ids::{ColumnId, ControlIndex, SourceId};
 use crate::limits::{EVALUATION_TIME_STEP, FEATURES_PER_VIEW_MAX, TABLE_ROW_BYTES_MAX};
+use crate::plan::MissingPolicy;
 use crate::plan::{
     AccumulatorSet, ColumnPlan, FieldKind, JoinKey, LadderLevel, LadderPlan, Measure, Plan, TableField, TableRow,
     TableValue, ViewBackfill, ViewPlan,
@@ -48,6 +49,7 @@ pub(super) fn resolve(
         keys,
         filter: None,
         max_age: None,
+        missing: MissingPolicy::NotFound,
         measures: vec![measure(rows)],
         ladders: before.map_or_else(|| vec![ladder(index)], |before| before.ladders.clone()),
         features: Vec::new(),

@@ -13,6 +13,7 @@ use crate::expression::{self, Expression, ExpressionFunction, ExpressionKind, Sy
 use crate::ids::{ColumnId, SourceId, ViewId};
 use crate::limits;
 use crate::number::NumericDomain;
+use crate::plan::MissingPolicy;
 use crate::plan::{
     ConstantValue, DerivedFeature, FieldPlan, JoinKey, Measure, MeasureType, Operator, OperatorArgument, RequestValue,
     ResultType,
@@ -32,6 +33,7 @@ pub(super) struct ResolvedView {
     pub(super) keys: Vec<(String, JoinKey)>,
     pub(super) filter: Option<Expression>,
     pub(super) max_age: Option<Span>,
+    pub(super) missing: MissingPolicy,
     pub(super) ttl: Option<LocatedValue<Span>>,
     /// Index 0 is the view's rows.
     pub(super) measures: Vec<Measure>,
@@ -115,6 +117,7 @@ pub(super) fn resolve(
         keys,
         filter,
         max_age: view.max_age,
+        missing: view.missing,
         ttl: view.ttl,
         measures: measures.list,
         results,

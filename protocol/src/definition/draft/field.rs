@@ -1,5 +1,7 @@
 //! Parses a field, `event_timestamp` or `event_id`: its place in a record, its type and its rules.
 
+use std::collections::BTreeSet;
+
 use super::source::kind;
 use super::{DeclaredType, FieldDraft, FieldOrigin, expression};
 use crate::definition::shape::{SectionKeys, YamlSection, path, reject};
@@ -15,7 +17,7 @@ use crate::time::{Timestamp, civil, zone};
 use crate::yaml::{YamlNode, YamlValue};
 
 pub(super) const FIELD: SectionKeys = SectionKeys {
-    known: &["path", "type", "expr", "from", "zone", "pattern", "encoding", "on_error"],
+    known: &["path", "type", "expr", "from", "zone", "pattern", "encoding", "on_error", "nulls"],
     unsupported: &[],
 };
 pub(super) const EVENT_TIMESTAMP: SectionKeys =
@@ -31,16 +33,13 @@ const PATTERN_PROBE: Timestamp = Timestamp(1_768_487_415_123_456);
 pub(super) fn declared(
     name: LocatedText,
     node: &YamlNode,
-    reading: ReadingVersion,
+    rules: &FieldRules,
     is_table: bool,
     text: &SourceText<'_>,
     errors: &mut ErrorCollector,
 ) -> FieldDraft {
     let owner = format!("field {}", quoted(&name.value));
-    let mut field = FieldPlan { name: name.value.clone(), rules: FieldRules::of(reading), ..FieldPlan::default() };
-    if is_table {
-        field.rules.on_error = ErrorPolicy::Reject;
-    }
+    let mut field = FieldPlan { name: name.value.clone(), rules: rules.clone(), ..FieldPlan::default() };
     let mut declared = DeclaredType::Undeclared;
     if !matches!(node.value, YamlValue::Map(_)) {
         field.path = path_of(node, &owner, errors).map(|path| path.value).unwrap_or_default();
@@ -54,6 +53,9 @@ pub(super) fn declared(
             return FieldDraft { name, origin: FieldOrigin::Computed(tree), declared };
         }
         declared = read_settings(&section, &mut field, is_table, errors);
+        if let Some(own) = nulls(&section, errors) {
+            field.rules.nulls = own;
+        }
     }
     FieldDraft { name, origin: FieldOrigin::Path(field), declared }
 }
@@ -81,6 +83,22 @@ pub(super) fn of_event(
         return reject(errors, node.at, format!("{what}: the type must be a time; write, for example, timestamp(ms)"));
     }
     Some(LocatedValue { at: node.at, value: field })
+}
+
+/// Parses the key `nulls` of a source, a table or a field.
+pub(super) fn nulls(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<Vec<String>> {
+    let node = section.get("nulls")?;
+    errors.require_level(FormatLevel::THREE, node.at, "`nulls`");
+    // In this list, `null` and `NULL` are the texts that they look like.
+    let text = |item: &YamlNode| if let YamlValue::Scalar(it) = &item.value { Some(it.text.clone()) } else { None };
+    let texts: Option<BTreeSet<String>> = match &node.value {
+        YamlValue::List(items) if items.len() <= limits::NULLS_MAX => items.iter().map(text).collect(),
+        _ => None,
+    };
+    texts.map(Vec::from_iter).or_else(|| {
+        let expected = format!("expected a list of at most {} values, for example [NA]", limits::NULLS_MAX);
+        reject(errors, node.at, format!("{}: {expected}", section.label("nulls")))
+    })
 }
 
 /// Parses `a.b`, or a list of names and indexes.

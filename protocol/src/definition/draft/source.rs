@@ -8,6 +8,7 @@ use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
 use crate::format_level::FormatLevel;
 use crate::limits;
 use crate::number::{NumericDomain, SCALE_MAX, WIDE_DIGITS};
+use crate::plan::FieldRules;
 use crate::plan::RecordFormat;
 use crate::plan::{FieldKind, LatePolicy, LatenessClock, PathStep, ReadingVersion, UndatedPolicy};
 use crate::time::Span;
@@ -19,6 +20,7 @@ pub(super) const SOURCE: SectionKeys = SectionKeys {
         "format",
         "reading",
         "explode",
+        "nulls",
         "fields",
         "event_timestamp",
         "event_id",
@@ -62,10 +64,15 @@ pub(super) fn read(
     }
     let reading = reading.unwrap_or(LocatedValue { at: name.at, value: ReadingVersion::One });
     let fields = section.require("fields", "fields: { user_id: payload.user_id }", errors);
-    let fields = fields.and_then(|node| fields_of(node, &section.label("fields"), reading.value, false, text, errors));
+    let nulls = field::nulls(&section, errors).unwrap_or_default();
+    let rules = FieldRules { nulls, ..FieldRules::of(reading.value) };
+    let fields = fields.and_then(|node| fields_of(node, &section.label("fields"), &rules, false, text, errors));
     section.require("event_timestamp", "event_timestamp: metadata.timestamp", errors);
     let event_timestamp = field::of_event(&section, "event_timestamp", reading.value, errors);
-    let event_id = field::of_event(&section, "event_id", reading.value, errors);
+    let mut event_id = field::of_event(&section, "event_id", reading.value, errors);
+    if let Some(id) = &mut event_id {
+        id.value.rules.nulls = rules.nulls;
+    }
     let explode = explode(&section, reading.value, errors);
     let mut span = |key: &str| {
         let word = section.text(key, errors)?;
@@ -136,7 +143,7 @@ pub(super) fn format_of(section: &YamlSection<'_>, errors: &mut ErrorCollector) 
 pub(super) fn fields_of(
     node: &YamlNode,
     what: &str,
-    reading: ReadingVersion,
+    rules: &FieldRules,
     is_table: bool,
     text: &SourceText<'_>,
     errors: &mut ErrorCollector,
@@ -147,7 +154,7 @@ pub(super) fn fields_of(
     }
     let fields = section.entries.iter().map(|(name, node)| {
         check_name(name, "a field", errors);
-        field::declared(name.clone(), node, reading, is_table, text, errors)
+        field::declared(name.clone(), node, rules, is_table, text, errors)
     });
     Some(fields.collect())
 }

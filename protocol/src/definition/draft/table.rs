@@ -6,6 +6,7 @@ use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
 use crate::expression::SyntaxTree;
 use crate::path::{PathStep, folded_name};
+use crate::plan::ErrorPolicy;
 use crate::plan::{
     DatedRows, FieldKind, FieldPlan, FieldRules, LatePolicy, LatenessClock, ReadingVersion, RecordFormat, RecordPart,
     TableFiles, TablePlan, UndatedPolicy,
@@ -14,7 +15,7 @@ use crate::time::Span;
 use crate::yaml::YamlNode;
 
 pub(super) const TABLE: SectionKeys = SectionKeys {
-    known: &["entity", "kafka", "files", "format", "fields", "delete_if", "timestamp", "delay", "ttl", "keep"],
+    known: &["entity", "kafka", "files", "format", "nulls", "fields", "delete_if", "timestamp", "delay", "ttl", "keep"],
     unsupported: &[
         ("event_timestamp", "belongs to sources; a table of files can have a `timestamp`"),
         ("reading", "is always 2 in a table; remove it"),
@@ -63,8 +64,9 @@ pub(super) fn read(
         }
     };
     let fields = section.require("fields", "fields: { user_id: { from: key }, age: { path: age, type: int } }", errors);
-    let fields = fields
-        .and_then(|node| source::fields_of(node, &section.label("fields"), ReadingVersion::Two, true, text, errors));
+    let nulls = field::nulls(&section, errors).unwrap_or_default();
+    let rules = FieldRules { nulls, on_error: ErrorPolicy::Reject, ..FieldRules::of(ReadingVersion::Two) };
+    let fields = fields.and_then(|node| source::fields_of(node, &section.label("fields"), &rules, true, text, errors));
     let delete_if = section.get("delete_if").and_then(|it| expression(it, &section.label("delete_if"), text, errors));
     let keep = span(&section, "keep", errors).unwrap_or(KEEP);
     let dated = dated(&section, errors);

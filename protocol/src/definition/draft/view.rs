@@ -1,6 +1,7 @@
 //! Parses a feature view: entity, source, filter, features, request values and derived features.
 
 use super::ExpressionParser;
+use super::field::one_of;
 use super::source::kind;
 use super::window::{self, HopSetting, WindowOptions};
 use super::{DerivedDraft, FeatureDraft, RequestValueDraft, ViewDraft, expression};
@@ -8,13 +9,15 @@ use crate::definition::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_na
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
 use crate::expression::SyntaxTree;
+use crate::format_level::FormatLevel;
 use crate::limits;
+use crate::plan::MissingPolicy;
 use crate::plan::{FieldKind, Operator, OperatorArgument};
 use crate::time::Span;
 use crate::yaml::{YamlNode, YamlValue};
 
 pub(super) const VIEW: SectionKeys = SectionKeys {
-    known: &["entity", "source", "where", "max_age", "ttl", "features", "request", "derived"],
+    known: &["entity", "source", "where", "missing", "max_age", "ttl", "features", "request", "derived"],
     unsupported: &[("order_by", NOT_SUPPORTED)],
 };
 pub(super) const DERIVED: SectionKeys = SectionKeys { known: &["expr", "default"], unsupported: &[] };
@@ -75,6 +78,13 @@ pub(super) const FEATURE: SectionKeys = SectionKeys {
     ],
     unsupported: &[
         ("order_by", NOT_SUPPORTED),
+        ("avg", "is not an operator; did you mean `mean`?"),
+        ("average", "is not an operator; did you mean `mean`?"),
+        ("std", "is not an operator; did you mean `stddev`? That of pandas and SQL is `stddev_sample`"),
+        ("var", "is not an operator; did you mean `variance`? That of pandas and SQL is `variance_sample`"),
+        ("nunique", "is not an operator; did you mean `distinct_count`?"),
+        ("count_distinct", "is not an operator; did you mean `distinct_count`?"),
+        ("quantile", "is not an operator; did you mean `percentile`, with a `p` from 0 to 100?"),
         ("ewma", "is not an operator; use `decayed_mean` with a `half_life`"),
         ("z_score", "is not an operator; write, under `derived`, `z: (request.amount - mean_1h) / stddev_1h`"),
         ("ratio", "is not an operator; write, under `derived`, `share: foreign_24h / purchases_24h`"),
@@ -99,6 +109,11 @@ pub(super) fn read(
     let filter = section.get("where").and_then(|node| filter_of(node, &section.label("where"), text, errors));
     let max_age = max_age(&section, errors);
     let ttl = ttl(&section, errors);
+    let missing = one_of(&section, "missing", &MissingPolicy::ALL, MissingPolicy::name, errors).map(|missing| {
+        errors.require_level(FormatLevel::THREE, missing.at, "`missing`");
+        missing.value
+    });
+    let missing = missing.unwrap_or_default();
     let errors_before = errors.len();
     let features = section.require("features", "features: { purchases: { count: true, windows: [1h] } }", errors);
     let features = features.and_then(|node| YamlSection::open(node, node.at, section.label("features"), errors));
@@ -120,7 +135,19 @@ pub(super) fn read(
         None => Some(Vec::new()),
         Some(node) => request(node, &section.label("request"), errors),
     };
-    Some(ViewDraft { name, entity, source, filter, max_age, ttl, features, are_results_known, derived, request })
+    Some(ViewDraft {
+        name,
+        entity,
+        source,
+        filter,
+        max_age,
+        missing,
+        ttl,
+        features,
+        are_results_known,
+        derived,
+        request,
+    })
 }
 
 /// Parses the declarations of request values.

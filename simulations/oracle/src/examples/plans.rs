@@ -3,6 +3,7 @@
 use featuregrid_protocol::expression::{CompareOp, Expression, ExpressionFunction, ExpressionLiteral, ValueType};
 use featuregrid_protocol::ids::{ColumnId, ControlIndex, SourceId, ViewId};
 use featuregrid_protocol::number::NumericDomain;
+use featuregrid_protocol::plan::MissingPolicy;
 use featuregrid_protocol::plan::{
     AccumulatorSet, ColumnPlan, FeaturePlan, FieldKind, FieldPlan, JoinKey, LadderLevel, LadderPlan, LatePolicy,
     LatenessClock, Measure, MeasureType, Operator, Plan, ReadingVersion, SourcePlan, UndatedPolicy, ViewPlan, Window,
@@ -58,6 +59,7 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
         filter: None,
         measures,
         max_age: None,
+        missing: MissingPolicy::NotFound,
         derived: Vec::new(),
         request: Vec::new(),
         ladders,

@@ -67,9 +67,9 @@ impl StoreRequests {
             && !self.published.replicas.is_leased()
         {
             let refused_effects = self.published.counters.refused_effects.fetch_add(1, Ordering::Relaxed) + 1;
-            // Each range repeats its write until the lease is renewed. The metric counts them all.
+            // Each range repeats its write until the lease is renewed, as at a slow start. The metric counts them all.
             if refused_effects.is_power_of_two() {
-                tracing::warn!(%key, refused_effects, "a write was not sent, because the lease is no longer valid");
+                tracing::info!(%key, refused_effects, "a write waits until the lease is renewed");
             }
             return request.unanswered();
         }

@@ -195,10 +195,11 @@ fn encode(
     Ok(plan.encode_read_keys(view, &columns, rows))
 }
 
-/// The text of one join key: a string, or a number as the source spells it.
-fn part(name: &str, row: usize, value: &RawValue, reading: ReadingVersion) -> Result<String, FeastError> {
+/// The text of one join key: a string, or a number as the source spells it. `None` for null.
+fn part(name: &str, row: usize, value: &RawValue, reading: ReadingVersion) -> Result<Option<String>, FeastError> {
     let written = value.get();
     let text = match written.as_bytes().first() {
+        Some(b'n') => return Ok(None),
         Some(b'"') => serde_json::from_str(written).ok(),
         Some(b'-' | b'0'..=b'9') => Some(reading.number_key(written).into_owned()),
         _ => None,
@@ -206,14 +207,14 @@ fn part(name: &str, row: usize, value: &RawValue, reading: ReadingVersion) -> Re
     let Some(text) = text else {
         let written: String = written.chars().take(40).collect();
         return Err(FeastError::bad_request(format!(
-            "entities: `{name}` of row {row} is {written}; a key must be a string or a number"
+            "entities: `{name}` of row {row} is {written}; a key must be a string, a number or null"
         )));
     };
     if text.len() > KEY_PART_BYTES_MAX {
         let message = format!("entities: `{name}` of row {row} is longer than {KEY_PART_BYTES_MAX} bytes");
         return Err(FeastError::bad_request(message));
     }
-    Ok(text)
+    Ok(Some(text))
 }
 
 #[cfg(test)]

@@ -114,9 +114,9 @@ async fn every_error_is_a_json_string() {
     let folder = tempfile::tempdir().unwrap();
     let node = node(&folder, &DEFINITIONS).await;
     let server = FeastServer::start(Arc::clone(&node), "127.0.0.1:0").await.unwrap();
-    let body = json!({ "entities": { "user_id": ["u1", null] }, "features": ["spend:count_5m"] }).to_string();
+    let body = json!({ "entities": { "user_id": ["u1", true] }, "features": ["spend:count_5m"] }).to_string();
     for (line, body, status, class, words) in [
-        ("POST /get-online-features", body.as_str(), 400, "FeastError", "is null"),
+        ("POST /get-online-features", body.as_str(), 400, "FeastError", "is true"),
         ("POST /get-online-features", "{", 400, "FeastError", "this is not a request for online features"),
         ("POST /push", "{}", 501, "FeastError", "featuregrid push"),
         ("POST /write-to-online-store", "{}", 501, "FeastError", "featuregrid push"),

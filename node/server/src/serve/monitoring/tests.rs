@@ -110,7 +110,7 @@ fn record(at: Timestamp, payload: Option<&str>) -> NewRecord {
 }
 
 fn event(at: Timestamp, kind: &str) -> NewRecord {
-    let payload = format!("{{\"user_id\":\"u1\",\"type\":\"{kind}\",\"amount\":1.5,\"ts\":{}}}", at.0 / 1000);
+    let payload = format!("{{\"user_id\":\"u1\",\"type\":\"{kind}\",\"amount\":1.501,\"ts\":{}}}", at.0 / 1000);
     record(at, Some(&payload))
 }
 
@@ -245,7 +245,7 @@ async fn running_node_exports_every_metric() {
             || [names::HISTORY_LAG.name, names::HISTORY_MISSING.name].contains(&name.name)
             || [names::STORE_BILLED.name, names::PARTS_READ.name, names::PARTS_KEPT.name].contains(&name.name)
             || [names::BACKFILL_RUNNING.name, names::BACKFILL_RECORDS.name].contains(&name.name)
-            || [names::SNAPSHOT_ALARM.name, names::SCHEMAS.name].contains(&name.name)
+            || [names::SNAPSHOT_ALARM.name, names::SCHEMAS.name, names::MEMORY_NEEDED.name].contains(&name.name)
             || [names::RECOVERY_RECORDS.name, names::MOVE_PAUSE.name, names::EFFECTS_REFUSED.name].contains(&name.name);
         if (sum(&samples, &family, &[]) > 0.0) == quiet {
             unexpected.push(name.name);

@@ -58,7 +58,7 @@ pub(super) async fn push(
         partition: at.partition.number(),
         offset: at.offset,
         event_micros: timestamp.0,
-        warning: decoded.warning.unwrap_or_default(),
+        warning: decoded.warnings.join("; "),
         ..v1::PushResponse::default()
     })
 }

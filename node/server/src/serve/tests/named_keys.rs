@@ -15,7 +15,11 @@ fn definitions() -> String {
 
 fn by_name(columns: &[(&str, &[&str])]) -> GetFeaturesRequest {
     let texts = |texts: &[&str]| texts.iter().map(ToString::to_string).collect();
-    let keys = columns.iter().map(|(name, values)| KeyColumn { name: (*name).to_owned(), values: texts(values) });
+    let keys = columns.iter().map(|(name, values)| KeyColumn {
+        name: (*name).to_owned(),
+        values: texts(values),
+        nulls: Vec::new(),
+    });
     let features = texts(&["spend:total_1h", "repeats", "spend:count_5m"]);
     GetFeaturesRequest { keys: keys.collect(), features, views: Vec::new(), ..request(&[]) }
 }

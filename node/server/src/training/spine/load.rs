@@ -11,7 +11,7 @@ use featuregrid_protocol::plan::ReadableView;
 use featuregrid_protocol::plan::{FieldKind, Plan};
 use serde_json::Value as Json;
 
-use super::{AS_OF, Budget, KNOWN_AT, SpineCells, SpineColumn};
+use super::{Budget, KNOWN_AT, SpineCells, SpineColumn};
 use crate::input::cell::{TableCell, is_number};
 use crate::input::{
     self, ColumnKind, CsvTable, ExpectedRows, FileRows, JsonRows, ParquetTable, ParquetTypes, RowLocation,
@@ -54,11 +54,12 @@ pub(super) fn load(
     plan: &Plan,
     budget: &mut Budget<'_>,
     notation: &TableNotation,
+    as_of: &str,
 ) -> anyhow::Result<(SpineOrigin, Vec<SpineColumn>)> {
     let keys = plan.views.iter().flat_map(|view| &view.keys).map(|(name, _)| name.clone());
     let texts = plan.readable_views().flat_map(ReadableView::request).filter(|value| value.kind == FieldKind::Text);
     let texts: Vec<String> = keys.chain(texts.map(|value| value.name.clone())).collect();
-    let known = [texts.as_slice(), &[AS_OF.to_owned()]].concat();
+    let known = [texts.as_slice(), &[as_of.to_owned()]].concat();
     let expected = ExpectedRows { columns: &known, types: ParquetTypes::Original, plain_lines: false };
     let files = input::list_files(budget.path)?;
     let mut loader =
@@ -69,7 +70,7 @@ pub(super) fn load(
         match input::open(&file.path, &expected)? {
             FileRows::Json(rows) => loader.json(&file.path, rows)?,
             FileRows::Csv(mut table) => {
-                table.rewrite(notations(plan, &table.names, &texts).into_iter(), notation);
+                table.rewrite(notations(plan, &table.names, &texts, as_of).into_iter(), notation);
                 loader.csv(&file.path, *table)?;
             }
             FileRows::Parquet(table) => loader.parquet(&file.path, *table)?,
@@ -195,13 +196,13 @@ impl SpineLoader<'_, '_> {
 }
 
 /// The columns of numbers and times that are used. All others are copied as they are written.
-fn notations(plan: &Plan, columns: &[String], texts: &[String]) -> BTreeMap<usize, ColumnKind> {
+fn notations(plan: &Plan, columns: &[String], texts: &[String], as_of: &str) -> BTreeMap<usize, ColumnKind> {
     let request = plan.readable_views().flat_map(ReadableView::request).filter(|value| !texts.contains(&value.name));
     let request = request.filter_map(|value| match ValueType::from(value.kind) {
         ValueType::Timestamp => Some((value.name.as_str(), ColumnKind::TimeWithoutZone { is_required: false })),
         of => of.is_number().then_some((value.name.as_str(), ColumnKind::Number)),
     });
-    let used = request.chain([AS_OF, KNOWN_AT].map(|name| (name, ColumnKind::Time)));
+    let used = request.chain([as_of, KNOWN_AT].map(|name| (name, ColumnKind::Time)));
     used.filter_map(|(name, kind)| Some((names::find(columns.iter(), name)?, kind))).collect()
 }
 

@@ -16,7 +16,8 @@ struct OutputLine<'a> {
     #[serde(flatten)]
     spine: OrderedObject<'a, Box<RawValue>>,
     features: OrderedObject<'a, Box<RawValue>>,
-    status: OrderedObject<'a, &'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    status: Option<OrderedObject<'a, &'static str>>,
     #[serde(skip_serializing_if = "OrderedObject::is_empty")]
     flags: OrderedObject<'a, Vec<&'static str>>,
 }
@@ -38,7 +39,7 @@ impl<T: Serialize> Serialize for OrderedObject<'_, T> {
 
 impl<'a> OutputLine<'a> {
     fn new(
-        row: usize,
+        (row, has_statuses): (usize, bool),
         labels: impl Iterator<Item = &'a SpineColumn>,
         results: impl Iterator<Item = (&'a String, &'a TrainingColumn)>,
     ) -> serde_json::Result<Self> {
@@ -47,13 +48,14 @@ impl<'a> OutputLine<'a> {
         let mut line = Self {
             spine: OrderedObject(labels.collect::<serde_json::Result<_>>()?),
             features: OrderedObject(Vec::new()),
-            status: OrderedObject(Vec::new()),
+            status: has_statuses.then(|| OrderedObject(Vec::new())),
             flags: OrderedObject(Vec::new()),
         };
         for (name, column) in results {
             let Some(status) = column.mark(row).status() else { continue };
             line.features.0.push((name, to_json(&column.value(row))));
-            line.status.0.push((name, status.name()));
+            let Some(statuses) = &mut line.status else { continue };
+            statuses.0.push((name, status.name()));
             line.flags.0.push((name, column.mark(row).flags().collect()));
         }
         Ok(line)
@@ -64,7 +66,7 @@ pub(super) fn write(set: &TrainingSet, out: impl Write) -> anyhow::Result<()> {
     let mut out = BufWriter::new(out);
     for row in 0..set.answers.rows() {
         let results = set.answers.columns.iter().map(|column| (&column.name, column));
-        let mut line = OutputLine::new(row, set.spine.columns.iter(), results)?;
+        let mut line = OutputLine::new((row, !set.spine.added.has_only_values), set.spine.columns.iter(), results)?;
         line.flags.0.retain(|(_, flags)| !flags.is_empty());
         writeln!(out, "{}", serde_json::to_string(&line)?)?;
     }
@@ -80,10 +82,10 @@ pub fn print(plan: &Plan, set: &TrainingSet, out: impl Write) -> anyhow::Result<
     for row in 0..set.answers.rows() {
         let is_requested = |view: &usize| set.answers.of_view(*view).iter().any(|it| it.mark(row).status().is_some());
         let views: Vec<usize> = (0..plan.readable_views().count()).filter(is_requested).collect();
-        let names = plan.result_names(&views);
+        let names = plan.result_names(&views, set.spine.added.has_full_names);
         let results = names.iter().flatten().zip(views.iter().flat_map(|view| set.answers.of_view(*view)));
         let own = labels.iter().copied().filter(|column| !column.cells.is_absent(row));
-        writeln!(out, "{}", serde_json::to_string(&OutputLine::new(row, own, results)?)?)?;
+        writeln!(out, "{}", serde_json::to_string(&OutputLine::new((row, true), own, results)?)?)?;
     }
     Ok(out.flush()?)
 }

@@ -37,8 +37,8 @@ const DIGITS: u8 = 38;
 pub(super) fn write(set: &TrainingSet, file: &File) -> anyhow::Result<()> {
     let columns = columns(set);
     let mut fields: Vec<Field> = set.spine.columns.iter().map(labels::field).collect();
-    let names = super::added_columns(set.answers.columns.iter().map(|column| column.name.clone()));
-    for (name, column) in names.zip(&columns[fields.len()..]) {
+    let names = super::added_columns(&set.spine, set.answers.columns.iter().map(|column| column.name.clone()));
+    for (name, column) in names.into_iter().zip(&columns[fields.len()..]) {
         fields.push(Field::new(name, array(set, *column, &DataType::Null, 0..0)?.data_type().clone(), true));
     }
     // Values rarely repeat, and a dictionary of them costs more than it saves; names of statuses always do. Their
@@ -113,7 +113,8 @@ enum Column<'a> {
 fn columns(set: &TrainingSet) -> Vec<Column<'_>> {
     let spine = set.spine.columns.iter().map(|column| Column::Spine(&column.cells));
     let answers = set.answers.columns.iter().flat_map(|column| [Column::Values(column), Column::Statuses(column)]);
-    spine.chain(answers).chain([Column::Flags]).collect()
+    let is_shown = |column: &Column<'_>| !set.spine.added.has_only_values || matches!(column, Column::Values(_));
+    spine.chain(answers.chain([Column::Flags]).filter(is_shown)).collect()
 }
 
 /// A column of the spine gets `label_type`, and may end before `rows` does.

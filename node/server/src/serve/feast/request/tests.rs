@@ -106,7 +106,7 @@ fn invalid_request_gets_a_specific_error() {
     let refused = |body: &str| parse_query(&plan, body.as_bytes()).map(|_| ()).unwrap_err();
     let with = |entities: &str| refused(&format!(r#"{{"entities": {entities}, "features": ["spend:total_1h"]}}"#));
     for (refusal, words) in [
-        (with(r#"{"user_id": ["u1", null]}"#), "`user_id` of row 1 is null"),
+        (with(r#"{"user_id": ["u1", true]}"#), "`user_id` of row 1 is true"),
         (with(r#"{"user_id": [true]}"#), "`user_id` of row 0 is true"),
         (with(r#"{"user_id": [["u1"]]}"#), "`user_id` of row 0 is [\"u1\"]"),
         (

@@ -1,0 +1,87 @@
+//! Counts the numbers that have more digits than their declared type. That is no fault, and may concern every record.
+
+use featuregrid_protocol::number::SCALE_MAX;
+use featuregrid_protocol::plan::{FieldPlan, FieldSlot, SourcePlan};
+
+/// The numbers of one source that views have used.
+#[derive(Clone, Debug, Default)]
+pub struct RoundingTally {
+    /// By slot.
+    fields: Vec<FieldRounding>,
+    /// The number of the current event, so that a value counts for only one of its views.
+    event: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct FieldRounding {
+    last_event: u64,
+    values: u64,
+    rounded: u64,
+    to_zero: u64,
+    /// The most digits after the point among the rounded values.
+    digits: usize,
+}
+
+impl RoundingTally {
+    pub(super) fn begin_event(&mut self) {
+        self.event += 1;
+    }
+
+    /// `digits` returns those of the value if they are too many.
+    #[inline]
+    pub(super) fn count(&mut self, slot: FieldSlot, unscaled: i128, digits: impl FnOnce() -> Option<usize>) {
+        let event = self.event;
+        let field = self.field(slot);
+        if std::mem::replace(&mut field.last_event, event) == event {
+            return;
+        }
+        field.values += 1;
+        if let Some(digits) = digits() {
+            field.rounded += 1;
+            field.to_zero += u64::from(unscaled == 0);
+            field.digits = field.digits.max(digits);
+        }
+    }
+
+    #[inline]
+    fn field(&mut self, slot: FieldSlot) -> &mut FieldRounding {
+        if self.fields.len() <= slot {
+            self.fields.resize(slot + 1, FieldRounding::default());
+        }
+        &mut self.fields[slot]
+    }
+
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.fields.is_empty()
+    }
+
+    pub fn add(&mut self, other: &Self) {
+        for (slot, added) in other.fields.iter().enumerate() {
+            let field = self.field(slot);
+            field.values += added.values;
+            field.rounded += added.rounded;
+            field.to_zero += added.to_zero;
+            field.digits = field.digits.max(added.digits);
+        }
+    }
+
+    /// The fields with rounded values, and how many these are.
+    pub fn rounded<'s>(&self, source: &'s SourcePlan) -> impl Iterator<Item = (&'s FieldPlan, u64)> {
+        source.fields.iter().zip(self.fields.iter().map(|it| it.rounded)).filter(|(_, rounded)| *rounded > 0)
+    }
+
+    /// One line for each of these fields.
+    #[must_use]
+    pub fn lines(&self, source: &SourcePlan) -> Vec<String> {
+        let line = |(field, FieldRounding { values, rounded, to_zero, digits, .. }): (&FieldPlan, &FieldRounding)| {
+            let advice = match u8::try_from(*digits) {
+                Ok(scale @ ..=SCALE_MAX) if field.is_wide() || scale > 12 => format!("decimal(38, {scale}) holds them"),
+                Ok(scale @ ..=SCALE_MAX) => format!("decimal({scale}) holds them"),
+                _ => format!("they have up to {digits} digits after the point, which no type holds"),
+            };
+            format!("{}: {rounded} of {values} values were rounded, {to_zero} to zero; {advice}", field.name)
+        };
+        source.fields.iter().zip(&self.fields).filter(|(_, counts)| counts.rounded > 0).map(line).collect()
+    }
+}

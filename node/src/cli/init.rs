@@ -1,0 +1,173 @@
+//! `featuregrid init`: writes first definitions for a file or a topic, and prints the commands that use them.
+
+use std::fs::File;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::{Context, ensure};
+use featuregrid_base::say;
+
+use featuregrid_base::terminal::escaped;
+use featuregrid_kafka::{KafkaCluster, KafkaSettings};
+use featuregrid_protocol::yaml::{YamlFile, YamlNode, YamlScalar, YamlStyle, YamlValue};
+use featuregrid_server::files;
+use featuregrid_server::inference::{self, InferenceOptions, InferredDefinitions, InferredView};
+use serde_json::Value;
+
+use super::ReportFormat;
+use super::event_files::FileFormatArguments;
+use super::output::print_warnings;
+
+/// `featuregrid init`
+#[derive(Debug, clap::Args)]
+pub(super) struct InitArguments {
+    /// Event file (JSON, CSV or Parquet) or folder; with --brokers, a topic.
+    #[arg(value_name = "FILE|TOPIC")]
+    input: String,
+    /// File to write, which must not exist; `-` is stdout.
+    #[arg(short, long, default_value = "definitions.yaml")]
+    output: PathBuf,
+    /// Columns of the join keys, with commas [default: the only one named like user_id whose values repeat].
+    ///
+    /// A nested value is named by its path, such as user.id, and the key of a Kafka record is record.key.
+    #[arg(long, value_name = "COLUMN", value_delimiter = ',')]
+    key: Vec<String>,
+    /// Column of the event time [default: the only one with times].
+    ///
+    /// The timestamp of a Kafka record is record.timestamp.
+    #[arg(long, value_name = "COLUMN")]
+    time: Option<String>,
+    /// Name of the project and the source [default: that of the file or topic].
+    #[arg(long)]
+    name: Option<String>,
+    /// Records to read: the first of a file, or the newest of a topic.
+    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    sample: u32,
+    #[command(flatten)]
+    format: FileFormatArguments,
+    /// Kafka bootstrap servers.
+    #[arg(long)]
+    brokers: Option<String>,
+    /// Setting of librdkafka; may be repeated.
+    #[arg(long = "kafka-setting", value_name = "NAME=VALUE", requires = "brokers")]
+    kafka_settings: Vec<String>,
+    /// Avro or Protobuf schema of records that have no schema id.
+    #[arg(long, value_name = "FILE")]
+    schema: Option<PathBuf>,
+    /// Message of that Protobuf schema, if it has several.
+    #[arg(long, requires = "schema")]
+    message: Option<String>,
+    /// Names of the cells of CSV records in a topic, with commas [default: column_1 and so on].
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    columns: Vec<String>,
+    /// Output format of the summary on stdout; `json` has the definitions too.
+    #[arg(long, value_enum, default_value = "text")]
+    report: ReportFormat,
+}
+
+pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
+    let InitArguments { input, output, report, .. } = arguments;
+    let to_stdout = output.as_os_str() == "-";
+    let exists = || {
+        format!("{}: the file exists, and `init` replaces none; remove it, or name another with `-o`", output.display())
+    };
+    ensure!(to_stdout || output.symlink_metadata().is_err(), exists());
+    let options = InferenceOptions {
+        name: arguments.name.clone(),
+        keys: arguments.key.clone(),
+        time: arguments.time.clone(),
+        records: arguments.sample as usize,
+        notation: arguments.format.notation(),
+        registry: arguments.format.any_registry()?,
+        schema: arguments.schema.as_deref().map(files::definitions).transpose()?,
+        message: arguments.message.clone(),
+        columns: arguments.columns.clone(),
+    };
+    let inferred = if let Some(brokers) = &arguments.brokers {
+        let settings = KafkaSettings::parse(arguments.kafka_settings.iter().map(String::as_str))?;
+        inference::from_topic(&KafkaCluster::new(brokers, settings)?, input, &options)?
+    } else {
+        ensure!(
+            Path::new(input).exists(),
+            "{input}: there is no such file; if it is a topic, add `--brokers HOST:PORT`"
+        );
+        inference::from_file(Path::new(input), &options)?
+    };
+    print_warnings(&inferred.warnings);
+    if !to_stdout {
+        let mut file = File::create_new(output).with_context(|| output.display().to_string())?;
+        let written = file.write_all(inferred.text.as_bytes()).inspect_err(|_| _ = std::fs::remove_file(output));
+        written.with_context(|| output.display().to_string())?;
+    }
+    match report {
+        ReportFormat::Json => {
+            let definitions = YamlFile::parse(&inferred.text).documents.first().map(as_json).unwrap_or_default();
+            say!(
+                r#"{{"records":{},"warnings":{},"definitions":{definitions}}}"#,
+                inferred.records,
+                Value::from(inferred.warnings)
+            );
+        }
+        ReportFormat::Text if to_stdout => say!("{}", inferred.text.trim_end()),
+        ReportFormat::Text => {
+            let InferredView { name, is_table, .. } = &inferred.view;
+            let kind = if *is_table { "table" } else { "feature view" };
+            say!("wrote {} with the {kind} {name}, from {} records; next:", output.display(), inferred.records);
+            next_commands(arguments, &inferred).iter().for_each(|command| say!("  featuregrid {}", escaped(command)));
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn next_commands(
+    arguments: &InitArguments,
+    InferredDefinitions { source, view, .. }: &InferredDefinitions,
+) -> Vec<String> {
+    let definitions = shell_word(&arguments.output.to_string_lossy());
+    let input = shell_word(&arguments.input);
+    let flags = |flags: Vec<(&str, String)>| {
+        flags.iter().map(|(name, value)| format!(" --{name} {}", shell_word(value))).collect::<Vec<_>>().concat()
+    };
+    let mut serve = format!("serve --definitions {definitions} --data ./grid");
+    let keys: Vec<String> = view.keys.iter().map(|(name, value)| shell_word(&format!("{name}={value}"))).collect();
+    let get = format!("get {} {}", view.name, keys.join(" "));
+    if let Some(brokers) = &arguments.brokers {
+        serve += &flags([("brokers", brokers.clone())].into_iter().chain(arguments.format.registry_flag()).collect());
+        return vec![format!("{serve} &"), get];
+    }
+    let notation = flags(arguments.format.flags());
+    let spine = view
+        .as_of_column
+        .as_ref()
+        .map_or_else(|| "labels.csv".to_owned(), |it| format!("{input} --as-of-column {}", shell_word(it)));
+    let training = format!(
+        "training-set {definitions} --known as-happened --events {input} --spine {spine}{notation} -o table.parquet"
+    );
+    if view.is_table {
+        return vec![training];
+    }
+    vec![training, format!("{serve} &"), format!("import {source} {input}{notation} --until $(date -u +%FT%TZ)"), get]
+}
+
+fn shell_word(text: &str) -> String {
+    let is_plain = !text.is_empty() && text.chars().all(|c| c.is_alphanumeric() || "_-./:=,@+".contains(c));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
+/// In the order of the text, which is that of the features.
+fn as_json(node: &YamlNode) -> String {
+    match &node.value {
+        YamlValue::Scalar(YamlScalar { text, style: YamlStyle::Plain, .. })
+            if text == "true" || text.parse::<u8>().is_ok() =>
+        {
+            text.clone()
+        }
+        YamlValue::Scalar(scalar) => Value::from(&*scalar.text).to_string(),
+        YamlValue::List(items) => format!("[{}]", items.iter().map(as_json).collect::<Vec<_>>().join(",")),
+        YamlValue::Map(entries) => {
+            let members = entries.iter().map(|(key, value)| format!("{}:{}", Value::from(&*key.value), as_json(value)));
+            format!("{{{}}}", members.collect::<Vec<_>>().join(","))
+        }
+    }
+}

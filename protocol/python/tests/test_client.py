@@ -62,10 +62,17 @@ def test_whole_numbers_of_any_type_are_one_key(grid: fg.Client) -> None:
     assert frame["count_1h"].to_dict() == dict.fromkeys("abcdefg", 1)
 
 
-@pytest.mark.parametrize("key", [None, pd.NA, np.nan, 1.5, [1], True, np.True_, b"\xff", 2.0**53, Decimal("inf")])
+@pytest.mark.parametrize("key", [1.5, [1], True, np.True_, b"\xff", 2.0**53, Decimal("inf")])
 def test_bad_key_is_refused_with_row_and_column(grid: fg.Client, key: Any) -> None:
     with pytest.raises(fg.InvalidRequest, match="row 1, column `user_id`"):
         grid.get("user_spend", [{"user_id": "a"}, {"user_id": key}])
+
+
+@pytest.mark.parametrize("key", [None, pd.NA, np.nan])
+def test_null_key_is_not_the_empty_text(grid: fg.Client, key: Any) -> None:
+    done = grid.push("payments", payment(user_id=""))
+    rows = grid.get("user_spend:count_1h", [{"user_id": ""}, {"user_id": key}], at_least=done.token)
+    assert rows.status == {"count_1h": ["PRESENT", "NOT_FOUND"]}
 
 
 def test_unknown_name_is_refused_with_the_nearest(grid: fg.Client) -> None:

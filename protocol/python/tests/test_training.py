@@ -63,7 +63,6 @@ def test_times_without_a_zone_are_utc_with_a_warning() -> None:
     ("change", "message"),
     [
         ({"user_id": 1.5}, "row 1, column `user_id`"),
-        ({"user_id": None}, "row 1, column `user_id`"),
         ({"user_id": True}, "row 1, column `user_id`"),
         ({"as_of": None}, "row 1, column `as_of`"),
         ({"as_of": "noon"}, "row 1, column `as_of`"),

@@ -1,7 +1,7 @@
 """Features of a featuregrid cluster in services and notebooks.
 
-`Client` and `AsyncClient` read features and push events. `training_set`, `evaluate`, `validate` and `plan` run the
-`featuregrid` program. `featuregrid.testing` has clients for tests.
+`Client` and `AsyncClient` read features and push events. `infer`, `training_set`, `evaluate`, `validate` and `plan` run
+the `featuregrid` program. `featuregrid.testing` has clients for tests.
 """
 
 import pkgutil
@@ -10,7 +10,8 @@ from ._batch import Token
 from ._values import Status
 from .aio import AsyncClient
 from .client import Client
-from .definitions import plan, validate
+from .definition_types import DefinitionsDict
+from .definitions import dump, infer, plan, validate
 from .errors import (
     DataWarning,
     DeadlineExceeded,
@@ -40,6 +41,7 @@ __all__ = [
     "Client",
     "DataWarning",
     "DeadlineExceeded",
+    "DefinitionsDict",
     "DefinitionsError",
     "Error",
     "IncompleteHistory",
@@ -59,7 +61,9 @@ __all__ = [
     "Unauthenticated",
     "Unavailable",
     "UnsupportedNode",
+    "dump",
     "evaluate",
+    "infer",
     "plan",
     "training_set",
     "validate",

@@ -1,12 +1,17 @@
 """Reads and pushes against a cluster, with a cached description of its definitions."""
 
-from typing import Protocol
+from collections.abc import Sequence
+from typing import Any, Protocol
 
+from . import _changes
 from ._batch import Batch
 from ._calls import ClusterCall, run_parallel
 from ._catalog import Catalog
+from ._changes import ApplyRequest
 from ._decoding import decode
+from ._diagnostics import log
 from ._nodes import NodePool
+from ._progress import ShowProgress
 from ._requests import PushRequest, ReadRequest
 from ._waiting import CallContext, Steps
 from ._wire import DESCRIBE, GET_DEFINITIONS, GET_FEATURES, PUSH, SYNC_TABLE, WAIT_DURABLE, Message
@@ -25,6 +30,12 @@ class Backend(Protocol):
     def read(self, request: ReadRequest, context: CallContext) -> Steps[Batch]: ...
     def push(self, request: PushRequest, context: CallContext) -> Steps[PushResult]: ...
     def sync_table(self, table: str, compare: bool, accept: bool, context: CallContext) -> Steps[None]: ...
+    def apply(self, request: ApplyRequest, show: ShowProgress, context: CallContext) -> Steps[dict[str, Any]]: ...
+
+    def import_files(self, arguments: Sequence[str], show: ShowProgress, context: CallContext) -> Steps[dict[str, Any]]:
+        """Unlike the others, it blocks."""
+        ...
+
     def close(self) -> None: ...
 
 
@@ -63,6 +74,15 @@ class ClusterBackend:
         request = SYNC_TABLE.request(table=table, compare=compare, accept=accept)
         yield from ClusterCall(self._nodes, context, SYNC_TABLE, request, repeatable=False).run()
 
+    def apply(self, request: ApplyRequest, show: ShowProgress, context: CallContext) -> Steps[dict[str, Any]]:
+        return _changes.apply(self._nodes, request, show, context)
+
+    def import_files(self, arguments: Sequence[str], show: ShowProgress, context: CallContext) -> Steps[dict[str, Any]]:
+        report = _changes.start_import(self._nodes, arguments, show)
+        if backfill := report.pop("backfill", None):
+            report["control_index"] = yield from _changes.follow(self._nodes, backfill["control_index"], show, context)
+        return report
+
     def read(self, request: ReadRequest, context: CallContext) -> Steps[Batch]:
         catalog = self._catalog or (yield from self.fetch_catalog(context))
         while True:
@@ -92,6 +112,9 @@ class ClusterBackend:
             catalog = yield from self._changed_catalog(catalog, error, context)
             message = request.message(catalog)
         reply = yield from self._append(request, message, catalog, context)
+        if reply.warning:
+            # Not a `DataWarning`: as an exception, it would suggest that the event was not appended.
+            log.warning("push to `%s`: %s", request.source, reply.warning)
         try:
             if message.views and reply.after.control_index != catalog.control_index:
                 catalog = yield from self.fetch_catalog(context)
@@ -101,7 +124,9 @@ class ClusterBackend:
             failure = type(error)(f"{error}. The event was appended; do not push it again")
             failure.outcome = "appended"
             raise failure from None
-        return PushResult(before, after, dict(reply.token.offsets), reply.partition, reply.offset, reply.late)
+        return PushResult(
+            before, after, dict(reply.token.offsets), reply.partition, reply.offset, reply.late, reply.warning
+        )
 
     def _pushed_row(self, request: PushRequest, catalog: Catalog, reply: Message) -> Row:
         batch = request.empty_batch(catalog, self._exact)

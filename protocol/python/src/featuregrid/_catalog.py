@@ -41,13 +41,19 @@ class View:
     results: dict[str, ResultType]
 
 
+def full_name(view: View, result: str) -> str:
+    return f"{view.name}__{result}"
+
+
 class Selection:
     """Results by column name. As in training sets, a name that several views have becomes `VIEW__RESULT`."""
 
-    def __init__(self, results: Iterable[tuple[View, str]]) -> None:
+    def __init__(self, results: Iterable[tuple[View, str]], full_names: bool = False) -> None:
         unique = dict.fromkeys(results)
         uses = Counter(name for _, name in unique)
-        self.columns = {name if uses[name] == 1 else f"{view.name}__{name}": (view, name) for view, name in unique}
+        self.columns = {
+            full_name(view, name) if full_names or uses[name] > 1 else name: (view, name) for view, name in unique
+        }
         self.views = list(dict.fromkeys(view for view, _ in unique))
         self.keys = list(dict.fromkeys(key for view in self.views for key in view.keys))
         self.request = list(dict.fromkeys(name for view in self.views for name in view.request))
@@ -74,17 +80,17 @@ class Catalog:
             raise NotFound(f"there is no source `{name}`; {suggest(name, self.sources)}")
         return self.sources[name]
 
-    def select(self, features: Features) -> Selection:
+    def select(self, features: Features, full_names: bool = False) -> Selection:
         """Resolves services, views and `VIEW:RESULT`. A service takes precedence over a view of the same name."""
-        return self._select_cached((features,) if isinstance(features, str) else tuple(features))
+        return self._select_cached((features,) if isinstance(features, str) else tuple(features), full_names)
 
-    def _select(self, names: tuple[str, ...]) -> Selection:
+    def _select(self, names: tuple[str, ...], full_names: bool) -> Selection:
         entries = (entry for name in names for entry in self.services.get(name, [name]))
-        return Selection(result for entry in entries for result in self._resolve(entry))
+        return Selection((result for entry in entries for result in self._resolve(entry)), full_names)
 
-    def select_keyed_by(self, columns: Sequence[str]) -> Selection:
+    def select_keyed_by(self, columns: Sequence[str], full_names: bool) -> Selection:
         views = (view for view in self.views.values() if all(key in columns for key in view.keys))
-        return Selection((view, result) for view in views for result in view.results)
+        return Selection(((view, result) for view in views for result in view.results), full_names)
 
     def _resolve(self, entry: str) -> list[tuple[View, str]]:
         name, separator, result = entry.partition(":")
@@ -111,7 +117,9 @@ def _view(view: Message, sources: dict[str, Source]) -> View:
 def _source(source: Message) -> Source:
     fields = {field.name: _field(field.name, field) for field in source.fields}
     event_id = _field("event_id", source.event_id) if source.HasField("event_id") else None
-    return Source(source.name, source.id, fields, _field("event_timestamp", source.event_timestamp), event_id, source.is_table)
+    return Source(
+        source.name, source.id, fields, _field("event_timestamp", source.event_timestamp), event_id, source.is_table
+    )
 
 
 def _field(name: str, field: Message) -> Field:

@@ -2,27 +2,53 @@
 
 import os
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, TypedDict
+from datetime import timedelta
+from functools import partial
+from typing import Any, Literal, TypedDict
 
 from ._backend import Backend, ClusterBackend
 from ._batch import Token
 from ._catalog import Features
 from ._credentials import BearerToken, Credentials, FilePath
+from ._diagnostics import optional_import
+from ._encoding import plain
 from ._nodes import NodePool
+from ._program import flags
+from ._progress import progress_bar
 from ._requests import ReadRequest
+from ._scratch import scratch_folder
 from ._tables import InputTable
-from ._times import Duration, Time, to_seconds
+from ._times import Duration, Time, from_micros, to_micros, to_seconds
 from ._values import Decimals, is_exact
-from ._waiting import CallContext, Steps
+from ._waiting import CallContext, Steps, run_blocking
 from .results import Row, Rows
 
 
 class ReadOptions(TypedDict, total=False):
     request: Mapping[str, Any] | None
+    full_names: bool
     as_of: Time | None
     at_least: Token | None
     max_staleness: Duration | None
     timeout: Duration | None
+
+
+class ApplyOptions(TypedDict, total=False):
+    from_now: bool
+    rebuild: Sequence[str]
+    allow_gap: bool
+
+
+class ImportOptions(TypedDict, total=False):
+    skip_invalid: bool
+    allow_gap: bool
+    memory: str | None
+    zone: str | None
+    decimal_mark: Literal["point", "comma"] | None
+    date_order: Literal["month-first", "day-first"] | None
+
+
+UNLIMITED = timedelta(days=365)
 
 
 class ClientBase:
@@ -86,3 +112,18 @@ class ClientBase:
             return Row(batch, 0) if is_single else Rows(batch, entities.index if table.library == "pandas" else None)
 
         return operation
+
+    def _import_events(
+        self, source: str, events: Any, until: Time, timeout: Duration, progress: bool | None, options: ImportOptions
+    ) -> dict[str, Any]:
+        optional_import("pyarrow")
+        from ._offline.events import import_paths
+
+        seconds = self._seconds(timeout)
+        zone = options.get("zone")
+        end = from_micros(to_micros(plain(until), "until", zone)).isoformat()
+        catalog = run_blocking(self._backend.fetch_catalog, seconds)
+        with scratch_folder() as folder, progress_bar(progress, "reading the events", "records") as show:
+            paths = import_paths(events, catalog.source(source), catalog, zone, folder)
+            arguments = [*flags(until=end, **options), "--", source, *paths]
+            return run_blocking(partial(self._backend.import_files, arguments, show), seconds)

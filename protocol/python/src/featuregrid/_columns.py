@@ -7,7 +7,13 @@ from ._diagnostics import optional_import
 from ._schema import ResultType
 from .errors import InvalidRequest, LimitExceeded
 
-_PANDAS_TYPES = {"int": "Int64", "float": "float64", "bool": "boolean", "text": "string", "timestamp": "datetime64[us, UTC]"}
+_PANDAS_TYPES = {
+    "int": "Int64",
+    "float": "float64",
+    "bool": "boolean",
+    "text": "string",
+    "timestamp": "datetime64[us, UTC]",
+}
 _ARROW_TYPES = {"int": "int64", "float": "float64", "bool": "bool", "text": "string"}
 _DECIMAL_DIGITS = 38
 

@@ -36,6 +36,9 @@ class Credentials:
             self._tls = grpc.ssl_channel_credentials(_read("ca", ca), *identity)
         self._tls_name = tls_name
         self._token = token
+        settings = {"CA": ca, "CERTIFICATE": certificate, "KEY": key, "NAME": ca and tls_name}
+        self.environment = {f"FEATUREGRID_TLS__{name}": os.fspath(it) for name, it in settings.items() if it}
+        """The variables with which the program connects in the same way."""
 
     def allows(self, address: str) -> bool:
         """A token is sent only over TLS or to this machine."""

@@ -42,8 +42,6 @@ def convert_column(name: str, values: Iterable[Any], convert: Callable[[Any], T]
 def key_text(value: object) -> str:
     if isinstance(value, str):
         return value
-    if value is None:
-        raise InvalidRequest("the key is null; fill or drop such rows")
     if isinstance(value, UUID):
         return str(value)
     if isinstance(value, bytes):

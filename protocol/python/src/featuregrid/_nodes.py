@@ -30,7 +30,7 @@ class NodePool:
                 raise InvalidRequest(f"the token would reach {address} unencrypted; set `ca` to use TLS")
         self.seeds = list(dict.fromkeys(addresses))
         self._order = list(self.seeds)
-        self._credentials = credentials
+        self.credentials = credentials
         self._credits = _CREDITS_MAX
         self._client_name = client_name
         self._discover = discover
@@ -58,12 +58,12 @@ class NodePool:
 
     def start(self, address: str, method: Method, request: Message, timeout: float) -> Any:
         """Starts a call without blocking, and returns its gRPC future."""
-        metadata = self._credentials.metadata() + trace_metadata()
+        metadata = self.credentials.metadata() + trace_metadata()
         with self._lock:
             if self._closed:
                 raise InvalidRequest("the client is closed; create a new one")
             if address not in self._channels:
-                self._channels[address] = self._credentials.open_channel(address, self._client_name)
+                self._channels[address] = self.credentials.open_channel(address, self._client_name)
             channel = self._channels[address]
             call = channel.unary_unary(method.path, method.request.SerializeToString, method.response.FromString)
             return call.future(request, timeout=timeout, metadata=metadata)
@@ -96,7 +96,7 @@ class NodePool:
     def set_members(self, members: Sequence[str]) -> None:
         # A single node is a seed already. Behind a tunnel, the address that it reports may belong to something else.
         found = members if self._discover and (len(members) > 1 or len(self._order) > len(self.seeds)) else ()
-        current = self.seeds + [address for address in found if self._credentials.allows(address)]
+        current = self.seeds + [address for address in found if self.credentials.allows(address)]
         with self._lock:
             self._next_discovery = time.monotonic() + _DISCOVERY_SECONDS
             self._order = [address for address in dict.fromkeys(self._order + current) if address in current]

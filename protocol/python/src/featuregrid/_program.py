@@ -6,7 +6,7 @@ import shutil
 import subprocess
 import sysconfig
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from importlib import metadata
 from typing import Any
 
@@ -16,6 +16,17 @@ from ._times import from_micros, to_micros
 from .errors import IncompleteHistory, ProgramFailed, ProgramNotFound
 
 _ADVICE = "install the platform wheel, run `cargo install --path node` in a clone, or set FEATUREGRID_PROGRAM"
+_ARGUMENTS = {
+    "--wait 10m": "wait=600",
+    "--incomplete allow": 'incomplete="allow"',
+    "--known as-happened": 'known="as-happened"',
+    "--zone UTC": 'zone="UTC"',
+    "--skip-invalid": "skip_invalid=True",
+    "--allow-gap": "allow_gap=True",
+    "`--as-of-column`": "`as_of_column`",
+    "`--key`": "`key`",
+    "`--time`": "`time`",
+}
 
 
 def find_program() -> str:
@@ -35,16 +46,27 @@ def find_program() -> str:
     return program
 
 
-def run_program(command: str, *arguments: str, on_line: Callable[[str], None] | None = None) -> dict[str, Any]:
+def flags(**values: object) -> list[str]:
+    """The flags of the program for those arguments that are set."""
+    named = ((f"--{name.replace('_', '-')}", value) for name, value in values.items() if value)
+    return [flag if value is True else f"{flag}={value}" for flag, value in named]
+
+
+def run_program(
+    command: str,
+    *arguments: str,
+    on_line: Callable[[str], None] | None = None,
+    environment: Mapping[str, str] | None = None,
+) -> dict[str, Any]:
     """Returns the command's JSON report. A report of mistakes in definitions is returned too."""
-    process = _execute(find_program(), command, *arguments, on_line=on_line)
+    process = _execute(find_program(), command, *arguments, on_line=on_line, environment=environment)
     try:
         report: dict[str, Any] = json.loads(process.stdout)
     except ValueError:
         report = {}
     if report and (process.returncode == 0 or "mistakes" in report):
         for line in process.stderr.splitlines():
-            if line.startswith("warning: ") and command == "training-set":
+            if line.startswith("warning: "):
                 warn(line.removeprefix("warning: "))
         return report
     if report.get("error", {}).get("code") == "incomplete_history":
@@ -54,20 +76,28 @@ def run_program(command: str, *arguments: str, on_line: Callable[[str], None] | 
     raise ProgramFailed(f"`featuregrid {command}` failed: {process.stderr.strip().removeprefix('error: ')}")
 
 
+def _in_python_terms(message: str) -> str:
+    for flag, argument in _ARGUMENTS.items():
+        message = message.replace(flag, argument)
+    return without_scratch_paths(message)
+
+
 def _incomplete_history(error: dict[str, Any]) -> IncompleteHistory:
-    message = without_scratch_paths(error["message"])
-    message = message.replace("--wait 10m", "wait=600").replace("--incomplete allow", 'incomplete="allow"')
+    message = _in_python_terms(error["message"])
     until = error["complete_until"] and from_micros(to_micros(error["complete_until"], "complete_until"))
     return IncompleteHistory(message, error["rows"], until)
 
 
-def _execute(*command: str, on_line: Callable[[str], None] | None = None) -> subprocess.CompletedProcess[str]:
+def _execute(
+    *command: str, on_line: Callable[[str], None] | None = None, environment: Mapping[str, str] | None = None
+) -> subprocess.CompletedProcess[str]:
     pipe = subprocess.PIPE
     messages = []
+    variables = {**os.environ, **(environment or {})}
     with tempfile.TemporaryFile("w+", encoding="utf-8") as stdout:
         try:
             # Nothing is written to stdin. It closes if this process is killed, which `--end-with-stdin` waits for.
-            process = subprocess.Popen(command, stdin=pipe, stdout=stdout, stderr=pipe, encoding="utf-8")
+            process = subprocess.Popen(command, stdin=pipe, stdout=stdout, stderr=pipe, encoding="utf-8", env=variables)
         except OSError as error:
             raise ProgramNotFound(f"cannot start {command[0]}: {error.strerror}; {_ADVICE}") from error
         with process:
@@ -77,7 +107,7 @@ def _execute(*command: str, on_line: Callable[[str], None] | None = None) -> sub
                         on_line(line)
                     if not line.startswith('{"progress"'):
                         log.info("%s", line.rstrip())
-                        messages.append(without_scratch_paths(line))
+                        messages.append(_in_python_terms(line))
                 process.wait()
             finally:
                 # After an interrupt, the program must have ended before its folder is removed.

@@ -1,21 +1,30 @@
 """Checks the arguments of reads and pushes against the definitions, and builds their messages."""
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any, Protocol, TypeAlias
 
 from ._batch import Batch, Token
 from ._catalog import Catalog, Features, Selection
 from ._diagnostics import suggest
-from ._encoding import convert_column, event_json, key_text, plain, request_texts
+from ._encoding import convert_column, event_json, nullable_key_text, plain, request_texts
 from ._tables import InputTable, library_of
 from ._times import Duration, Time, to_micros, to_seconds
 from ._wire import GET_FEATURES, PUSH, Message
 from .errors import InvalidRequest
 
-Event: TypeAlias = Mapping[str, Any] | str | bytes
 
+class NamedValues(Protocol):
+    """A dict, or a row of pandas."""
+
+    def items(self) -> Iterable[tuple[Any, Any]]: ...
+
+
+Event: TypeAlias = NamedValues | str | bytes
+
+# A node of an earlier release ignores `nulls`, and does not find this key.
+_NULL_KEY = "\0null"
 _ENTITIES_MAX = 4096
 _REQUEST_VALUES_MAX = 262_144
 _VECTOR_NUMBERS_MAX = 8 << 20
@@ -29,9 +38,10 @@ class ReadRequest:
     as_of: Time | None = None
     at_least: Token | None = None
     max_staleness: Duration | None = None
+    full_names: bool = False
 
     def empty_batch(self, catalog: Catalog, exact: bool) -> Batch:
-        selection = catalog.select(self.features)
+        selection = catalog.select(self.features, self.full_names)
         if not selection.columns:
             raise InvalidRequest("`features` is empty; name a service, views or `VIEW:FEATURE`")
         table = self.entities
@@ -40,7 +50,7 @@ class ReadRequest:
         for name in table.optional_columns(remaining, known=[*selection.keys, *inputs]):
             inputs[name] = request_texts(name, table.values(name))
         for key in selection.keys:
-            inputs[key] = convert_column(key, table.values(key), key_text)
+            inputs[key] = convert_column(key, table.values(key), nullable_key_text)
         return Batch(selection, len(table), inputs, catalog.control_index, exact)
 
     def messages(self, batch: Batch) -> Iterator[Message]:
@@ -52,7 +62,7 @@ class ReadRequest:
             step = min(step, _VECTOR_NUMBERS_MAX // numbers)
         for start in range(0, batch.size, step):
             inputs = {name: values[start : start + step] for name, values in batch.inputs.items()}
-            keys = [{"name": key, "values": inputs[key]} for key in batch.selection.keys]
+            keys = [_key_column(key, inputs[key]) for key in batch.selection.keys]
             request = _request_columns(batch.selection, inputs)
             yield GET_FEATURES.request(keys=keys, features=batch.selection.references, request=request, **options)
 
@@ -99,7 +109,14 @@ class PushRequest:
     def payload(self) -> bytes:
         if isinstance(self.event, bytes):
             return self.event
-        return (self.event if isinstance(self.event, str) else event_json(self.event)).encode()
+        if isinstance(self.event, str):
+            return self.event.encode()
+        if library_of(self.event) is None:
+            return event_json(self.event).encode()
+        if getattr(self.event, "ndim", None) != 1:
+            advice = "push each row, such as `frame.iloc[0]`, or add past events with `import_events`"
+            raise InvalidRequest(f"a push takes one event, and this is a {type(self.event).__name__}; {advice}")
+        return event_json(dict(self.event.items())).encode()
 
     def has_event_id(self, catalog: Catalog) -> bool:
         field = catalog.source(self.source).event_id
@@ -114,6 +131,13 @@ class PushRequest:
         except (ValueError, LookupError, TypeError):
             return None
         return value
+
+
+def _key_column(name: str, keys: list[str | None]) -> dict[str, Any]:
+    if None not in keys:
+        return {"name": name, "values": keys}
+    nulls = [row for row, key in enumerate(keys) if key is None]
+    return {"name": name, "values": [_NULL_KEY if key is None else key for key in keys], "nulls": nulls}
 
 
 def _bytes(value: str | bytes | None) -> bytes | None:

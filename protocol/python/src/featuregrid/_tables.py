@@ -24,9 +24,13 @@ def library_of(data: object) -> str | None:
 
 
 class InputTable:
-    def __init__(self, data: Any, label: str) -> None:
+    def __init__(self, data: Any, label: str, zone: str | None = None) -> None:
         self.label = label
+        self.zone = zone
+        """That of its times without one."""
         self.library = library_of(data)
+        if self.library == "polars" and type(data).__name__ == "LazyFrame":
+            data = data.collect()
         self.data: Any = data
         if isinstance(data, list | tuple) and all(isinstance(row, Mapping) for row in data):
             self.library = "dicts"
@@ -40,7 +44,7 @@ class InputTable:
         else:
             raise InvalidRequest(
                 f"{label}: cannot read this {type(data).__name__}; "
-                "use a list of dicts, or a frame of pandas, Polars (collected), DuckDB or Arrow"
+                "use a list of dicts, or a frame of pandas, Polars, DuckDB or Arrow"
             )
         self.names = [name for name in names if isinstance(name, str)]
 

@@ -43,6 +43,8 @@ GET_FEATURES = _method("FeatureGrid", "GetFeatures")
 PUSH = _method("FeatureGrid", "Push")
 DESCRIBE = _method("FeatureGrid", "Describe")
 GET_DEFINITIONS = _method("Admin", "GetDefinitions")
+APPLY = _method("Admin", "Apply")
+GET_BACKFILL = _method("Admin", "GetBackfill")
 WAIT_DURABLE = _method("Admin", "WaitDurable")
 SYNC_TABLE = _method("Tables", "SyncTable")
 

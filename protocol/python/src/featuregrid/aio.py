@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, overload
 
 from ._catalog import Catalog, Features
-from ._client_base import ClientBase, ReadOptions
+from ._changes import ApplyRequest
+from ._client_base import UNLIMITED, ApplyOptions, ClientBase, ImportOptions, ReadOptions
+from ._definitions_text import WrittenDefinitions, read
+from ._progress import progress_bar
 from ._requests import Event, PushRequest
 from ._tables import Table
-from ._times import Duration
+from ._times import Duration, Time
 from ._waiting import run_async
 from .results import PushResult, Row, Rows
 
@@ -47,11 +51,41 @@ class AsyncClient(ClientBase):
 
     async def delete_row(self, table: str, key: str | bytes, *, timeout: Duration | None = None) -> None:
         """See `Client.delete_row`."""
-        await run_async(partial(self._backend.push, PushRequest(table, b"", key=key, deletes=True)), self._seconds(timeout))
+        await run_async(
+            partial(self._backend.push, PushRequest(table, b"", key=key, deletes=True)), self._seconds(timeout)
+        )
 
-    async def sync_table(self, table: str, *, compare: bool = False, accept: bool = False, timeout: Duration = 60) -> None:
+    async def sync_table(
+        self, table: str, *, compare: bool = False, accept: bool = False, timeout: Duration = 60
+    ) -> None:
         """See `Client.sync_table`."""
         await run_async(partial(self._backend.sync_table, table, compare, accept), self._seconds(timeout))
+
+    async def apply(
+        self,
+        definitions: WrittenDefinitions,
+        *,
+        timeout: Duration = UNLIMITED,
+        progress: bool | None = None,
+        **options: Unpack[ApplyOptions],
+    ) -> dict[str, Any]:
+        """See `Client.apply`."""
+        request = ApplyRequest(read(definitions), **options)
+        with progress_bar(progress, "applying the definitions", "records") as show:
+            return await run_async(partial(self._backend.apply, request, show), self._seconds(timeout))
+
+    async def import_events(
+        self,
+        source: str,
+        events: Any,
+        *,
+        until: Time,
+        timeout: Duration = UNLIMITED,
+        progress: bool | None = None,
+        **options: Unpack[ImportOptions],
+    ) -> dict[str, Any]:
+        """See `Client.import_events`. It runs in a thread, which cancelling does not end."""
+        return await asyncio.to_thread(self._import_events, source, events, until, timeout, progress, options)
 
     async def definitions(self) -> str:
         """Returns the active definitions of the cluster, as YAML."""

@@ -7,10 +7,13 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, overload
 
 from ._catalog import Catalog, Features
-from ._client_base import ClientBase, ReadOptions
+from ._changes import ApplyRequest
+from ._client_base import UNLIMITED, ApplyOptions, ClientBase, ImportOptions, ReadOptions
+from ._definitions_text import WrittenDefinitions, read
+from ._progress import progress_bar
 from ._requests import Event, PushRequest
 from ._tables import Table
-from ._times import Duration
+from ._times import Duration, Time
 from ._waiting import run_blocking
 from .results import PushResult, Row, Rows
 
@@ -35,9 +38,11 @@ class Client(ClientBase):
         Args:
             features: One or several of SERVICE, VIEW and VIEW:FEATURE. A feature name that several of the views
                 have becomes VIEW__FEATURE.
-            entities: Join keys and request values by name. Other columns are ignored.
+            entities: Join keys and request values by name. Other columns are ignored. The views whose key is null
+                are NOT_FOUND in that row.
             request: Request values that apply to all rows. They take precedence over columns. Timestamps are
                 datetimes or RFC 3339 text.
+            full_names: Whether every feature is VIEW__FEATURE, so that no other view can change its name.
             as_of: The evaluation time of all rows. Default: now.
             at_least: The token of a push or read. The read waits for state that includes it.
             max_staleness: Seconds. The read waits for state that is at most this old.
@@ -57,7 +62,7 @@ class Client(ClientBase):
         headers: Mapping[str, str | bytes] | None = None,
         timeout: Duration | None = None,
     ) -> PushResult:
-        """Appends an event, a dict or a payload, and returns `features` of its entity before and after it.
+        """Appends one event, a dict, a pandas Series or a payload, and returns `features` before and after it.
 
         A push is retried only if its JSON has the `event_id` of its source. After an error, `Error.outcome` tells
         whether the event may have been appended. `key` selects the partition; the default is the join key.
@@ -67,7 +72,9 @@ class Client(ClientBase):
 
     def delete_row(self, table: str, key: str | bytes, *, timeout: Duration | None = None) -> None:
         """Appends a tombstone with this record key to the topic of a table. `push` appends a row."""
-        run_blocking(partial(self._backend.push, PushRequest(table, b"", key=key, deletes=True)), self._seconds(timeout))
+        run_blocking(
+            partial(self._backend.push, PushRequest(table, b"", key=key, deletes=True)), self._seconds(timeout)
+        )
 
     def sync_table(self, table: str, *, compare: bool = False, accept: bool = False, timeout: Duration = 60) -> None:
         """Waits until all nodes serve what the source of a table has now.
@@ -81,6 +88,56 @@ class Client(ClientBase):
             timeout: Seconds.
         """
         run_blocking(partial(self._backend.sync_table, table, compare, accept), self._seconds(timeout))
+
+    def apply(
+        self,
+        definitions: WrittenDefinitions,
+        *,
+        timeout: Duration = UNLIMITED,
+        progress: bool | None = None,
+        **options: Unpack[ApplyOptions],
+    ) -> dict[str, Any]:
+        """Changes the definitions of the cluster, and returns `control_index`, `changes` and `warnings`.
+
+        It returns when they answer, which is after new features were computed from past events. A refused change
+        raises `DefinitionsError`. After an interrupt or `DeadlineExceeded`, the backfill continues.
+
+        Args:
+            definitions: A dict, a path or YAML text.
+            timeout: Seconds. Default: as long as the backfill runs.
+            progress: Whether to show a bar. Default: in terminals and notebooks, after a second.
+            from_now: Whether new features begin empty, without a backfill.
+            rebuild: Views to compute again from past events.
+            allow_gap: Whether to continue although whole features become partial.
+        """
+        request = ApplyRequest(read(definitions), **options)
+        with progress_bar(progress, "applying the definitions", "records") as show:
+            return run_blocking(partial(self._backend.apply, request, show), self._seconds(timeout))
+
+    def import_events(
+        self,
+        source: str,
+        events: Any,
+        *,
+        until: Time,
+        timeout: Duration = UNLIMITED,
+        progress: bool | None = None,
+        **options: Unpack[ImportOptions],
+    ) -> dict[str, Any]:
+        """Adds past events to a source with `featuregrid import`, and returns its report when reads include them.
+
+        A second import replaces the first.
+
+        Args:
+            source: Its name.
+            events: A frame, a list of dicts, or one or several files or folders, in any order.
+            until: The events count before this time, and the topic from then on.
+            timeout, progress: As in `apply`.
+            skip_invalid: Whether to count rows without a usable time, instead of failing.
+            allow_gap: Whether to continue although events between these and the topic are missing.
+            memory, zone, decimal_mark, date_order: As in `training_set`.
+        """
+        return self._import_events(source, events, until, timeout, progress, options)
 
     def definitions(self) -> str:
         """Returns the active definitions of the cluster, as YAML."""

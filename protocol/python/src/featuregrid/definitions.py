@@ -1,32 +1,69 @@
-"""Checks definitions and their changes, with the `featuregrid` program."""
+"""Infers, checks and saves definitions, with the `featuregrid` program."""
 
-import codecs
-import io
-import json
 import os
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any, Literal, TypeAlias
 
 from google.protobuf import json_format
 
 from ._catalog import Catalog
-from ._program import run_program
+from ._definitions_text import DefinitionsText, WrittenDefinitions, read
+from ._diagnostics import optional_import
+from ._program import flags, run_program
 from ._scratch import scratch_folder
+from ._tables import InputTable, Table
 from ._wire import DESCRIBE
 from .client import Client
-from .errors import DefinitionsError, Mistake
+from .definition_types import DefinitionsDict
+from .errors import Mistake
 
-Definitions: TypeAlias = str | os.PathLike[str] | Mapping[str, Any] | Client
+Definitions: TypeAlias = WrittenDefinitions | Client
 """A path, YAML text, a dict of the same structure, or a client, which stands for its cluster's active definitions."""
-_FILE_BYTES_MAX = 1 << 20
 
 
-@dataclass(frozen=True)
-class DefinitionsText:
-    origin: str
-    text: str
+def infer(
+    events: Table | str | os.PathLike[str],
+    *,
+    key: str | Sequence[str] | None = None,
+    time: str | None = None,
+    name: str | None = None,
+    sample: int = 10_000,
+    zone: str | None = None,
+    decimal_mark: Literal["point", "comma"] | None = None,
+    date_order: Literal["month-first", "day-first"] | None = None,
+) -> DefinitionsDict:
+    """Returns first definitions for some events, as `featuregrid init` writes them: a source and a feature view.
+
+    Args:
+        events: A frame, a list of dicts, a file or a folder.
+        key: The columns of the join keys. Default: the only one that is named like `user_id` and whose values repeat.
+        time: The column of the event time. Default: the only one with times.
+        name: That of the project and the source. Default: that of the file, or `events`.
+        sample: The number of rows to read.
+        zone, decimal_mark, date_order: As in `training_set`.
+    """
+    with scratch_folder() as folder:
+        if not isinstance(events, str | os.PathLike):
+            optional_import("pyarrow")
+            from ._offline.events import write_sample
+
+            events = write_sample(InputTable(events, "events", zone), folder)
+        keys = key if key is None or isinstance(key, str) else ",".join(key)
+        options = flags(key=keys, time=time, name=name, sample=sample)
+        options += flags(zone=zone, decimal_mark=decimal_mark, date_order=date_order)
+        report = run_program("init", *options, "--output=-", "--report=json", "--", os.fspath(events))
+    inferred: DefinitionsDict = report["definitions"]
+    return inferred
+
+
+def dump(definitions: Definitions, path: str | os.PathLike[str] | None = None) -> str:
+    """Returns definitions as YAML, and writes that to `path`. Raises `DefinitionsError` unless they are valid."""
+    loaded = load(definitions)
+    run_check("validate", loaded)
+    if path is not None:
+        Path(path).write_text(loaded.text, encoding="utf-8")
+    return loaded.text
 
 
 def validate(definitions: Definitions) -> dict[str, Any]:
@@ -35,7 +72,7 @@ def validate(definitions: Definitions) -> dict[str, Any]:
 
 
 def plan(old: Definitions, new: Definitions) -> dict[str, Any]:
-    """Returns the report of `featuregrid plan`: `changes` and `memory`. A refused change raises `DefinitionsError`."""
+    """Returns the report of `featuregrid plan`: `changes`, `warnings` and `memory`. Raises `DefinitionsError`."""
     current = load(old)
     run_check("validate", current)
     return run_check("plan", current, load(new))
@@ -54,26 +91,7 @@ def catalog_in(report: Mapping[str, Any]) -> Catalog:
 def load(definitions: Definitions) -> DefinitionsText:
     if isinstance(definitions, Client):
         return DefinitionsText(repr(definitions), definitions.definitions())
-    if isinstance(definitions, Mapping):
-        try:
-            return DefinitionsText("<dict>", json.dumps(dict(definitions), indent=2, ensure_ascii=False))
-        except TypeError as error:
-            raise DefinitionsError(f"definitions: {error}; write values as in YAML, for example '5m'") from error
-    if isinstance(definitions, str) and ("\n" in definitions or definitions.lstrip().startswith("{")):
-        return DefinitionsText("<text>", definitions)
-    try:
-        return DefinitionsText(os.fspath(definitions), _read_text(Path(definitions)))
-    except (OSError, TypeError, UnicodeError) as error:
-        raise DefinitionsError(f"cannot read definitions: {error}; use a path, YAML, a dict or a `Client`") from error
-
-
-def _read_text(path: Path) -> str:
-    with path.open("rb") as file:
-        content = file.read(_FILE_BYTES_MAX + 1)
-    if len(content) > _FILE_BYTES_MAX:
-        raise OSError(f"{path} is larger than the limit of {_FILE_BYTES_MAX} bytes")
-    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    return io.TextIOWrapper(io.BytesIO(content), "utf-16" if is_utf16 else "utf-8").read()
+    return read(definitions)
 
 
 def run_check(command: str, *versions: DefinitionsText) -> dict[str, Any]:
@@ -83,10 +101,6 @@ def run_check(command: str, *versions: DefinitionsText) -> dict[str, Any]:
         for path, version in zip(paths, versions, strict=True):
             path.write_text(version.text, encoding="utf-8")
         report = run_program(command, *map(str, paths), "--output=json")
-    mistakes = [Mistake(found["line"], found["column"], found["message"]) for found in report.get("mistakes", ())]
-    if not mistakes:
-        return report
-    lines = [f"{versions[-1].origin}:{mistake.line}:{mistake.column}: {mistake.message}" for mistake in mistakes]
-    if report["more"]:
-        lines.append(f"and {report['more']} more")
-    raise DefinitionsError("\n".join(lines), mistakes)
+    if mistakes := [Mistake(found["line"], found["column"], found["message"]) for found in report.get("mistakes", ())]:
+        raise versions[-1].error(mistakes, report["more"])
+    return report

@@ -119,7 +119,7 @@ class Rows(_BatchSlice):
         return rows
 
     def to_pandas(self) -> Any:
-        """A frame of Int64, float64, boolean, string, time and object columns, with the index of the request's frame."""
+        """A frame of Int64, float64, boolean, string, time and object columns, with the index of the request."""
         columns = {name: column.to_pandas() for name, column in self._batch.columns.items()}
         frame = optional_import("pandas").DataFrame(columns)
         return frame if self._pandas_index is None else frame.set_axis(self._pandas_index)
@@ -155,3 +155,5 @@ class PushResult:
     offset: int
     late: bool = False
     """Whether the event is known to be late. It is then in the log, but in no feature."""
+    warning: str = ""
+    """Which of its values were rounded or could not be used, and whether it is late. It is also logged."""

@@ -2,14 +2,16 @@
 
 import json
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from decimal import Decimal
 from typing import Any
 
 from ._batch import Batch, ServedView
 from ._catalog import Catalog, View
+from ._changes import ApplyRequest
 from ._client_base import ClientBase
 from ._diagnostics import suggest
+from ._progress import ShowProgress
 from ._requests import PushRequest, ReadRequest
 from ._schema import ResultType
 from ._tables import InputTable
@@ -18,7 +20,7 @@ from ._values import Decimals, Status, is_exact, number
 from ._waiting import CallContext, Steps
 from .aio import AsyncClient
 from .client import Client
-from .definitions import Definitions, catalog_in, catalog_of, load
+from .definitions import Definitions, catalog_in, catalog_of, load, run_check
 from .errors import Error, InvalidRequest, NotFound
 from .results import PushResult, Row
 
@@ -62,6 +64,15 @@ class _FakeBackend:
 
     def sync_table(self, table: str, compare: bool, accept: bool, context: CallContext) -> Steps[None]:
         (yield from self.fetch_catalog(context)).source(table)
+
+    def apply(self, request: ApplyRequest, show: ShowProgress, context: CallContext) -> Steps[dict[str, Any]]:
+        yield from self.fetch_catalog(context)
+        self.catalog = catalog_in(run_check("validate", request.definitions))
+        self.text = request.definitions.text
+        return {"control_index": self.catalog.control_index, "changes": [], "warnings": []}
+
+    def import_files(self, arguments: Sequence[str], show: ShowProgress, context: CallContext) -> Steps[dict[str, Any]]:
+        return {"control_index": (yield from self.fetch_catalog(context)).control_index}
 
     def read(self, request: ReadRequest, context: CallContext) -> Steps[Batch]:
         batch = request.empty_batch((yield from self.fetch_catalog(context)), self.exact)
@@ -125,7 +136,7 @@ class Fake(_FakeControls, Client):
     """A `Client` that returns the values of `set`, and checks names and keys against the definitions.
 
     Other entities are NOT_FOUND, and other features of a known entity are NULL_VALUE. Nothing is computed: a push is
-    recorded in `pushed` and changes no value.
+    recorded in `pushed` and changes no value, nor does an import.
 
     The program reads the definitions. Where it is not installed, pass a saved report of `validate` in their place.
     """

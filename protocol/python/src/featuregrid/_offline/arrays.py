@@ -1,5 +1,7 @@
 """Converts columns of the caller to Arrow arrays of the types that the program reads."""
 
+from contextlib import suppress
+from datetime import timezone
 from typing import Any
 
 import pyarrow as pa
@@ -7,7 +9,7 @@ import pyarrow.compute as pc
 
 from .._encoding import convert_column, nullable_key_text
 from .._tables import InputTable
-from .._times import to_micros, warn_no_zone
+from .._times import find_zone, to_micros
 from ..errors import InvalidRequest
 
 TIMESTAMP = pa.timestamp("us", "UTC")
@@ -21,15 +23,11 @@ def key_array(table: InputTable, name: str) -> Any:
 
 
 def time_array(table: InputTable, name: str, nullable: bool = False) -> Any:
-    array = _uniform(table, name)
-    # Among Python objects, Arrow would hide that only some of the times have a zone.
-    has_objects = table.library == "dicts" or str(getattr(table.column(name), "dtype", "")) == "object"
-    if array is not None and pa.types.is_timestamp(array.type) and not has_objects:
-        if array.type.tz is None:
-            warn_no_zone(name)
-        array = array.cast(TIMESTAMP, safe=False)
-    else:
-        micros = convert_column(name, table.values(name), lambda time: None if time is None else to_micros(time, name))
+    array = _timestamps(table, name)
+    if array is None:
+        micros = convert_column(
+            name, table.values(name), lambda it: None if it is None else to_micros(it, name, table.zone)
+        )
         array = pa.array(micros, TIMESTAMP)
     if array.null_count and not nullable:
         row = pc.index(array.is_null(), True).as_py()
@@ -56,6 +54,22 @@ def unchanged_array(table: InputTable, name: str) -> Any:
     if pa.types.is_null(array.type) or pa.types.is_string_view(array.type):
         return array.cast(pa.large_string())
     return array.cast(pa.decimal128(20)) if pa.types.is_uint64(array.type) else array
+
+
+def _timestamps(table: InputTable, name: str) -> Any:
+    """None unless Arrow can convert the column."""
+    array = _uniform(table, name)
+    # Among Python objects, Arrow would hide that only some of the times have a zone.
+    has_objects = table.library == "dicts" or str(getattr(table.column(name), "dtype", "")) == "object"
+    if array is None or not pa.types.is_timestamp(array.type) or has_objects:
+        return None
+    if array.type.tz is not None or find_zone(table.zone, name) is timezone.utc:
+        return array.cast(TIMESTAMP, safe=False)
+    # Arrow has no rule like that of the program for a time that the zone skips.
+    with suppress(pa.ArrowInvalid):
+        options = pc.AssumeTimezoneOptions(table.zone, ambiguous="earliest")
+        return pc.call_function("assume_timezone", [array], options).cast(TIMESTAMP, safe=False)
+    return None
 
 
 def _uniform(table: InputTable, name: str) -> Any:

@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -21,18 +22,20 @@ _RECORD_COLUMNS = (
 )
 
 
-def event_arguments(events: Any, catalog: Catalog, spine: Spine, as_known: bool, folder: Path) -> list[str]:
+def event_arguments(
+    events: Any, catalog: Catalog, spine: Spine, as_known: bool, zone: str | None, folder: Path
+) -> list[str]:
     if paths := _paths(events):
         return [f"--events={path}" for path in paths]
     arguments = []
     for name, content in _by_source(events, catalog, spine).items():
         paths = _paths(content)
         if not paths:
-            table = InputTable(content, f"events of `{name}`")
-            if "payload" in table.names and "offset" in table.names:
+            table = InputTable(content, f"events of `{name}`", zone)
+            if _has_records(table):
                 converted = _records(table)
             elif catalog.source(name).is_table:
-                converted = pa.table({column: field_array(table, column) for column in table.names})
+                converted = _all_columns(table)
             else:
                 if as_known:
                     _check_arrival_is_known(table, spine)
@@ -43,6 +46,33 @@ def event_arguments(events: Any, catalog: Catalog, spine: Spine, as_known: bool,
     return arguments
 
 
+def write_sample(table: InputTable, folder: Path) -> Path:
+    pq.write_table(_all_columns(table), path := folder / "events.parquet")
+    return path
+
+
+def import_paths(events: Any, source: Source, catalog: Catalog, zone: str | None, folder: Path) -> list[str]:
+    if paths := _paths(events):
+        return paths
+    table = InputTable(events, "events", zone)
+    converted = _records(table) if _has_records(table) else _fields(table, source, catalog, as_known=False)
+    # Later definitions may declare the other columns.
+    for name in () if _has_records(table) else table.names:
+        if name not in converted.column_names:
+            with suppress(InvalidRequest):
+                converted = converted.append_column(name, unchanged_array(table, name))
+    pq.write_table(converted, path := folder / "events.parquet")
+    return [str(path)]
+
+
+def _has_records(table: InputTable) -> bool:
+    return "payload" in table.names and "offset" in table.names
+
+
+def _all_columns(table: InputTable) -> Any:
+    return pa.table({column: field_array(table, column) for column in table.names})
+
+
 def _paths(events: Any) -> list[str]:
     items = events if isinstance(events, list | tuple) else [events]
     return [os.fspath(item) for item in items] if all(isinstance(item, str | os.PathLike) for item in items) else []
@@ -50,6 +80,8 @@ def _paths(events: Any) -> list[str]:
 
 def _by_source(events: Any, catalog: Catalog, spine: Spine) -> dict[str, Any]:
     needed = sorted({source.name for view in spine.selection.views for source in view.sources.values()})
+    if isinstance(events, Mapping) and not spine.has_selected:
+        needed = []
     if not isinstance(events, Mapping):
         if len(needed) > 1:
             raise InvalidRequest(

@@ -8,7 +8,7 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from .._catalog import Selection
+from .._catalog import Selection, full_name
 from .._columns import Column
 from .._diagnostics import optional_import
 from .._schema import ResultType
@@ -39,28 +39,42 @@ class _ScalarColumn:
         return self.array.to_pandas(types_mapper=types.get)
 
 
-def check_names(table: InputTable, selection: Selection, prefix: str) -> None:
-    for name in [*selection.columns, *(f"{name}__status" for name in selection.columns), "flags"]:
-        if prefix + name in table.names:
-            raise InvalidRequest(f"spine: column `{prefix}{name}` would be overwritten; rename it, or pass `prefix`")
+@dataclass(frozen=True)
+class AddedColumns:
+    prefix: str
+    exact: bool
+    has_statuses: bool
+
+    def check_names(self, table: InputTable, selection: Selection) -> None:
+        statuses = [*(f"{name}__status" for name in selection.columns), "flags"] if self.has_statuses else []
+        for name in [*selection.columns, *statuses]:
+            if self.prefix + name in table.names:
+                raise InvalidRequest(
+                    f"spine: column `{self.prefix}{name}` would be overwritten; rename it, or pass `prefix`"
+                )
+
+    def add_to(self, spine: Spine, path: Path | None) -> Any:
+        """`path` is None for an empty spine, for which the program would write no columns."""
+        output = pq.read_table(path) if path else pa.table({})
+        table = spine.labels(output)
+        if len(output) != len(table):
+            raise ProgramFailed(f"the program returned {len(output)} rows instead of {len(table)}; report this bug")
+        self.check_names(table, spine.selection)
+        columns = []
+        for name, (view, result) in spine.selection.columns.items():
+            for suffix, kind in (("", view.results[result]), ("__status", _TEXT))[: 1 + self.has_statuses]:
+                stored = full_name(view, result) + suffix
+                added = self.prefix + name + suffix
+                columns.append(
+                    _column(added, output[stored], kind, self.exact) if path else Column(added, kind, self.exact, [])
+                )
+        if self.has_statuses:
+            flags = _flags(output["flags"].to_pylist(), spine, self.prefix) if path else []
+            columns.append(Column(f"{self.prefix}flags", _TEXT, self.exact, flags))
+        return _attach(table, columns)
 
 
-def read_columns(path: Path | None, spine: Spine, exact: bool, prefix: str) -> list[Column | _ScalarColumn]:
-    """`path` is None for an empty spine, for which the program would write no columns."""
-    output = pq.read_table(path) if path else pa.table({})
-    if len(output) != spine.size:
-        raise ProgramFailed(f"the program returned {len(output)} rows instead of {spine.size}; report this bug")
-    columns = []
-    for name, (view, result) in spine.selection.columns.items():
-        for suffix, kind in (("", view.results[result]), ("__status", _TEXT)):
-            stored = spine.output_names[view, result] + suffix
-            added = prefix + name + suffix
-            columns.append(_column(added, output[stored], kind, exact) if path else Column(added, kind, exact, []))
-    flags = _flags(output["flags"].to_pylist(), spine, prefix) if path else []
-    return [*columns, Column(f"{prefix}flags", _TEXT, exact, flags)]
-
-
-def attach(table: InputTable, columns: list[Column | _ScalarColumn]) -> Any:
+def _attach(table: InputTable, columns: list[Column | _ScalarColumn]) -> Any:
     data = table.data
     if table.library == "dicts":
         lists = {column.name: column.to_list() for column in columns}
@@ -90,7 +104,7 @@ def _column(name: str, array: Any, result: ResultType, exact: bool) -> Column | 
 
 def _flags(stored: list[str | None], spine: Spine, prefix: str) -> list[str | None]:
     """For each row, the flags of the selected features as JSON; None if there are none."""
-    names = {spine.output_names[result]: prefix + name for name, result in spine.selection.columns.items()}
+    names = {full_name(*result): prefix + name for name, result in spine.selection.columns.items()}
 
     def rename(text: str | None) -> str | None:
         flags = {names[name]: flags for name, flags in json.loads(text or "{}").items() if name in names and flags}

@@ -1,40 +1,87 @@
-"""The part of a spine that the program receives. Labels stay in Python, so that their types do not change."""
+"""The part of a spine that the program receives. The labels of a frame stay in Python, and so keep their types."""
 
 import json
-from functools import reduce
+from dataclasses import dataclass
+from importlib.util import find_spec
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 
 import pyarrow as pa
-import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
-from .._catalog import Catalog, Features, Selection
+from .._catalog import Catalog, Features, Selection, full_name
+from .._diagnostics import log, nearest, warn
 from .._encoding import convert_column, request_texts
 from .._tables import InputTable
 from ..errors import InvalidRequest
 from .arrays import key_array, time_array
 
 
-class Spine:
-    def __init__(self, table: InputTable, catalog: Catalog, features: Features | None) -> None:
-        self.selection = _default_selection(table, catalog) if features is None else catalog.select(features)
-        if not self.selection.columns:
-            raise InvalidRequest("`features` is empty; name a service, views or `VIEW:FEATURE`")
-        self.size = len(table)
+@dataclass(frozen=True)
+class SpineOptions:
+    features: Features | None
+    full_names: bool
+    as_of_column: str
+
+
+class Spine(Protocol):
+    selection: Selection
+    has_selected: bool
+    """Whether `selection` is final. Otherwise the program selects among its views."""
+    has_tokens: bool
+
+    def arguments(self, folder: Path) -> list[str] | None:
+        """Those of the program; None if it has nothing to compute."""
+        ...
+
+    def labels(self, output: Any) -> InputTable:
+        """The table to which the results are added. Afterwards `selection` is final."""
+        ...
+
+
+class FileSpine:
+    """The program reads it, in every notation that it knows."""
+
+    has_tokens = False
+
+    def __init__(self, path: str, catalog: Catalog, options: SpineOptions) -> None:
+        self._path = path
+        self._options = options
+        self.has_selected = options.features is not None
+        self.selection = _select(catalog, options, _all_keys(catalog))
+
+    def arguments(self, folder: Path) -> list[str] | None:
+        views = _view_arguments(self.selection) if self.has_selected else []
+        return [f"--spine={self._path}", f"--as-of-column={self._options.as_of_column}", *views]
+
+    def labels(self, output: Any) -> InputTable:
+        names = output.column_names
+        views = [view for view in self.selection.views if full_name(view, next(iter(view.results))) in names]
+        results = (result for result in self.selection.columns.values() if result[0] in views)
+        self.selection = Selection(results, self._options.full_names)
+        # Each result has a value and a status, and the flags come last.
+        labels = output.select(range(len(names) - 2 * sum(len(view.results) for view in views) - 1))
+        return InputTable(labels.to_pandas() if find_spec("pandas") else labels, "spine")
+
+
+class FrameSpine:
+    has_selected = True
+
+    def __init__(self, table: InputTable, catalog: Catalog, options: SpineOptions) -> None:
+        self._labels = table
+        self.selection = _select(catalog, options, _keys_of(table, catalog) if options.features is None else [])
         self.has_tokens = "token" in table.names or "tokens" in table.names
-        self._table = _convert(table, self.selection)
+        self._table = _convert(table, self.selection, options.as_of_column)
         if "tokens" in table.names:
             tokens = convert_column("tokens", table.values("tokens"), self._checked_tokens)
             self._table = self._table.append_column("tokens", pa.array(tokens, pa.large_string()))
-        # The program computes whole views, and its column names depend on all their results.
-        computed = Selection((view, result) for view in self.selection.views for result in view.results)
-        self.output_names = {result: name for name, result in computed.columns.items()}
 
-    def write(self, folder: Path) -> Path:
-        path = folder / "spine.parquet"
-        pq.write_table(self._table, path)
-        return path
+    def arguments(self, folder: Path) -> list[str] | None:
+        pq.write_table(self._table, path := folder / "spine.parquet")
+        return [f"--spine={path}", *_view_arguments(self.selection)] if len(self._labels) else None
+
+    def labels(self, output: Any) -> InputTable:
+        return self._labels
 
     def _checked_tokens(self, tokens: Any) -> str | None:
         text = _token_text(tokens)
@@ -50,17 +97,46 @@ class Spine:
         return text
 
 
-def _default_selection(table: InputTable, catalog: Catalog) -> Selection:
-    keys = sorted({key for view in catalog.views.values() for key in view.keys})
-    selection = catalog.select_keyed_by(table.optional_columns(keys, known=()))
-    # If no view fits, selecting all of them leads to an error that names a missing key.
-    return selection if selection.columns else catalog.select_keyed_by(keys)
+def _select(catalog: Catalog, options: SpineOptions, keys: list[str]) -> Selection:
+    if options.features is None:
+        return catalog.select_keyed_by(keys, options.full_names)
+    selection = catalog.select(options.features, options.full_names)
+    if not selection.columns:
+        raise InvalidRequest("`features` is empty; name a service, views or `VIEW:FEATURE`")
+    return selection
 
 
-def _convert(table: InputTable, selection: Selection) -> Any:
+def _view_arguments(selection: Selection) -> list[str]:
+    return [f"--views={view.name}" for view in selection.views]
+
+
+def _all_keys(catalog: Catalog) -> list[str]:
+    return sorted({key for view in catalog.views.values() for key in view.keys})
+
+
+def _keys_of(table: InputTable, catalog: Catalog) -> list[str]:
+    """The join keys that are columns. Reports the views that are left out."""
+    keys = table.optional_columns(_all_keys(catalog), known=())
+    missing = {view.name: key for view in catalog.views.values() for key in view.keys if key not in keys}
+    if len(missing) == len(catalog.views):
+        # Selecting all views leads to an error that names a missing key.
+        return _all_keys(catalog)
+    for view, key in missing.items():
+        message = f"`{view}` is left out, because the spine has no column `{key}`"
+        if similar := nearest(key, (name for name in table.names if name not in keys), similarity=0.7):
+            warn(f"{message}; rename `{similar}`, or pass `features`")
+        else:
+            log.info("%s", message)
+    return keys
+
+
+def _convert(table: InputTable, selection: Selection, as_of_column: str) -> Any:
     columns = {key: key_array(table, key) for key in selection.keys}
-    _check_rows_have_keys(columns, selection)
-    columns["as_of"] = time_array(table, "as_of")
+    try:
+        table.column(as_of_column)
+    except InvalidRequest as error:
+        raise InvalidRequest(f"{error}; `as_of_column` names the column of the times") from None
+    columns["as_of"] = time_array(table, as_of_column)
     for name in table.optional_columns(selection.request, known=list(columns)):
         columns.setdefault(name, pa.array(request_texts(name, table.values(name)), pa.string()))
     if table.optional_columns(["known_at"], known=list(columns)):
@@ -72,19 +148,6 @@ def _convert(table: InputTable, selection: Selection) -> Any:
             convert_column("control_index", table.values("control_index"), _index), pa.int64()
         )
     return pa.table(columns)
-
-
-def _check_rows_have_keys(keys: dict[str, Any], selection: Selection) -> None:
-    """A key may be null if the row has the keys of another view."""
-
-    def combine(operator: str, masks: list[Any]) -> Any:
-        return reduce(lambda left, right: pc.call_function(operator, [left, right]), masks)
-
-    complete = [combine("and", [keys[key].is_valid() for key in view.keys]) for view in selection.views]
-    row = pc.index(combine("or", complete), False).as_py()
-    if row >= 0:
-        name = next(name for name, array in keys.items() if not array[row].is_valid)
-        raise InvalidRequest(f"spine: row {row}, column `{name}`: the key is null; fill or drop such rows")
 
 
 def _index(value: object) -> int | None:

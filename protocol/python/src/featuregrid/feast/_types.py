@@ -11,7 +11,12 @@ from .._schema import ResultType
 from .._times import to_micros
 from ..errors import InvalidRequest, LimitExceeded
 
-_ALLOWED_ITEMS = {"int": ("int64", "int32", "double", "float"), "bool": ("bool",), "text": ("string",), "timestamp": ("unix_timestamp",)}
+_ALLOWED_ITEMS = {
+    "int": ("int64", "int32", "double", "float"),
+    "bool": ("bool",),
+    "text": ("string",),
+    "timestamp": ("unix_timestamp",),
+}
 _BITS = {"int32": 32, "int64": 64}
 
 

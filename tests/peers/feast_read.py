@@ -115,12 +115,13 @@ class Reader:
         instant, (composite,) = self.feast([{"user_id": "u1", "card_id": "c1"}])
         if self.differing("u1", instant, composite):
             wrong.append("a composite key does not read as its user_id alone")
+        status, body = self.post(user_id=["u1", None])
+        if status != 200 or {(column["values"][1], column["statuses"][1]) for column in body["results"][1:]} != {(None, "NOT_FOUND")}:
+            wrong.append(f"a null key answers {status} {str(body)[:200]}, want 200 and (None, NOT_FOUND) in its row")
         # The whole request is refused, in the form that Feast's client reads: a JSON string.
-        refused = {"a null key": {"user_id": ["u1", None]}, "a composite key without user_id": {"card_id": ["c1"]}}
-        for name, entities in refused.items():
-            status, body = self.post(**entities)
-            if status != 400 or not isinstance(body, str):
-                wrong.append(f"{name} answers {status} {str(body)[:200]}, want 400 and a JSON string")
+        status, body = self.post(card_id=["c1"])
+        if status != 400 or not isinstance(body, str):
+            wrong.append(f"a composite key without user_id answers {status} {str(body)[:200]}, want 400 and a JSON string")
         return "; ".join(wrong) or "as expected"
 
 

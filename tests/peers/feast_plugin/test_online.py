@@ -60,7 +60,12 @@ def test_forms_of_a_key(shop, keys):
     assert shop.store.get_online_features(["merchant_sales:sales"], {"merchant_id": keys}).to_dict()["sales"] == [2]
 
 
-@pytest.mark.parametrize("row, message", [({"user_id": None}, "row 0, column `user_id`"), ({"userid": "u1"}, "needs the column `user_id`")])
+def test_a_null_key_reads_as_null_beside_other_rows(shop):
+    reply = shop.store.get_online_features(["user_spend:spend"], [{"user_id": "u1"}, {"user_id": None}])
+    assert reply.to_dict()["spend"] == [50.0, None]
+
+
+@pytest.mark.parametrize("row, message", [({"user_id": 1.5}, "row 0, column `user_id`"), ({"userid": "u1"}, "needs the column `user_id`")])
 def test_bad_keys_are_named(shop, row, message):
     with pytest.raises(fg.InvalidRequest, match=message):
         shop.store.get_online_features(["user_spend:spend"], [row])

@@ -16,7 +16,8 @@ from past_payments import iso
 from python_package import import_package
 from servers import ROOT, WAIT, run
 
-EXAMPLE = (ROOT / "docs/examples/tables.yaml").read_text()
+# The previous release reads its feature view only without the setting.
+EXAMPLE = (ROOT / "docs/examples/tables.yaml").read_text().replace("    missing: empty\n", "")
 TASTES = """  tastes:
     entity: user
     files: { connection: exports, path: tastes }

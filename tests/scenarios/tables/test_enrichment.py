@@ -54,6 +54,7 @@ def test_each_payment_is_enriched_with_the_row_of_its_time(servers):
     nodes[1].start()
     nodes.complete()
     balanced(nodes)
+    shop.sync("merchants")
     categories["m0"] = "moved"
     shop.exports.merchants(categories, "shops.csv")
     shop.sync("merchants")

@@ -18,7 +18,8 @@ from kafka_topics import Topic
 from past_payments import iso, write_history
 from servers import PROGRAM, ROOT, WAIT, featuregrid, json_lines, release, result_of, until
 
-EXAMPLE = (ROOT / "docs/examples/joins.yaml").read_text()
+# Without the setting, views are NOT_FOUND, which joined views must handle, and the previous release reads them.
+EXAMPLE = (ROOT / "docs/examples/joins.yaml").read_text().replace("    missing: empty\n", "")
 WITHOUT = EXAMPLE[: EXAMPLE.index("joined_views:")]
 WIDER = (
     EXAMPLE.replace("      shop:", "      shops: { last_n: merchant_id, n: 2, window: 24h }\n      shop:")

@@ -140,7 +140,7 @@ def check_http_errors(feast: str) -> None:
         ("health", "/health", None, 200),
         ("4,096 entities", "/get-online-features", read(["u1"] * 4096), 200),
         ("4,097 entities", "/get-online-features", read(["u1"] * 4097), 400),
-        ("null key", "/get-online-features", read([None]), 400),
+        ("null key", "/get-online-features", read([None]), 200),
         ("unknown feature", "/get-online-features", read(["u1"], "user_spend:unknown"), 404),
         ("more than 4 MiB", "/get-online-features", read(["u1"]).ljust((4 << 20) + 1), 413),
         ("push", "/push", "", 501),

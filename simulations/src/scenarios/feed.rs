@@ -53,7 +53,7 @@ pub(super) const ALL: &[Scenario] = &[
 ];
 
 /// The log is idle, so every manifest is at its end, and each process of node 1 needs only one generation. The next
-/// rows reach it immediately, and again after a restart at which it hears no peer and restores all ranges.
+/// rows reach it immediately, and again after a restart at which it does not hear node 2 and restores more ranges.
 fn a1(seed: u64) -> RunPlan {
     let mut draft = RunPlanBuilder::script("a1_old_frame_after_restart", seed, [1, 0, 2, 2], [0, 2]);
     (draft.plan().cluster.standbys, draft.plan().cluster.snapshot_ms) = (0, 4_000);
@@ -63,7 +63,7 @@ fn a1(seed: u64) -> RunPlan {
     draft.at(11_500, SimFaultKind::Crash { node: 1, for_ms: 100 });
     draft.to(13_950, crash - 13_950, MessageClass::Frame, 1, NetRuleAction::AgainMs(1_500));
     draft.at(crash, SimFaultKind::Crash { node: 1, for_ms: 100 });
-    draft.to(crash, 1_800, MessageClass::Heartbeat, 1, NetRuleAction::Drop);
+    draft.message(crash, 1_800, MessageClass::Heartbeat, Some(2), Some(1), NetRuleAction::Drop);
     draft.to(crash, 1_800, MessageClass::Frame, 1, NetRuleAction::Drop);
     (0..2).for_each(|partition| draft.at(crash, SimFaultKind::FetchStall { node: 1, partition, for_ms: 1_800 }));
     draft.finish()

@@ -40,7 +40,8 @@ impl RunPlanBuilder {
         self.message(at_ms, for_ms, class, Some(from), None, treat);
     }
 
-    fn message(
+    /// Injects a fault into the messages of a class between two nodes; `None` is any node.
+    pub(super) fn message(
         &mut self,
         at_ms: u32,
         for_ms: u32,

@@ -145,8 +145,10 @@ fn replayed_dead_letter_has_its_key_headers_and_first_append_time() {
     let flags = ["--brokers", brokers(), "--dead-letters", dead.0, "--store", &url, "--history-every", "1s"];
     let node = OrdersNode::start(&folder, &DEFINITIONS.replace("(2)", "(2), on_error: reject"), &flags);
     let shown = node.first_dead_letter();
-    assert_eq!(shown["explanation"], REASON);
-    assert_eq!(first_header(&dead, "__connect.errors.exception.message"), REASON);
+    let advice = "all features of the view lose the whole event; `on_error: ignore` leaves out only the value";
+    let reason = format!("{REASON}; {advice}");
+    assert_eq!(shown["explanation"], reason);
+    assert_eq!(first_header(&dead, "__connect.errors.exception.message"), reason);
 
     let fixed = folder.write("fixed.yaml", &DEFINITIONS.replace("(2)", "(2), encoding: base64"));
     node.run(&["apply", &fixed]).report();

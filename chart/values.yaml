@@ -15,8 +15,14 @@ definitions: ""
 # folders) are refused. Write "off" in quotes: YAML reads it as false otherwise.
 config: {}
 
-# Before an installation or upgrade changes anything, a job checks definitions and settings, and asks the running nodes whether they
-# would accept the definitions. An upgrade also checks that the Secrets exist.
+# Who may do what: the content of access.yaml, with issuers, tokens, grants and open; see examples/production.yaml. If it is empty, every
+# client may do everything. It needs secrets.tls, and the chart adds a grant of all roles to the certificate of the nodes, for its jobs.
+# Running nodes read changes; only turning it on or off, or changing `open`, replaces them. With config.tls.clients: optional, gRPC
+# clients that have a token need no certificate.
+access: {}
+
+# Before an installation or upgrade changes anything, a job checks definitions, settings and access, and asks the running nodes whether
+# they would accept the definitions. An upgrade also checks that the Secrets exist.
 preflight:
   enabled: true
 
@@ -28,14 +34,22 @@ secrets:
   # Key `keys`: the value of gossip.keys. If no Secret is named, the chart generates a key and keeps it across upgrades. Name one if
   # manifests are rendered without access to the cluster (`helm template`, Argo CD): each rendering would generate another key.
   gossip: ""
+  # Give nodes these keys as a file, so that they rotate without a restart. An image of 0.1.0 does not start with it.
+  reloadGossip: false
   # Key `settings`: settings of librdkafka, one NAME=VALUE per line, such as sasl.password=...; added to config.kafka.settings.
   kafka: ""
   # Keys NAME__KEY, such as CACHE__URL or PAGER__TOKEN: the connections of sinks and tables; added to config.connections.
   connections: ""
+  # Any keys, as files in /etc/featuregrid-secrets. In `config`, file:/etc/featuregrid-secrets/KEY may stand for sasl.password,
+  # sasl.oauthbearer.client.secret, and a connection's password, token or value of a header. These rotate without a restart.
+  files: ""
+  # Key `token`: an API token with the role read, for the PodMonitor or ServiceMonitor. Needed with `access`, unless metrics is open.
+  metrics: ""
   # Keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY: credentials for the bucket. If not set, the role of the service account is used.
   store: ""
   # Keys tls.crt, tls.key and ca.crt, as cert-manager writes them. Enables mutual TLS between nodes and for gRPC clients. The nodes'
-  # certificate needs the DNS name config.tls.name (featuregrid). The port for Feast is closed, because its clients have no certificates.
+  # certificate needs the DNS name config.tls.name (featuregrid). Without `access`, the port for Feast is closed. With it, that port speaks
+  # TLS, and the certificate also needs the name by which Feast's clients call the Service.
   tls: ""
 
 # There is no public image: build one with chart/image/build and push it to your registry. The default tag is the chart's appVersion.

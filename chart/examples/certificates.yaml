@@ -9,6 +9,7 @@ extraObjects:
     metadata: { name: grid }
     spec:
       secretName: grid-certificate
-      dnsNames: [featuregrid]
+      # With `access`, Feast's clients check the second name, by which they call the Service.
+      dnsNames: [featuregrid, "{{ .Release.Name }}-featuregrid.{{ .Release.Namespace }}"]
       usages: [server auth, client auth]
       issuerRef: { name: internal, kind: ClusterIssuer }

@@ -166,3 +166,17 @@ groups:
         annotations:
           summary: "Table {{ $labels.table }} is more than 10 minutes behind its source"
           runbook_url: RUNBOOK.md#featuregridtablelags
+      - alert: FeaturegridAccessFileIsInvalid
+        expr: featuregrid_access_file_valid == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "A node refuses the changed access rules and keeps the earlier ones"
+          runbook_url: RUNBOOK.md#featuregridaccessfileisinvalid
+      - alert: FeaturegridIssuerKeysAreOld
+        expr: featuregrid_access_keys_age_seconds > 1800
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The keys of issuer {{ $labels.issuer }} are missing, or older than 30 minutes"
+          runbook_url: RUNBOOK.md#featuregridissuerkeysareold

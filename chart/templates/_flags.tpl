@@ -9,7 +9,7 @@
 - --definitions=/etc/featuregrid/definitions.yaml
 - --data=/data
 - --listen=0.0.0.0:7450
-- --feast={{ if .Values.secrets.tls }}off{{ else }}0.0.0.0:6566{{ end }}
+- --feast={{ if include "featuregrid.has_feast" . }}0.0.0.0:6566{{ else }}off{{ end }}
 - --metrics=0.0.0.0:9464
 {{- if eq .Values.mode "grid" }}
 - --gossip=0.0.0.0:7946
@@ -50,6 +50,15 @@
 {{- end }}
 {{- end }}
 
+{{/* Mounts and environment of a node, and of the job that checks its settings. */}}
+{{- define "featuregrid.mounts" -}}
+- { name: config, mountPath: /etc/featuregrid, readOnly: true }
+{{- include "featuregrid.certificates.mount" . }}
+{{- if .Values.secrets.files }}
+- { name: secret-files, mountPath: /etc/featuregrid-secrets, readOnly: true }
+{{- end }}
+{{- end }}
+
 {{- define "featuregrid.environment" -}}
 {{- /* The loaders of tables sort there, and no other folder is writable. */ -}}
 - { name: TMPDIR, value: /data }
@@ -65,7 +74,15 @@
   valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
   {{- end }}
 - name: FEATUREGRID_GOSSIP__KEYS
+  {{- if .Values.secrets.reloadGossip }}
+  value: file:/etc/featuregrid-gossip/keys
+  {{- else }}
   valueFrom: { secretKeyRef: { name: {{ include "featuregrid.gossip" . | quote }}, key: keys } }
+  {{- end }}
+{{- end }}
+{{- if .Values.access }}
+{{- /* An image without access rules refuses this setting, so it never runs unprotected. */}}
+- { name: FEATUREGRID_ACCESS__FILE, value: /etc/featuregrid/access.yaml }
 {{- end }}
 {{- include "featuregrid.certificates" . }}
 {{- with .Values.secrets.kafka }}

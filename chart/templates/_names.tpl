@@ -43,7 +43,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | quote }}
 {{- if eq .Values.mode "standalone" }}1{{ else if .Values.autoscaling.enabled }}{{ .Values.autoscaling.min }}{{ else }}{{ .Values.replicas }}{{ end -}}
 {{- end }}
 
-{{/* Settings of every pod: no access to the Kubernetes API, no root, and the machines that can run the image. */}}
+{{/* Settings of every pod: no automatic token for the Kubernetes API, no root, and the machines that can run the image. */}}
 {{- define "featuregrid.pod" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
@@ -82,6 +82,10 @@ config.yaml: |
   {{- toYaml .Values.config | nindent 2 }}
 definitions.yaml: |
   {{- .Values.definitions | nindent 2 }}
+{{- if .Values.access }}
+access.yaml: |
+  {{- include "featuregrid.access" . | nindent 2 }}
+{{- end }}
 {{- end }}
 
 {{/* Resources of a command that only calls a node. */}}

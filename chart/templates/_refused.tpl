@@ -31,6 +31,7 @@
 {{- end }}
 
 {{- range $section, $names := dict
+  "access" (list "file" "service_account")
   "node" (list "definitions" "data" "name" "zone")
   "gossip" (list "listen" "advertise" "seeds" "insecure")
   "serve" (list "listen" "feast" "metrics")
@@ -44,8 +45,12 @@
 {{- if hasKey $gossip "keys" }}
   {{- fail "config.gossip.keys would be readable in a ConfigMap: put the keys into a Secret, and its name into secrets.gossip" }}
 {{- end }}
-{{- range $name, $_ := $kafka.settings | default dict }}
-  {{- if regexMatch "password|secret|jaas|key\\.pem$" $name }}
+{{- if hasKey ($config.access | default dict) "token" }}
+  {{- fail "config.access.token would be readable in a ConfigMap: remove it; commands in the pods present the certificate of the nodes" }}
+{{- end }}
+{{- range $name, $value := $kafka.settings | default dict }}
+  {{- $is_file := and (has $name (list "sasl.password" "sasl.oauthbearer.client.secret")) (hasPrefix "file:" (print $value)) }}
+  {{- if and (regexMatch "password|secret|jaas|key\\.pem$" $name) (not $is_file) }}
     {{- fail (printf "config.kafka.settings.%s would be readable in a ConfigMap: put the line %s=... into a Secret under `settings`, and its name into secrets.kafka" $name $name) }}
   {{- end }}
 {{- end }}
@@ -53,8 +58,33 @@
   {{- fail "the password in config.schema_registry.proxy would be readable in a ConfigMap: set FEATUREGRID_SCHEMA_REGISTRY__PROXY from a Secret, in extraEnv" }}
 {{- end }}
 {{- range $name, $connection := .Values.config.connections | default dict }}
-  {{- if or $connection.password $connection.token $connection.headers (contains "@" (print $connection.url $connection.proxy)) (regexMatch "password|secret|jaas" ($connection.settings | default "")) }}
+  {{- $literal := list }}
+  {{- range list $connection.password $connection.token }}
+    {{- $literal = append $literal (regexReplaceAll "^file:.*" (. | default "") "") }}
+  {{- end }}
+  {{- $literal = append $literal (regexReplaceAll "(?m)^([^=\\n]*= *)?file:.*" ($connection.headers | default "") "" | trim) }}
+  {{- if or (compact $literal) (contains "@" (print $connection.url $connection.proxy)) (regexMatch "password|secret|jaas" ($connection.settings | default "")) }}
     {{- fail (printf "the credentials in config.connections.%s would be readable in a ConfigMap: put them into a Secret under %s__KEY, and its name into secrets.connections" $name (upper $name)) }}
+  {{- end }}
+{{- end }}
+{{- with .Values.access }}
+  {{- $open := .open | default list }}
+  {{- if not $.Values.secrets.tls }}
+    {{- if not (has "grpc" $open) }}
+      {{- fail "access needs secrets.tls: the jobs of the chart present the certificate of the nodes, and clients send tokens only over TLS. Name a Secret with certificates, or add grpc to access.open" }}
+    {{- end }}
+    {{- range list "feast" "metrics" }}
+      {{- if not (or (has . $open) ($config.access | default dict).insecure) }}
+        {{- fail (printf "credentials would reach the port %s unencrypted: set secrets.tls, add %s to access.open, or set config.access.insecure=true if something else encrypts them" . .) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+  {{- if and (not (has "metrics" $open)) (hasSuffix "Monitor" $.Values.monitoring.scrape) (not $.Values.secrets.metrics) }}
+    {{- fail "Prometheus needs a credential for /metrics: put an API token with the role read into a Secret under `token`, and its name into secrets.metrics. Or add metrics to access.open" }}
+  {{- end }}
+{{- else }}
+  {{- if eq (print ($config.tls | default dict).clients) "optional" }}
+    {{- fail "config.tls.clients=optional would admit everybody: set access, or remove it" }}
   {{- end }}
 {{- end }}
 {{- if and .Values.secrets.store (hasKey .Values.serviceAccount.annotations "eks.amazonaws.com/role-arn") }}
@@ -72,7 +102,7 @@
   {{- end }}
   {{- /* extraObjects may create the Secrets. */}}
   {{- if and (include "featuregrid.has_preflight" $) (not $.Values.extraObjects) }}
-    {{- range $use, $keys := dict "gossip" (list "keys") "kafka" (list "settings") "connections" (list) "store" (list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY") "tls" (list "tls.crt" "tls.key" "ca.crt") }}
+    {{- range $use, $keys := dict "gossip" (list "keys") "kafka" (list "settings") "connections" (list) "files" (list) "metrics" (list "token") "store" (list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY") "tls" (list "tls.crt" "tls.key" "ca.crt") }}
       {{- with $name := get $.Values.secrets $use }}
         {{- $secret := lookup "v1" "Secret" $.Release.Namespace $name }}
         {{- if not $secret }}

@@ -1,5 +1,5 @@
 {{- if not .Values.serviceAccount.name }}
-# Nodes do not use the Kubernetes API. The account carries the role with access to the bucket.
+# It needs no rights in Kubernetes: every account may read the keys of its tokens. It carries the role with access to the bucket.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

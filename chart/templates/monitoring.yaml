@@ -13,6 +13,16 @@ spec:
       {{- include "featuregrid.selector" . | nindent 6 }}
   {{ eq .Values.monitoring.scrape "podMonitor" | ternary "podMetricsEndpoints" "endpoints" }}:
     - port: metrics
+      {{- if include "featuregrid.metrics.is_guarded" . }}
+      authorization:
+        credentials: { name: {{ .Values.secrets.metrics | quote }}, key: token }
+      {{- with .Values.secrets.tls }}
+      scheme: https
+      tlsConfig:
+        ca: { secret: { name: {{ . | quote }}, key: ca.crt } }
+        serverName: {{ include "featuregrid.tls.name" $ | quote }}
+      {{- end }}
+      {{- end }}
 {{- end }}
 {{- if .Values.monitoring.rules }}
 ---

@@ -23,7 +23,7 @@ spec:
         - { port: grpc }
     - ports:
         - { port: grpc }
-        {{- if not .Values.secrets.tls }}
+        {{- if include "featuregrid.has_feast" . }}
         - { port: feast }
         {{- end }}
       {{- with .Values.networkPolicy.clients }}

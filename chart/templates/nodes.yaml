@@ -2,6 +2,8 @@
 {{- include "featuregrid.refused.upgrade" . }}
 {{- $name := include "featuregrid.name" . }}
 {{- $is_kept := include "featuregrid.is_kept" . }}
+{{- $reloads_gossip := and (eq .Values.mode "grid") .Values.secrets.reloadGossip }}
+{{- $scheme := include "featuregrid.metrics.scheme" . }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -29,9 +31,16 @@ spec:
       annotations:
         # Replaces the pods if the configuration changes. Changed definitions are applied to running nodes instead.
         featuregrid/config: {{ toYaml .Values.config | sha256sum }}
+        {{- with .Values.access }}
+        # Running nodes read changed access rules, but decide at their start which ports speak TLS.
+        featuregrid/open: {{ .open | default list | sortAlpha | join "," | quote }}
+        {{- end }}
         {{- if eq .Values.monitoring.scrape "annotations" }}
         prometheus.io/scrape: "true"
         prometheus.io/port: "9464"
+        {{- if eq $scheme "https" }}
+        prometheus.io/scheme: https
+        {{- end }}
         {{- end }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
@@ -69,7 +78,7 @@ spec:
           {{- end }}
           ports:
             - { name: grpc, containerPort: 7450 }
-            {{- if not .Values.secrets.tls }}
+            {{- if include "featuregrid.has_feast" . }}
             - { name: feast, containerPort: 6566 }
             {{- end }}
             - { name: metrics, containerPort: 9464 }
@@ -79,17 +88,17 @@ spec:
             {{- end }}
           # /livez responds as soon as the process runs, so a long restore does not restart the pod.
           startupProbe:
-            httpGet: { path: /livez, port: metrics }
+            httpGet: { path: /livez, port: metrics, scheme: {{ upper $scheme }} }
             periodSeconds: 1
             failureThreshold: 60
           # Fails only for a stuck thread: a restart does not help if Kafka, the bucket or another node is unavailable.
           livenessProbe:
-            httpGet: { path: /livez, port: metrics }
+            httpGet: { path: /livez, port: metrics, scheme: {{ upper $scheme }} }
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: { path: /readyz, port: metrics }
+            httpGet: { path: /readyz, port: metrics, scheme: {{ upper $scheme }} }
             periodSeconds: 2
             timeoutSeconds: 2
           lifecycle:
@@ -98,14 +107,35 @@ spec:
           resources: {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
             - { name: data, mountPath: /data }
-            - { name: config, mountPath: /etc/featuregrid, readOnly: true }
-            {{- include "featuregrid.certificates.mount" . | nindent 12 }}
+            {{- include "featuregrid.mounts" . | nindent 12 }}
+            {{- if $reloads_gossip }}
+            - { name: gossip-keys, mountPath: /etc/featuregrid-gossip, readOnly: true }
+            {{- end }}
+            {{- if .Values.access }}
+            - { name: service-account, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true }
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
         {{- with .Values.sidecars }}{{ toYaml . | nindent 8 }}{{ end }}
       volumes:
         - name: config
           configMap: { name: {{ $name }} }
         {{- include "featuregrid.certificates.volume" . | nindent 8 }}
+        {{- if $reloads_gossip }}
+        - name: gossip-keys
+          secret: { secretName: {{ include "featuregrid.gossip" . | quote }} }
+        {{- end }}
+        {{- with .Values.secrets.files }}
+        - name: secret-files
+          secret: { secretName: {{ . | quote }} }
+        {{- end }}
+        {{- if .Values.access }}
+        # For an issuer with `kubernetes: true`. It is there without one, too, so that adding one needs no restart.
+        - name: service-account
+          projected:
+            sources:
+              - serviceAccountToken: { path: token }
+              - configMap: { name: kube-root-ca.crt, items: [{ key: ca.crt, path: ca.crt }] }
+        {{- end }}
         {{- if not $is_kept }}
         - name: data
           emptyDir: { sizeLimit: {{ .Values.persistence.size }} }

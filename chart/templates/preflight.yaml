@@ -1,7 +1,7 @@
 {{- if include "featuregrid.has_preflight" . }}
 {{- $name := printf "%s-preflight" (include "featuregrid.name" .) }}
-# Checks the new settings and definitions with the new image, before anything changes. At a first installation no other object of the
-# release exists, so the job has its own files, uses no service account, and takes every Secret as optional.
+# Checks the new settings, access rules and definitions with the new image, before anything changes. At a first installation no other object
+# of the release exists, so the job has its own files, uses no service account, and takes every Secret as optional.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -47,7 +47,10 @@ spec:
             - { name: FEATUREGRID_GOSSIP__LISTEN, value: "0.0.0.0:7946" }
             - { name: FEATUREGRID_GOSSIP__INSECURE, value: "true" }
             {{- end }}
-            {{- range include "featuregrid.environment" . | fromYamlArray }}
+            {{- /* The gossip keys come as a variable: unlike a file, that may be missing. */}}
+            {{- $values := deepCopy .Values }}
+            {{- $_ := unset $values.secrets "reloadGossip" }}
+            {{- range include "featuregrid.environment" (dict "Values" $values "Release" .Release) | fromYamlArray }}
             {{- range $kind, $reference := .valueFrom }}
             {{- if hasSuffix "KeyRef" $kind }}{{ $_ := set $reference "optional" true }}{{ end }}
             {{- end }}
@@ -57,14 +60,24 @@ spec:
           envFrom:
             - { prefix: FEATUREGRID_CONNECTIONS__, secretRef: { name: {{ . | quote }}, optional: true } }
           {{- end }}
-          volumeMounts:
-            - { name: config, mountPath: /etc/featuregrid, readOnly: true }
-            {{- include "featuregrid.certificates.mount" . | nindent 12 }}
+          volumeMounts: {{- include "featuregrid.mounts" . | nindent 12 }}
+        {{- if .Values.access }}
+        # An image without access rules lacks this command, so it fails here and replaces no node.
+        - name: access
+          {{- include "featuregrid.container" . | nindent 10 }}
+          {{- include "featuregrid.small" . | nindent 10 }}
+          args: [access, check, /etc/featuregrid/access.yaml]
+          volumeMounts: {{- include "featuregrid.mounts" . | nindent 12 }}
+        {{- end }}
       volumes:
         - name: config
           configMap: { name: {{ $name }} }
         {{- with .Values.secrets.tls }}
         - name: tls
+          secret: { secretName: {{ . | quote }}, optional: true }
+        {{- end }}
+        {{- with .Values.secrets.files }}
+        - name: secret-files
           secret: { secretName: {{ . | quote }}, optional: true }
         {{- end }}
 {{- end }}

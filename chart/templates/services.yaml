@@ -13,10 +13,10 @@ spec:
   selector: {{- include "featuregrid.selector" . | nindent 4 }}
   ports:
     - { name: grpc, port: 7450, targetPort: grpc, appProtocol: kubernetes.io/h2c }
-    {{- if not .Values.secrets.tls }}
-    - { name: feast, port: 6566, targetPort: feast, appProtocol: http }
+    {{- if include "featuregrid.has_feast" . }}
+    - { name: feast, port: 6566, targetPort: feast, appProtocol: http{{ if .Values.secrets.tls }}s{{ end }} }
     {{- end }}
-    - { name: metrics, port: 9464, targetPort: metrics, appProtocol: http }
+    - { name: metrics, port: 9464, targetPort: metrics, appProtocol: {{ include "featuregrid.metrics.scheme" . }} }
 ---
 # For nodes: one DNS name for all of them. It includes those that are not ready, because a node becomes ready only after it has found others.
 apiVersion: v1

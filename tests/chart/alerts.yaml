@@ -329,3 +329,36 @@ tests:
             exp_annotations:
               summary: "Table a is more than 10 minutes behind its source"
               runbook_url: RUNBOOK.md#featuregridtablelags
+
+  - name: FeaturegridAccessFileIsInvalid
+    interval: 1m
+    input_series:
+      - { series: 'featuregrid_access_file_valid{pod="broken"}', values: '0x60' }
+      - { series: 'featuregrid_access_file_valid{pod="repaired"}', values: '0x5 1x55' }
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: FeaturegridAccessFileIsInvalid
+        exp_alerts:
+          - exp_labels: { severity: warning, pod: broken }
+            exp_annotations:
+              summary: "A node refuses the changed access rules and keeps the earlier ones"
+              runbook_url: RUNBOOK.md#featuregridaccessfileisinvalid
+
+  - name: FeaturegridIssuerKeysAreOld
+    interval: 1m
+    input_series:
+      - { series: 'featuregrid_access_keys_age_seconds{issuer="away"}', values: '1800+60x60' }
+      - { series: 'featuregrid_access_keys_age_seconds{issuer="never"}', values: 'Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf' }
+      - { series: 'featuregrid_access_keys_age_seconds{issuer="well"}', values: '300x60' }
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: FeaturegridIssuerKeysAreOld
+        exp_alerts:
+          - exp_labels: { severity: warning, issuer: away }
+            exp_annotations:
+              summary: "The keys of issuer away are missing, or older than 30 minutes"
+              runbook_url: RUNBOOK.md#featuregridissuerkeysareold
+          - exp_labels: { severity: warning, issuer: never }
+            exp_annotations:
+              summary: "The keys of issuer never are missing, or older than 30 minutes"
+              runbook_url: RUNBOOK.md#featuregridissuerkeysareold

@@ -1,6 +1,7 @@
 """Tests the Helm chart without a cluster.
 
-    chart.py
+    chart.py           checks what follows
+    chart.py render    prints `objects` and `notes` for the values that stdin has as JSON
 
 - Each file of chart/examples is linted and rendered, as an installation and as an upgrade. Each object is validated against the schemas
   of the oldest and the newest supported Kubernetes.
@@ -34,6 +35,7 @@ OPERATOR = {
     "PrometheusRule": {"groups"},
     "Certificate": {"secretName", "dnsNames", "usages", "issuerRef"},
 }
+GUARDED = {"config": GRID, "access": {"grants": []}, "secrets": {"tls": "certificate"}}
 
 # Values that cannot work, each with a part of the expected message.
 REFUSED: list[tuple[dict[str, Any], str]] = [
@@ -53,6 +55,17 @@ REFUSED: list[tuple[dict[str, Any], str]] = [
         {"config": GRID, "secrets": {"store": "x"}, "serviceAccount": {"annotations": {"eks.amazonaws.com/role-arn": "x"}}},
         "two credentials for the bucket",
     ),
+    ({"config": GRID, "access": {"open": ["metrics"]}}, "access needs secrets.tls"),
+    ({"config": GRID, "access": {"open": ["grpc", "metrics"]}}, "the port feast unencrypted"),
+    ({**GUARDED, "monitoring": {"scrape": "podMonitor"}}, "its name into secrets.metrics"),
+    ({**GUARDED, "access": {}, "config": {**GRID, "tls": {"clients": "optional"}}}, "would admit everybody"),
+    ({**GUARDED, "config": {**GRID, "access": {"file": "x"}}}, "config.access.file is set by the chart"),
+    ({**GUARDED, "config": {**GRID, "access": {"token": "x"}}}, "config.access.token would be readable"),
+    ({**GUARDED, "access": {"grant": []}}, "grant"),
+    ({**GUARDED, "access": {"open": ["metric"]}}, "/access/open"),
+    ({"config": {**GRID, "kafka": {"brokers": "k:1", "settings": {"ssl.key.password": "file:/x"}}}}, "would be readable"),
+    ({"config": {**GRID, "connections": {"a": {"password": "file:/x", "token": "x"}}}}, "would be readable"),
+    ({"config": {**GRID, "connections": {"a": {"headers": "A=file:/x\nB=x"}}}}, "would be readable"),
     ({"config": GRID, "replica": 3}, "replica"),
     ({"config": {**GRID, "node": {"rangs": 3}}}, "rangs"),
     ({"config": {**GRID, "history": {"every": False}}}, "every"),
@@ -113,6 +126,15 @@ def alerts() -> tuple[set[str], set[str], list[str]]:
     return there, fired, [done.stdout + done.stderr] if done.returncode else []
 
 
+def render() -> int:
+    values = {"definitions": DEFINITIONS, **json.load(sys.stdin)}
+    with helm.Chart.load(CHART) as chart:
+        things = list(objects(chart, values, upgrade=False))
+        notes = chart.render(values, name="grid", namespace="features")["featuregrid/templates/NOTES.txt"]
+    print(json.dumps({"objects": things, "notes": notes}))
+    return 0
+
+
 def main() -> int:
     there, fired, wrong = alerts()
     wrong += [f"alert {name} fires in no test" for name in there - fired]
@@ -148,4 +170,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(render() if sys.argv[1:] == ["render"] else main())

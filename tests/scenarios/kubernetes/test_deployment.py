@@ -98,13 +98,8 @@ def test_image_runs_as_non_root_with_a_read_only_file_system(release):
     assert user.strip() == "65532:65532"
 
 
-def test_certificates_as_cert_manager_writes_them_admit_only_clients_with_tls(servers, release):
-    ca, ca_key, certificate, key = (servers.folder / name for name in ("ca.crt", "ca.key", "tls.crt", "tls.key"))
-    request = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", 1]
-    run(*request, "-subj", "/CN=authority", "-keyout", ca_key, "-out", ca)
-    extensions = ["-addext", "basicConstraints=critical,CA:FALSE", "-addext", "subjectAltName=DNS:featuregrid"]
-    run(*request, "-subj", "/CN=grid", "-CA", ca, "-CAkey", ca_key, *extensions, "-keyout", key, "-out", certificate)
-    release.secret("certificates", *(f"--from-file={file}" for file in (ca, certificate, key)))
+def test_certificates_as_cert_manager_writes_them_admit_only_clients_with_tls(release):
+    ca, certificate, key = release.certificates()
     run("helm", "uninstall", "grid", "--wait")
     until("the pods are gone", lambda: not pods())
     release.values.append("secrets.tls=certificates")

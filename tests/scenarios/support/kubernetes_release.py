@@ -74,6 +74,17 @@ class Release:
         self.servers.callback(kubectl, "delete", "secret", name, "--ignore-not-found")
         kubectl("create", "secret", "generic", name, *contents)
 
+    def certificates(self):
+        """Creates the Secret `certificates` as cert-manager would, and returns the files of authority, certificate and key."""
+        ca, ca_key, certificate, key = (self.servers.folder / it for it in ("ca.crt", "ca.key", "tls.crt", "tls.key"))
+        request = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
+        run(*request, "-subj", "/CN=authority", "-keyout", ca_key, "-out", ca)
+        request += ["-addext", "basicConstraints=critical,CA:FALSE"]
+        request += ["-addext", "subjectAltName=DNS:grid-featuregrid,DNS:featuregrid"]
+        run(*request, "-subj", "/CN=grid", "-CA", ca, "-CAkey", ca_key, "-keyout", key, "-out", certificate)
+        self.secret("certificates", *(f"--from-file={file}" for file in (ca, certificate, key)))
+        return ca, certificate, key
+
     def helm(self, verb, *values, name="grid", definitions=None, flags=("--wait",), check=True):
         settings = [f"--set={it}" for it in (*self.values, *values)]
         file = f"--set-file=definitions={definitions or self.definitions}"

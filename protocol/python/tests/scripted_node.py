@@ -19,6 +19,7 @@ class ScriptedNode(grpc.GenericRpcHandler):
         self.frozen = False
         self.members: list[str] = []
         self.details = "scripted failure"
+        self.trailers: tuple[tuple[str, str], ...] = ()
         self.description = DESCRIPTION
         self.calls: list[dict[str, Any]] = []
         self.cancelled = threading.Event()
@@ -39,6 +40,7 @@ class ScriptedNode(grpc.GenericRpcHandler):
                 self.cancelled.set()
             self.cancelled.wait(PATIENCE)
         if self.code != grpc.StatusCode.OK:
+            context.set_trailing_metadata(self.trailers)
             context.abort(self.code, self.details)
         if path == PUSH.path:
             return PUSH.response()

@@ -13,8 +13,11 @@ from opentelemetry import trace
 from scripted_node import ScriptedNode
 
 import featuregrid as fg
+from featuregrid._changes import follow
 from featuregrid._credentials import Credentials
 from featuregrid._nodes import NodePool
+from featuregrid._waiting import CallContext
+from featuregrid._wire import error_of
 from featuregrid.definitions import catalog_of
 
 Nodes = list[ScriptedNode]
@@ -103,6 +106,7 @@ def test_read_fails_over_to_a_member_that_joined_later(nodes: Nodes, monkeypatch
     [
         (StatusCode.UNAUTHENTICATED, fg.Unauthenticated, 1),
         (StatusCode.PERMISSION_DENIED, fg.PermissionDenied, 1),
+        (StatusCode.RESOURCE_EXHAUSTED, fg.LimitExceeded, 1),
         (StatusCode.OUT_OF_RANGE, fg.LimitExceeded, 1),
         (StatusCode.DEADLINE_EXCEEDED, fg.DeadlineExceeded, 1),
         (StatusCode.UNAVAILABLE, fg.Unavailable, 3),
@@ -147,6 +151,72 @@ def test_push_that_times_out_has_an_unknown_outcome(nodes: Nodes) -> None:
     with pytest.raises(fg.Error) as failed:
         client.push("logins", payment(), timeout=0.1)
     assert failed.value.outcome == "unknown"
+
+
+def limit(node: ScriptedNode, seconds: int) -> None:
+    node.code = StatusCode.RESOURCE_EXHAUSTED
+    node.trailers = (("retry-after", str(seconds)),)
+
+
+def test_push_beyond_a_limit_is_not_appended_unlike_one_with_a_large_reply(nodes: Nodes) -> None:
+    nodes[0].code = StatusCode.RESOURCE_EXHAUSTED
+    with pytest.raises(fg.LimitExceeded) as large:
+        connect(nodes).push("payments", payment())
+    limit(nodes[0], 7)
+    with pytest.raises(fg.RateLimited) as limited:
+        connect(nodes).push("payments", payment())
+    assert (large.value.outcome, limited.value.outcome, limited.value.retry_after) == ("unknown", None, 7)
+    assert [len(node.calls) for node in nodes] == [2, 0, 0]
+
+
+def test_hedge_beyond_a_limit_does_not_fail_the_read(nodes: Nodes, monkeypatch: pytest.MonkeyPatch) -> None:
+    def release_first_node(*arguments: Any) -> fg.Error:
+        nodes[0].cancelled.set()
+        return error_of(*arguments)
+
+    client = connect(nodes)
+    client._catalog()
+    nodes[0].frozen = True
+    limit(nodes[1], 1)
+    monkeypatch.setattr("featuregrid._calls.HEDGE_SECONDS", 0.05)
+    monkeypatch.setattr("featuregrid._calls.error_of", release_first_node)
+    assert read(client) == 7
+    assert [len(node.calls) for node in nodes] == [1, 1, 0]
+
+
+def test_wait_for_a_backfill_pauses_as_long_as_a_limit_asks(nodes: Nodes) -> None:
+    def steps() -> Iterator[float]:
+        return follow(connect(nodes)._backend._nodes, 1, print, CallContext(3600, lambda: None))
+
+    limit(nodes[0], 7)
+    waiting = steps()
+    wait_until(lambda: next(waiting) == 7)
+    assert len(nodes[0].calls) == 1
+    limit(nodes[0], 3600)
+    waiting = steps()
+    with pytest.raises(fg.RateLimited, match="the backfill continues"):
+        wait_until(lambda: next(waiting) is None)
+
+
+def test_token_function_is_called_again(nodes: Nodes) -> None:
+    tokens = ["a"]
+    client = connect(nodes, token=lambda: tokens[-1])
+    read(client)
+    tokens.append("b")
+    read(client)
+    assert [call["authorization"] for call in nodes[0].calls] == ["Bearer a", "Bearer b"]
+
+
+def test_token_without_tls_does_not_reach_members_beyond_loopback(
+    nodes: Nodes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("featuregrid._credentials._is_loopback", lambda address: address == nodes[0].address)
+    nodes[0].members = [node.address for node in nodes]
+    nodes[0].code = StatusCode.UNAVAILABLE
+    with pytest.raises(fg.Unavailable):
+        read(connect(nodes[:1], token="secret"))
+    assert read(connect(nodes[:1])) == 7
+    assert [call.get("authorization") for node in nodes[1:] for call in node.calls] == [None]
 
 
 def test_token_file_is_read_again(nodes: Nodes, tmp_path: Path) -> None:

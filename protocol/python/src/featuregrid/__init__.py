@@ -26,11 +26,12 @@ from .errors import (
     PermissionDenied,
     ProgramFailed,
     ProgramNotFound,
+    RateLimited,
     Unauthenticated,
     Unavailable,
     UnsupportedNode,
 )
-from .results import PushResult, Row, Rows
+from .results import Identity, PushResult, Row, Rows
 from .training import evaluate, training_set
 
 # Stubs that users generate from the proto files are `featuregrid.v1`, which this package would otherwise hide.
@@ -44,6 +45,7 @@ __all__ = [
     "DefinitionsDict",
     "DefinitionsError",
     "Error",
+    "Identity",
     "IncompleteHistory",
     "InvalidRequest",
     "LimitExceeded",
@@ -54,6 +56,7 @@ __all__ = [
     "ProgramFailed",
     "ProgramNotFound",
     "PushResult",
+    "RateLimited",
     "Row",
     "Rows",
     "Status",

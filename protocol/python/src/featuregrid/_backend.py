@@ -14,18 +14,28 @@ from ._nodes import NodePool
 from ._progress import ShowProgress
 from ._requests import PushRequest, ReadRequest
 from ._waiting import CallContext, Steps
-from ._wire import DESCRIBE, GET_DEFINITIONS, GET_FEATURES, PUSH, SYNC_TABLE, WAIT_DURABLE, Message
-from .errors import Error, InvalidRequest, NotFound, PermissionDenied, Unauthenticated, Unavailable, UnsupportedNode
-from .results import PushResult, Row
+from ._wire import DESCRIBE, GET_DEFINITIONS, GET_FEATURES, GET_IDENTITY, PUSH, SYNC_TABLE, WAIT_DURABLE, Message
+from .errors import (
+    Error,
+    InvalidRequest,
+    NotFound,
+    PermissionDenied,
+    RateLimited,
+    Unauthenticated,
+    Unavailable,
+    UnsupportedNode,
+)
+from .results import Identity, PushResult, Row
 
-# Errors that a node returns before it appends an event. LimitExceeded can also concern the reply.
-_REFUSALS = (InvalidRequest, NotFound, Unauthenticated, PermissionDenied, UnsupportedNode)
+# Errors that a node returns before it appends an event. Another LimitExceeded can concern the reply.
+_REFUSALS = (InvalidRequest, NotFound, Unauthenticated, PermissionDenied, RateLimited, UnsupportedNode)
 _ACTIVATION_POLL_SECONDS = 0.01
 
 
 class Backend(Protocol):
     def fetch_catalog(self, context: CallContext) -> Steps[Catalog]: ...
     def fetch_versions(self, context: CallContext) -> Steps[dict[int, str]]: ...
+    def fetch_identity(self, context: CallContext) -> Steps[Identity]: ...
     def write_history(self, context: CallContext) -> Steps[None]: ...
     def read(self, request: ReadRequest, context: CallContext) -> Steps[Batch]: ...
     def push(self, request: PushRequest, context: CallContext) -> Steps[PushResult]: ...
@@ -65,6 +75,10 @@ class ClusterBackend:
         if not reply.versions:
             raise Unavailable("the node has no active definitions yet; retry when it has started")
         return {version.control_index: version.text for version in reply.versions}
+
+    def fetch_identity(self, context: CallContext) -> Steps[Identity]:
+        reply = yield from ClusterCall(self._nodes, context, GET_IDENTITY, GET_IDENTITY.request()).run()
+        return Identity(reply.identity, list(reply.roles))
 
     def write_history(self, context: CallContext) -> Steps[None]:
         request = WAIT_DURABLE.request(history=True)

@@ -11,7 +11,7 @@ from ._diagnostics import log
 from ._nodes import NodePool
 from ._waiting import CallContext, Steps
 from ._wire import Message, Method, error_of
-from .errors import DeadlineExceeded, Error, Unavailable, UnsupportedNode
+from .errors import DeadlineExceeded, Error, RateLimited, Unavailable, UnsupportedNode
 
 HEDGE_SECONDS = 0.05
 _PARALLEL_MAX = 4
@@ -64,13 +64,16 @@ class ClusterCall:
         if self._context.remaining() <= 0:
             raise self._timeout()
         for address, future in finished.items():
-            self._fail_over(address, error_of(address, future.code(), future.details() or ""))
+            self._fail_over(address, error_of(address, future))
         if time.monotonic() >= self._hedge_at:
             self._hedge()
         return None
 
     def _fail_over(self, address: str, error: Error) -> None:
         del self._running[address]
+        # Limits hold per node, so the other call of a hedged pair may still succeed.
+        if isinstance(error, RateLimited) and self._running:
+            return
         if not isinstance(error, Unavailable | UnsupportedNode | DeadlineExceeded):
             raise error
         log.debug("%s failed: %s", self._method.path, error)

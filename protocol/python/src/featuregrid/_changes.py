@@ -13,7 +13,7 @@ from ._program import run_program
 from ._progress import ShowProgress
 from ._waiting import CallContext, Steps
 from ._wire import APPLY, GET_BACKFILL, GET_DEFINITIONS, Message
-from .errors import DeadlineExceeded, DefinitionsError, Error, InvalidRequest, Mistake, Unavailable
+from .errors import DeadlineExceeded, DefinitionsError, Error, InvalidRequest, Mistake, RateLimited, Unavailable
 
 _BACKFILL_LEVEL = 3
 _POLL_SECONDS = 0.2
@@ -65,7 +65,7 @@ def _as_refusal(error: Error, definitions: DefinitionsText) -> Error:
 def start_import(nodes: NodePool, arguments: Sequence[str], show: ShowProgress) -> dict[str, Any]:
     """Returns the report of the program when the files are stored."""
     options = [f"--address={nodes.addresses()[0]}", "--detach", "--output=json"]
-    environment = nodes.credentials.environment
+    environment = nodes.credentials.environment()
     return run_program(
         "import", *options, *arguments, environment=environment, on_line=lambda it: show(it.strip(), 0, 0)
     )
@@ -92,7 +92,9 @@ def _status(nodes: NodePool, index: int, context: CallContext) -> Steps[Message]
     while True:
         try:
             return (yield from ClusterCall(nodes, call, GET_BACKFILL, GET_BACKFILL.request(control_index=index)).run())
-        except Unavailable as error:
-            if min(call.remaining(), context.remaining()) <= 0:
-                raise Unavailable(f"{error}; the backfill continues, and the same call waits for it again") from None
-        yield _POLL_SECONDS
+        except (Unavailable, RateLimited) as error:
+            pause = max(error.retry_after if isinstance(error, RateLimited) else 0, _POLL_SECONDS)
+            if min(call.remaining(), context.remaining()) <= pause:
+                error.args = (f"{error}; the backfill continues, and the same call waits for it again",)
+                raise
+        yield pause

@@ -73,11 +73,11 @@ class ClientBase:
         Args:
             address: HOST:PORT of nodes, as a list or with commas. Default: FEATUREGRID_ADDRESS, or 127.0.0.1:7450.
             ca: PEM file of the certificate authority; turns TLS on. Default: FEATUREGRID_TLS__CA.
-            certificate: PEM file of the client. Default: FEATUREGRID_TLS__CERTIFICATE.
+            certificate: PEM file of the client, if the nodes need one. Default: FEATUREGRID_TLS__CERTIFICATE.
             key: PEM file of its private key. Default: FEATUREGRID_TLS__KEY.
             tls_name: DNS name in the certificates of nodes. Default: FEATUREGRID_TLS__NAME, or `featuregrid`.
-            token: Bearer token for a proxy; nodes do not check it. `file:PATH` is read, and a function is called,
-                for each call. It is sent only over TLS or to loopback. Default: FEATUREGRID_TOKEN.
+            token: An API token or a JWT. `file:PATH` is read, and a function is called, for each call.
+                It is sent only over TLS or to loopback. Default: FEATUREGRID_TOKEN.
             timeout: Seconds for a call, including connecting and failover.
             decimals: "float" returns the nearest double, "exact" a `Decimal`.
             discover: Whether to also use the other cluster members. Turn it off behind a proxy or tunnel.

@@ -37,8 +37,12 @@ class Credentials:
         self._tls_name = tls_name
         self._token = token
         settings = {"CA": ca, "CERTIFICATE": certificate, "KEY": key, "NAME": ca and tls_name}
-        self.environment = {f"FEATUREGRID_TLS__{name}": os.fspath(it) for name, it in settings.items() if it}
+        self._tls_variables = {f"FEATUREGRID_TLS__{name}": os.fspath(it) for name, it in settings.items() if it}
+
+    def environment(self) -> dict[str, str]:
         """The variables with which the program connects in the same way."""
+        token = self._current_token()
+        return self._tls_variables | ({"FEATUREGRID_ACCESS__TOKEN": token} if token else {})
 
     def allows(self, address: str) -> bool:
         """A token is sent only over TLS or to this machine."""
@@ -55,7 +59,7 @@ class Credentials:
         return grpc.secure_channel(address, self._tls, [*options, ("grpc.ssl_target_name_override", self._tls_name)])
 
     def metadata(self) -> tuple[tuple[str, str], ...]:
-        token = self._token() if callable(self._token) else self._token
+        token = self._current_token()
         if not token:
             return ()
         if token.startswith("file:"):
@@ -63,6 +67,9 @@ class Credentials:
         if not (token.isascii() and token.isprintable()):
             raise InvalidRequest("`token` has characters that a header cannot contain; use one line of ASCII")
         return (("authorization", f"Bearer {token}"),)
+
+    def _current_token(self) -> str | None:
+        return self._token() if callable(self._token) else self._token
 
 
 def _read(setting: str, path: FilePath) -> bytes:

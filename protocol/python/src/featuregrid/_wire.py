@@ -42,6 +42,7 @@ _POOL = _load_pool()
 GET_FEATURES = _method("FeatureGrid", "GetFeatures")
 PUSH = _method("FeatureGrid", "Push")
 DESCRIBE = _method("FeatureGrid", "Describe")
+GET_IDENTITY = _method("FeatureGrid", "GetIdentity")
 GET_DEFINITIONS = _method("Admin", "GetDefinitions")
 APPLY = _method("Admin", "Apply")
 GET_BACKFILL = _method("Admin", "GetBackfill")
@@ -62,7 +63,14 @@ _ERRORS: dict[StatusCode, type[errors.Error]] = {
 }
 
 
-def error_of(address: str, code: StatusCode, details: str) -> errors.Error:
+def error_of(address: str, call: Any) -> errors.Error:
+    """The error of a gRPC future that has failed."""
+    code, details = call.code(), call.details() or ""
+    # grpcio has the same code for a reply that is too large, when the call has had its effect.
+    if code == StatusCode.RESOURCE_EXHAUSTED:
+        seconds = dict(call.trailing_metadata() or ()).get("retry-after", "")
+        if seconds.isdecimal():
+            return errors.RateLimited(f"{address}: {details}", int(seconds))
     # grpcio reports the answer of a plain HTTP server as an unimplemented method.
     if code == StatusCode.UNIMPLEMENTED and "status: 404" in details:
         return errors.Unavailable(f"{address}: this port serves HTTP, not gRPC; use the client port (default: 7450)")

@@ -16,7 +16,7 @@ from ._requests import Event, PushRequest
 from ._tables import Table
 from ._times import Duration, Time
 from ._waiting import run_async
-from .results import PushResult, Row, Rows
+from .results import Identity, PushResult, Row, Rows
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
@@ -91,6 +91,10 @@ class AsyncClient(ClientBase):
         """Returns the active definitions of the cluster, as YAML."""
         versions = await run_async(self._backend.fetch_versions, self._timeout)
         return versions[max(versions)]
+
+    async def whoami(self) -> Identity:
+        """See `Client.whoami`."""
+        return await run_async(self._backend.fetch_identity, self._timeout)
 
     async def _catalog(self) -> Catalog:
         return await run_async(self._backend.fetch_catalog, self._timeout)

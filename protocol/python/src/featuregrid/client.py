@@ -15,7 +15,7 @@ from ._requests import Event, PushRequest
 from ._tables import Table
 from ._times import Duration, Time
 from ._waiting import run_blocking
-from .results import PushResult, Row, Rows
+from .results import Identity, PushResult, Row, Rows
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
@@ -143,6 +143,10 @@ class Client(ClientBase):
         """Returns the active definitions of the cluster, as YAML."""
         versions = self._versions()
         return versions[max(versions)]
+
+    def whoami(self) -> Identity:
+        """Returns the identity and the roles that a node gives to the credential of this client."""
+        return run_blocking(self._backend.fetch_identity, self._timeout)
 
     def _versions(self) -> dict[int, str]:
         return run_blocking(self._backend.fetch_versions, self._timeout)

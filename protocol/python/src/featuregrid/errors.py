@@ -38,7 +38,15 @@ class PermissionDenied(Error):
 
 
 class LimitExceeded(Error):
-    """A request, reply or value is too large."""
+    """A request, reply or value is too large, or the caller has reached a limit of its grant."""
+
+
+class RateLimited(LimitExceeded):
+    """The node refused the call because of a limit of the caller's grant. Retry after `retry_after` seconds."""
+
+    def __init__(self, message: str, retry_after: float = 1) -> None:
+        super().__init__(message)
+        self.retry_after = retry_after
 
 
 class UnsupportedNode(Error):

@@ -157,3 +157,13 @@ class PushResult:
     """Whether the event is known to be late. It is then in the log, but in no feature."""
     warning: str = ""
     """Which of its values were rounded or could not be used, and whether it is late. It is also logged."""
+
+
+@dataclass(frozen=True)
+class Identity:
+    """Who a client is for a node."""
+
+    name: str
+    """`token:NAME`, `ISSUER:sub=SUBJECT` or `certificate:NAME`; `anonymous` if the node needs no credential."""
+    roles: list[str]
+    """Some of read, push, define and operate."""

@@ -22,7 +22,7 @@ from .aio import AsyncClient
 from .client import Client
 from .definitions import Definitions, catalog_in, catalog_of, load, run_check
 from .errors import Error, InvalidRequest, NotFound
-from .results import PushResult, Row
+from .results import Identity, PushResult, Row
 
 __all__ = ["AsyncFake", "Fake"]
 
@@ -58,6 +58,10 @@ class _FakeBackend:
         if self.text is None:
             raise InvalidRequest("a report of `validate` lacks the text of the definitions; create the fake from them")
         return {catalog.control_index: self.text}
+
+    def fetch_identity(self, context: CallContext) -> Steps[Identity]:
+        yield from self.fetch_catalog(context)
+        return Identity("anonymous", ["read", "push", "define", "operate"])
 
     def write_history(self, context: CallContext) -> Steps[None]:
         yield 0

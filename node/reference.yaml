@@ -77,10 +77,10 @@ gossip:
   # Range: HOST:PORT, several separated by commas. Default: not set. Flag: --seeds.
   seeds: ~
 
-  # Keys that encrypt the traffic between nodes. The first key encrypts, all of them decrypt. To rotate, restart all nodes three
-  # times: with OLD,NEW, then NEW,OLD, then NEW. Keys are never printed, and there is no flag, because other users of the machine
-  # could read it.
-  # Range: 32 bytes in base64, several separated by commas. Default: not set.
+  # Keys that encrypt the traffic between nodes. The first key encrypts, all of them decrypt. To rotate, set on all nodes OLD,NEW,
+  # then NEW,OLD, then NEW; a file needs no restart. Keys are never printed, and there is no flag, because other users of the
+  # machine could read it.
+  # Range: 32 bytes in base64, several separated by commas; or file:PATH. Default: not set.
   keys: ~
 
   # Run without gossip.keys: any process that reaches the port can join the cluster. For trials on one machine.
@@ -167,8 +167,8 @@ serve:
 tls:
   # Certificates of the CAs that sign the certificates of nodes and clients. Setting this enables mutual TLS for all connections
   # between nodes and from gRPC clients; commands read this section from FEATUREGRID_CONFIG or the environment. You can replace
-  # the files at any time: new connections use them after a second. Feast's API and /metrics stay without TLS, and serve.feast is
-  # off unless you set it.
+  # the files at any time: new connections use them after a second. Without access.file, Feast's API and /metrics stay without
+  # TLS, and serve.feast is off unless you set it.
   # Range: path of a PEM file. Default: not set. Flag: --tls-ca.
   ca: ~
 
@@ -183,6 +183,35 @@ tls:
   # DNS name in the certificates of all nodes. Nodes and clients check it instead of the node's address.
   # Range: a host name. Default: featuregrid. Flag: --tls-name.
   name: featuregrid
+
+  # Whether gRPC clients must present a certificate. With optional, an API token or a JWT suffices. Nodes always present one to
+  # each other.
+  # Range: required, or optional, which needs access.file. Default: required. Flag: --tls-clients.
+  clients: required
+
+access:
+  # File with the issuers, API tokens and grants that decide who may do what on the ports for clients. It is read again each
+  # second. Without it, every caller may do everything.
+  # Range: path of a YAML file. Default: not set. Flag: --access.
+  file: ~
+
+  # Where the node records refusals, and the calls that need the role define or operate. If it cannot write the file, it refuses
+  # those calls. You can rename the file at any time.
+  # Range: log, off, or the path of a file; needs access.file. Default: log. Flag: --access-audit.
+  audit: log
+
+  # Accept credentials without TLS on other addresses than loopback. For a node behind a proxy that ends TLS.
+  # Range: true or false. Default: false. Flag: --access-insecure.
+  insecure: false
+
+  # Folder with the files token and ca.crt, with which the node fetches the keys of an issuer that has `kubernetes: true`.
+  # Range: path of a folder. Default: /var/run/secrets/kubernetes.io/serviceaccount.
+  service_account: /var/run/secrets/kubernetes.io/serviceaccount
+
+  # API token or JWT that commands send to a node, only over TLS or to loopback. If it is not set, they use FEATUREGRID_TOKEN. A
+  # node does not use it.
+  # Range: the token, or file:PATH. Default: not set.
+  token: ~
 
 schema_registry:
   # Registry with Confluent's API, for Avro and Protobuf records that have a schema id. Apicurio's URL ends in /apis/ccompat/v7.
@@ -217,6 +246,7 @@ kafka:
 
   # Settings of librdkafka under their own names, for consumers and producers. Secrets are never printed. File, environment and
   # flags are merged setting by setting, so a password can come from FEATUREGRID_KAFKA__SETTINGS and the rest from the file.
+  # sasl.password and sasl.oauthbearer.client.secret may be file:PATH, which is read again each second.
   # Range: a table of NAME: VALUE (~ removes one), or NAME=VALUE, one per line. Default: not set. Flag: --kafka-setting.
   settings: ~
 
@@ -240,10 +270,10 @@ sinks:
 #   NAME:
 #     url: ~       # http://, https://, redis://, rediss:// or kafka://HOST:PORT,HOST:PORT; for tables, s3:// or file://.
 #     user: ~      # For HTTP basic authentication, or for Redis.
-#     password: ~  # That of the user.
-#     token: ~     # For HTTP and gRPC: a bearer token.
+#     password: ~  # That of the user, or file:PATH.
+#     token: ~     # For HTTP and gRPC: a bearer token, or file:PATH.
 #     ca: ~        # PEM file with the authorities to trust, instead of those of the system.
 #     proxy: ~     # For HTTP and gRPC: a proxy, as http://HOST:PORT or http://USER:PASSWORD@HOST:PORT.
-#     headers: ~   # For HTTP and gRPC: headers of every request as NAME=VALUE, one per line.
+#     headers: ~   # For HTTP and gRPC: headers of every request as NAME=VALUE, one per line. A value, or all lines, may be file:PATH.
 #     cluster: ~   # Whether the URL is that of a Redis cluster.
 #     settings: ~  # For Kafka: settings of librdkafka as NAME=VALUE, one per line.

@@ -3,6 +3,7 @@
 //! Results go to stdout, everything else to stderr. With `-o json`, the last line on stdout is a JSON object. The exit
 //! code is 0 only if the command succeeded and its checks passed.
 
+mod access;
 mod actor;
 mod apply;
 mod backfill;
@@ -107,8 +108,8 @@ enum CliCommand {
     Serve(serve::ServeArguments),
     /// Check what a node needs before it is started.
     ///
-    /// Takes the flags of `featuregrid serve` and checks definitions, topics, certificates, the object store, the clock
-    /// and the addresses of other nodes. Exit code 0 if nothing is bad.
+    /// Takes the flags of `featuregrid serve` and checks definitions, topics, certificates, the access file, the object
+    /// store, the clock and the addresses of other nodes. Exit code 0 if nothing is bad.
     Doctor(doctor::DoctorArguments),
     /// Show settings, their defaults and their origin.
     #[command(subcommand)]
@@ -174,6 +175,9 @@ enum CliCommand {
     ///
     /// Without a command: source, state and lag of each table, and why its loader waits or refuses.
     Tables(tables::TablesArguments),
+    /// Make API tokens, check an access file, or show your roles.
+    #[command(subcommand)]
+    Access(access::AccessCommand),
     /// List, show and replay dead-letter records.
     #[command(subcommand)]
     Dlq(dlq::DlqCommand),
@@ -243,6 +247,7 @@ pub fn main() -> ExitCode {
 
 fn run(command: CliCommand) -> anyhow::Result<ExitCode> {
     match command {
+        CliCommand::Access(command) => block_on(access::run(command)),
         CliCommand::Actor(command) => block_on(actor::run(command)),
         CliCommand::Bench(command) => block_on(bench::run(command)),
         CliCommand::Completions(arguments) => completions::run(&arguments),

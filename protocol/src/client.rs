@@ -3,9 +3,11 @@
 //!
 //! - `routes`: the order in which nodes are tried, from members and ranges that are refreshed every second.
 //! - [`hedged`]: tries them; `budget` limits the share of hedged requests.
+//! - [`ClientCredential`]: the API token or JWT of the calls.
 //! - [`UnresponsiveNodes`]: tracks unresponsive nodes, which are tried last.
 
 mod budget;
+mod credential;
 mod hedging;
 mod unresponsive_nodes;
 mod routes;
@@ -26,6 +28,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
 use self::budget::HedgingBudget;
+pub use self::credential::{AuthorizedChannel, ClientCredential, TOKEN_WITHHELD, is_loopback};
 pub use self::hedging::{HEDGE_AFTER, RetryCause, hedged};
 use self::routes::RoutingTable;
 pub use self::unresponsive_nodes::UnresponsiveNodes;
@@ -75,9 +78,10 @@ pub type ChannelFactory = Box<dyn Fn(Endpoint) -> Result<Channel, Status> + Send
 
 struct ClientState {
     timeouts: ClientTimeouts,
+    credential: ClientCredential,
     channel_factory: ChannelFactory,
     routes: ArcSwap<RoutingTable>,
-    channels: Mutex<BTreeMap<String, Channel>>,
+    channels: Mutex<BTreeMap<String, AuthorizedChannel>>,
     budget: Mutex<HedgingBudget>,
     unresponsive_nodes: Mutex<UnresponsiveNodes<String>>,
     stats: Mutex<ClientStats>,
@@ -86,7 +90,7 @@ struct ClientState {
 
 impl Client {
     /// Connects to seed nodes given as `HOST:PORT` and discovers the other nodes. Must be called within a tokio
-    /// runtime.
+    /// runtime. Nodes on loopback get the token of [`ClientCredential::from_environment`].
     ///
     /// # Errors
     /// An address is invalid.
@@ -103,11 +107,25 @@ impl Client {
         addresses: &[String],
         timeouts: ClientTimeouts,
     ) -> Result<Self, Status> {
+        Self::connect_as(ClientCredential::from_environment(), channel_factory, addresses, timeouts)
+    }
+
+    /// Like [`Self::connect_with`], with a token. If the channels use TLS, call [`ClientCredential::over_tls`].
+    ///
+    /// # Errors
+    /// An address is invalid.
+    pub fn connect_as(
+        credential: ClientCredential,
+        channel_factory: ChannelFactory,
+        addresses: &[String],
+        timeouts: ClientTimeouts,
+    ) -> Result<Self, Status> {
         for address in addresses {
             endpoint(address)?;
         }
         let shared = Arc::new(ClientState {
             timeouts,
+            credential,
             channel_factory,
             routes: ArcSwap::from_pointee(RoutingTable::from_seeds(addresses)),
             channels: Mutex::default(),
@@ -164,12 +182,13 @@ fn endpoint(address: &str) -> Result<Endpoint, Status> {
 }
 
 impl ClientState {
-    fn channel(&self, address: &str) -> Result<Channel, Status> {
+    fn channel(&self, address: &str) -> Result<AuthorizedChannel, Status> {
         let mut channels = self.channels.lock();
         if let Some(channel) = channels.get(address) {
             return Ok(channel.clone());
         }
-        let channel = (self.channel_factory)(endpoint(address)?)?;
+        let endpoint = endpoint(address)?;
+        let channel = self.credential.authorize((self.channel_factory)(endpoint.clone())?, endpoint.uri());
         channels.insert(address.to_owned(), channel.clone());
         Ok(channel)
     }
@@ -204,7 +223,12 @@ impl ClientState {
         client.ready().await.map_err(|error| Status::unavailable(format!("{address} is not ready: {error}")))?;
         let mut request = Request::new(request);
         request.set_timeout(self.timeouts.deadline);
-        let reply = client.unary(request, PathAndQuery::from_static(GET_FEATURES), EncodedCodec(PhantomData)).await?;
+        let reply = client.unary(request, PathAndQuery::from_static(GET_FEATURES), EncodedCodec(PhantomData)).await;
+        let is_withheld = || endpoint(&address).is_ok_and(|node| self.credential.is_withheld_from(node.uri()));
+        let reply = reply.map_err(|status| match status.code() {
+            Code::Unauthenticated if is_withheld() => Status::unauthenticated(format!("{address}: {TOKEN_WITHHELD}")),
+            _ => status,
+        })?;
         self.unresponsive_nodes().record_reply(&address);
         Ok(reply.into_inner())
     }

@@ -2,7 +2,9 @@
 
 use serde_json::Value;
 
-use crate::harness::{BackgroundProcess, FinishedCommand, S3Server, TestFolder, UnconditionalS3Server, free_address};
+use crate::harness::{
+    BackgroundProcess, FinishedCommand, S3Server, TestFolder, UnconditionalS3Server, eventually, free_address,
+};
 
 const DEFINITIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/accept/fraud.yaml");
 
@@ -41,6 +43,7 @@ fn node_starts_and_restarts_on_a_bucket() {
             "{store}"
         );
         assert!(store["dollars"].as_f64() > Some(0.0) && store["prices"] == "S3 Standard, us-east-1", "{store}");
+        eventually("all ranges are claimed", || s3.names("prod/manifest").len() >= 256);
         assert_eq!((s3.names("prod/control").len(), s3.names("prod/manifest").len()), (1, 256), "start {incarnation}");
         assert_eq!(s3.names("prod/part"), [""; 0], "trials are removed");
         if incarnation == 1 { node.kill_9() } else { assert_eq!(node.terminate(), Some(0)) }

@@ -9,6 +9,7 @@
 //! | [`background`] | threads of low priority |
 //! | [`crash`] | crash points for durability tests |
 //! | [`output_file`] | files that appear complete or not at all |
+//! | [`text_file`], [`reload`] | small text files; values that follow one, such as secrets |
 //! | [`terminal`] | standard output of commands |
 //! | [`clock`], [`entropy`] | time and random bytes |
 
@@ -21,4 +22,6 @@ pub mod log;
 pub mod memory;
 pub mod obstacles;
 pub mod output_file;
+pub mod reload;
 pub mod terminal;
+pub mod text_file;

@@ -57,3 +57,32 @@ pub fn used() -> usize {
 pub fn is_above(percent: usize) -> bool {
     used() >= limit() / 100 * percent
 }
+
+/// `8GiB`, `512MiB`, or a number of bytes.
+///
+/// # Errors
+/// What to write instead.
+pub fn parse_size(text: &str) -> Result<usize, String> {
+    let units = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("", 1)];
+    let parsed = units.into_iter().find_map(|(unit, size)| Some((text.strip_suffix(unit)?.trim(), size)));
+    let count = parsed.and_then(|(digits, size): (&str, usize)| digits.parse::<usize>().ok()?.checked_mul(size));
+    count
+        .filter(|bytes| *bytes > 0)
+        .ok_or_else(|| format!("`{text}` is not a size; write, for example, 8GiB or 512MiB"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_have_units() {
+        assert_eq!(parse_size("2GiB"), Ok(2 << 30));
+        assert_eq!(parse_size("1000"), Ok(1000));
+        assert!(
+            [parse_size("0"), parse_size("x"), parse_size("5GB"), parse_size("99999999999999999999GiB")]
+                .iter()
+                .all(Result::is_err)
+        );
+    }
+}

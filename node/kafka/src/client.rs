@@ -1,9 +1,9 @@
 //! Creates every librdkafka handle and keeps a list of the live ones. `events` serves their queues, `diagnosis`
-//! explains their errors, and `token_feed` signs them in.
+//! explains their errors, and `credentials` signs them in.
 
+mod credentials;
 mod diagnosis;
 mod events;
-mod token_feed;
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -80,8 +80,8 @@ impl<H: ClientHandle + FromClientConfigAndContext<ClientDiagnosis>> KafkaClient<
         let mut handle: H = config.create_with_context(ClientDiagnosis::default())?;
         prepare(&mut handle);
         let handle = Arc::new(handle);
-        let tokens = cluster.tokens.clone().map(token_feed::TokenFeed::new);
-        let registration = ClientRegistration::new(Arc::clone(&handle) as Arc<dyn ClientHandle>, server, tokens)?;
+        let credentials = credentials::CredentialFeed::new(cluster);
+        let registration = ClientRegistration::new(Arc::clone(&handle) as Arc<dyn ClientHandle>, server, credentials)?;
         Ok(Self { _registration: registration, handle })
     }
 

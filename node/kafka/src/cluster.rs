@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use featuregrid_base::memory;
+use featuregrid_base::reload::Reloaded;
 use rdkafka::ClientConfig;
 
 use super::settings::{KafkaSettings, KafkaSettingsError, refused};
@@ -15,6 +16,8 @@ pub struct KafkaCluster {
     settings: KafkaSettings,
     group: Option<String>,
     pub(super) tokens: Option<Arc<TokenSource>>,
+    /// `sasl.username` and `sasl.password`.
+    pub(super) login: Option<(String, Reloaded<String>)>,
 }
 
 impl KafkaCluster {
@@ -22,7 +25,11 @@ impl KafkaCluster {
     pub fn new(brokers: &str, settings: KafkaSettings) -> Result<Self, KafkaSettingsError> {
         settings.check()?;
         let tokens = TokenSource::start(brokers, &settings)?.map(Arc::new);
-        let cluster = Self { brokers: brokers.to_owned(), settings, group: None, tokens };
+        let password = settings.get("sasl.password").map(Reloaded::line).transpose();
+        let password =
+            password.map_err(|error| KafkaSettingsError::Refused { why: format!("sasl.password: {error:#}") })?;
+        let login = settings.get("sasl.username").map(str::to_owned).zip(password);
+        let cluster = Self { brokers: brokers.to_owned(), settings, group: None, tokens, login };
         cluster.metadata_client().map_err(|error| refused(&error))?;
         cluster.producing_client().map_err(|error| refused(&error))?;
         Ok(cluster)
@@ -55,6 +62,9 @@ impl KafkaCluster {
             config.set(*name, *value);
         }
         self.settings.apply(&mut config);
+        if let Some((_, password)) = &self.login {
+            config.set("sasl.password", &*password.get());
+        }
         config.set("bootstrap.servers", &self.brokers).set("allow.auto.create.topics", "false");
         config
     }
@@ -104,7 +114,7 @@ impl KafkaCluster {
 /// A cluster without user settings.
 impl From<&str> for KafkaCluster {
     fn from(brokers: &str) -> Self {
-        Self { brokers: brokers.to_owned(), settings: KafkaSettings::default(), group: None, tokens: None }
+        Self { brokers: brokers.to_owned(), settings: KafkaSettings::default(), group: None, tokens: None, login: None }
     }
 }
 

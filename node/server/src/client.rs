@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use featuregrid_protocol::client::AuthorizedChannel;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
 use featuregrid_protocol::wire::v1::sinks_client::SinksClient;
@@ -17,48 +18,51 @@ use crate::tls::{self, NodeDialer, ProbeFailure, TlsContext};
 const REPLY_BYTES_MAX: usize = 64 << 20;
 
 /// Like [`connect`], for the admin service.
-pub async fn admin(address: &str, timeout: Duration) -> anyhow::Result<AdminClient<Channel>> {
+pub async fn admin(address: &str, timeout: Duration) -> anyhow::Result<AdminClient<AuthorizedChannel>> {
     Ok(AdminClient::new(channel(address, timeout).await?).max_decoding_message_size(REPLY_BYTES_MAX))
 }
 
-pub async fn sinks(address: &str) -> anyhow::Result<SinksClient<Channel>> {
+pub async fn sinks(address: &str) -> anyhow::Result<SinksClient<AuthorizedChannel>> {
     Ok(SinksClient::new(channel(address, Duration::ZERO).await?).max_decoding_message_size(REPLY_BYTES_MAX))
 }
 
 /// # Errors
 /// No node answers within `timeout`.
-pub async fn tables(address: &str, timeout: Duration) -> anyhow::Result<TablesClient<Channel>> {
+pub async fn tables(address: &str, timeout: Duration) -> anyhow::Result<TablesClient<AuthorizedChannel>> {
     Ok(TablesClient::new(channel(address, timeout).await?))
 }
 
 /// Connects to a node, retrying for `timeout` in case it is still starting.
-pub async fn connect(address: &str, timeout: Duration) -> anyhow::Result<FeatureGridClient<Channel>> {
+pub async fn connect(address: &str, timeout: Duration) -> anyhow::Result<FeatureGridClient<AuthorizedChannel>> {
     Ok(FeatureGridClient::new(channel(address, timeout).await?).max_decoding_message_size(REPLY_BYTES_MAX))
 }
 
-pub async fn all_ranges(client: &mut AdminClient<Channel>, busy: bool) -> anyhow::Result<Vec<Range>> {
+pub async fn all_ranges(client: &mut AdminClient<AuthorizedChannel>, busy: bool) -> anyhow::Result<Vec<Range>> {
     match client.get_ranges(GetRangesRequest { busy }).await {
         Ok(reply) => Ok(reply.into_inner().ranges),
         Err(status) => bail!("{}", status.message()),
     }
 }
 
-/// A connector with the TLS certificates from the configuration file or the environment.
+/// A connector with the TLS certificates and the token from the configuration file or the environment.
 pub fn dial() -> anyhow::Result<NodeDialer> {
-    // Use only the TLS settings: the rest of the configuration may be meant for a node.
-    let tls = config::tls(&config::effective(None, &[])?)?.map(TlsContext::load).transpose();
-    Ok(NodeDialer::new(tls.context("cannot load the certificates of `tls`")?))
+    // The rest of the configuration may be meant for a node.
+    let effective = config::effective(None, &[])?;
+    let tls = config::tls(&effective)?.map(TlsContext::load).transpose();
+    let dialer = NodeDialer::new(tls.context("cannot load the certificates of `tls`")?);
+    Ok(dialer.with_credential(config::client_credential(&effective)?))
 }
 
 /// Explains why calls will fail although the port accepts connections.
-async fn explain_wrong_endpoint(channel: &Channel) -> Option<String> {
+async fn explain_wrong_endpoint(channel: &Channel, dial: &NodeDialer, endpoint: &Endpoint) -> Option<String> {
     let advice = format!("set --address to the node's --listen, by default {}", config::ADDRESS);
     match tls::probe_endpoint(channel).await? {
         ProbeFailure::Tls(why) => Some(why),
         ProbeFailure::NotHttp2(tls) => Some(format!("{tls}; or it is not a gRPC port: {advice}")),
         ProbeFailure::NoHealthService => {
             // A proxy may forward the node's own services alone. An empty read has no effect.
-            let read = FeatureGridClient::new(channel.clone()).get_features(GetFeaturesRequest::default()).await;
+            let mut client = FeatureGridClient::new(dial.authorize(channel.clone(), endpoint));
+            let read = client.get_features(GetFeaturesRequest::default()).await;
             read.is_err_and(|status| tls::is_unknown_service(&status)).then(|| {
                 format!("this is not the gRPC port for clients, but perhaps for peers, Feast or metrics; {advice}")
             })
@@ -66,7 +70,7 @@ async fn explain_wrong_endpoint(channel: &Channel) -> Option<String> {
     }
 }
 
-async fn channel(address: &str, timeout: Duration) -> anyhow::Result<Channel> {
+async fn channel(address: &str, timeout: Duration) -> anyhow::Result<AuthorizedChannel> {
     let dial = dial()?;
     let uri = if address.contains("://") { address.to_owned() } else { format!("http://{address}") };
     let endpoint =
@@ -75,9 +79,9 @@ async fn channel(address: &str, timeout: Duration) -> anyhow::Result<Channel> {
     let begin = Instant::now();
     loop {
         let error = match dial.connect(&endpoint).await {
-            Ok(channel) => match explain_wrong_endpoint(&channel).await {
+            Ok(channel) => match explain_wrong_endpoint(&channel, &dial, &endpoint).await {
                 Some(why) => bail!("{address}: {why}"),
-                None => return Ok(channel),
+                None => return Ok(dial.authorize(channel, &endpoint)),
             },
             Err(error) => error,
         };

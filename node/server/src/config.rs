@@ -3,6 +3,7 @@
 //! [`catalogue`] declares each of them. [`EffectiveSettings::resolve`] merges and checks the texts of defaults, file,
 //! environment and flags, in rising precedence; [`NodeConfig::of`] converts them to types.
 
+mod access;
 mod catalogue;
 mod file;
 mod layers;
@@ -15,26 +16,29 @@ mod values;
 
 use std::path::{Path, PathBuf};
 
+use featuregrid_access::AccessSettings;
+use featuregrid_base::memory::parse_size;
 use featuregrid_kafka::{GroupName, KafkaSettings};
 use featuregrid_object_store::prices::PriceList;
 use featuregrid_object_store::settings::{S3Encryption, S3Options, StoreLocation, StoreSettings};
 use featuregrid_protocol::time::Span;
 use thiserror::Error;
 
+pub use self::access::client_credential;
 pub use self::catalogue::{FlagGroup, SettingFlag, SettingSpec, settings};
 pub use self::layers::{EffectiveSettings, FlagValue, SettingOrigin, SettingValue};
 pub use self::process::effective;
 pub use self::reference::reference;
 pub use self::registry::registry_settings;
 pub use self::schema::schema;
-pub use self::values::{SettingKind, size};
+pub use self::values::SettingKind;
 use crate::cluster::gossip::{ClusterKeyring, GossipProfile};
 use crate::cluster::peers::ClusterSettings;
 use crate::disk::OBJECTS;
 use crate::history::HistorySettings;
 use crate::schemas::RegistrySettings;
 use crate::sinks::SinkSettings;
-use crate::tls::{TlsIdentity, TlsSettings};
+use crate::tls::{ClientCertificates, TlsIdentity, TlsSettings};
 
 /// The default of `node.ranges`.
 pub const RANGES: u32 = 256;
@@ -98,12 +102,16 @@ pub struct NodeConfig {
     pub backfill_rate: Option<u32>,
     /// `serve.listen`
     pub listen: String,
-    /// `serve.feast`; `None` is off.
+    /// `serve.feast`; `None` is off. With TLS and without access control, that is the default.
     pub feast: Option<ListenAddress>,
     /// `serve.metrics`; `None` is off.
     pub metrics: Option<ListenAddress>,
     /// `None` without TLS.
     pub tls: Option<TlsSettings>,
+    /// `tls.clients`
+    pub client_certificates: ClientCertificates,
+    /// `None` without `access.file`.
+    pub access: Option<AccessSettings>,
     /// `None` without a registry.
     pub schema_registry: Option<RegistrySettings>,
     /// `kafka.brokers`
@@ -136,17 +144,19 @@ impl NodeConfig {
         let budget = effective.get("node.memory_budget").ok_or_else(|| missing("node.memory_budget"))?;
         let disk_budget = match effective.get("node.disk_budget").ok_or_else(|| missing("node.disk_budget"))? {
             "off" => DiskBudget::Off,
-            text => size(text).map_or(DiskBudget::Half, |bytes| DiskBudget::Bytes(bytes as u64)),
+            text => parse_size(text).map_or(DiskBudget::Half, |bytes| DiskBudget::Bytes(bytes as u64)),
         };
         let kafka = effective.kafka().filter_map(|(name, layer)| Some((name.to_owned(), layer.value.clone()?)));
-        let config = Self {
+        // Feast's clients present no certificate, so TLS alone cannot protect their port.
+        let is_unprotected = text("tls.ca").is_some() && text("access.file").is_none();
+        let mut config = Self {
             definitions: text("node.definitions").map(PathBuf::from),
             data: text("node.data").map(PathBuf::from),
             ranges: ranges.ok_or_else(|| missing("node.ranges"))?,
             has_explicit_ranges: effective.origin("node.ranges") != SettingOrigin::Default,
             shards: effective.get("node.shards").and_then(|text| text.parse().ok()),
-            memory_limit: effective.get("node.memory_limit").and_then(|text| size(text).ok()),
-            memory_budget: size(budget).ok(),
+            memory_limit: effective.get("node.memory_limit").and_then(|text| parse_size(text).ok()),
+            memory_budget: parse_size(budget).ok(),
             disk_budget,
             one_after_the_other: effective.get("node.one_partition_after_the_other") == Some("true"),
             grid: grid(effective)?,
@@ -157,9 +167,14 @@ impl NodeConfig {
             history: text("store.url").and_then(|_| history(effective)),
             backfill_rate: effective.get("backfill.rate").and_then(|text| text.parse().ok()),
             listen: text("serve.listen").ok_or_else(|| missing("serve.listen"))?,
-            feast: listen("serve.feast"),
+            feast: listen("serve.feast").filter(|listen| listen.is_explicit || !is_unprotected),
             metrics: listen("serve.metrics"),
             tls: tls(effective)?,
+            client_certificates: match effective.get("tls.clients") {
+                Some("optional") => ClientCertificates::Optional,
+                _ => ClientCertificates::Required,
+            },
+            access: None,
             sinks: sinks::sink_settings(effective)?,
             schema_registry: registry_settings(effective)?,
             brokers: text("kafka.brokers"),
@@ -171,6 +186,12 @@ impl NodeConfig {
                 _ => GroupName::OfProject,
             },
         };
+        let ports = [
+            Some(&config.listen),
+            config.feast.as_ref().map(|it| &it.address),
+            config.metrics.as_ref().map(|it| &it.address),
+        ];
+        config.access = access::access_settings(effective, ports)?;
         let needs_brokers = effective.kafka().map(|(_, layer)| ("kafka.settings", layer.origin.clone())).next();
         let dead_letters = || ("kafka.dead_letters", effective.origin("kafka.dead_letters"));
         let needs_brokers = needs_brokers.or_else(|| config.dead_letters.as_ref().map(|_| dead_letters()));
@@ -208,8 +229,8 @@ fn grid(effective: &EffectiveSettings) -> Result<Option<ClusterSettings>, Config
         return refused("a cluster needs Kafka; set kafka.brokers (--brokers)");
     }
     let keys = text("gossip.keys");
-    if let Some(Err(error)) = keys.as_deref().map(ClusterKeyring::parse) {
-        return Err(ConfigError(vec![format!("{}: gossip.keys: {error}", effective.origin("gossip.keys"))]));
+    if let Some(Err(error)) = keys.as_deref().map(ClusterKeyring::load) {
+        return Err(ConfigError(vec![format!("{}: gossip.keys: {error:#}", effective.origin("gossip.keys"))]));
     }
     if keys.is_none() && effective.get("gossip.insecure") != Some("true") {
         return refused(

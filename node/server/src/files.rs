@@ -4,10 +4,11 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Read as _};
 use std::path::Path;
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, bail};
+use featuregrid_base::text_file;
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::ControlIndex;
-use featuregrid_protocol::limits::{DEFINITIONS_BYTES_MAX, FILE_LINE_BYTES_MAX};
+use featuregrid_protocol::limits::FILE_LINE_BYTES_MAX;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
 use serde_json::Value as Json;
@@ -17,30 +18,7 @@ use serde_json::Value as Json;
 /// # Errors
 /// When it cannot be read, or is too large.
 pub fn definitions(path: &Path) -> anyhow::Result<String> {
-    small_text(path)
-}
-
-/// The text of a file of settings, in UTF-8 or UTF-16. No more than the limit is read, also from a device or a pipe.
-pub(crate) fn small_text(path: &Path) -> anyhow::Result<String> {
-    let name = path.display();
-    let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(DEFINITIONS_BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
-    if read.with_context(|| name.to_string())? > DEFINITIONS_BYTES_MAX {
-        let length = path.metadata().map_or(0, |file| file.len());
-        let length = if length > 0 { length.to_string() } else { format!("more than {DEFINITIONS_BYTES_MAX}") };
-        bail!("{name}: the file has {length} bytes; the limit is {DEFINITIONS_BYTES_MAX}");
-    }
-    if let Some(unit) = utf16_unit(&bytes) {
-        let (units, odd) = bytes.as_chunks();
-        let text = char::decode_utf16(units.iter().copied().map(unit)).collect::<Result<String, _>>().ok();
-        let text = text.filter(|text| odd.is_empty() && !text.contains('\0'));
-        let text = text.with_context(|| format!("{name}: the text is UTF-32 or damaged UTF-16; save it as UTF-8"))?;
-        return Ok(text.trim_start_matches('\u{feff}').to_owned());
-    }
-    String::from_utf8(bytes).map_err(|error| {
-        let line = error.as_bytes()[..error.utf8_error().valid_up_to()].split(|byte| *byte == b'\n').count();
-        anyhow!("{name}:{line}: this line is not UTF-8 text; save the file as UTF-8")
-    })
+    text_file::read(path)
 }
 
 /// Compiles a definitions file as the first plan of a cluster.
@@ -96,15 +74,6 @@ pub(crate) fn line(file: &mut impl BufRead) -> anyhow::Result<Option<String>> {
     let mut line = String::from_utf8(line).context("it is not UTF-8 text")?;
     line.truncate(line.trim_end_matches(['\r', '\n']).len());
     Ok(Some(line))
-}
-
-/// How to read a code unit, if the text that begins with these bytes is UTF-16.
-pub(crate) fn utf16_unit(head: &[u8]) -> Option<fn([u8; 2]) -> u16> {
-    match head {
-        [0xFF, 0xFE, ..] | [1..=0x7F, 0, 1..=0x7F, 0, ..] => Some(u16::from_le_bytes),
-        [0xFE, 0xFF, ..] | [0, 1..=0x7F, 0, 1..=0x7F, ..] => Some(u16::from_be_bytes),
-        _ => None,
-    }
 }
 
 #[cfg(test)]

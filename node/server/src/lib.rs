@@ -1,7 +1,7 @@
 //! The featuregrid server: the I/O around the decisions of `featuregrid_actors`.
 //!
-//! Kafka is in `featuregrid_kafka`, object stores are in `featuregrid_object_store`, and both share `featuregrid_base`
-//! with this crate. Each folder imports only those below it.
+//! Kafka is in `featuregrid_kafka`, object stores are in `featuregrid_object_store`, and access control is in
+//! `featuregrid_access`. All share `featuregrid_base` with this crate. Each folder imports only those below it.
 //!
 //! | folder | content |
 //! |---|---|

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tonic::transport::server::{Router, TcpIncoming};
 
-use crate::tls::TlsContext;
+use crate::tls::{ClientCertificates, TlsContext};
 
 /// Maximum streams per connection that the client resets before they are accepted; more close the connection. Under
 /// load, clients with short deadlines cancel many calls at once, and the default of 20 would fail all their other calls
@@ -21,7 +21,7 @@ pub(crate) const PENDING_RESETS_MAX: usize = 4096;
 
 /// A bound port that is not served yet.
 pub struct BoundPort {
-    pub(crate) listener: TcpListener,
+    listener: TcpListener,
     pub(crate) address: SocketAddr,
 }
 
@@ -35,6 +35,16 @@ impl BoundPort {
 
     /// Serves gRPC. With `tls`, clients must present a certificate.
     pub fn serve(self, name: &'static str, router: Router, tls: Option<&Arc<TlsContext>>) -> RunningServer {
+        self.serve_with(name, router, tls, ClientCertificates::Required)
+    }
+
+    pub(crate) fn serve_with(
+        self,
+        name: &'static str,
+        router: Router,
+        tls: Option<&Arc<TlsContext>>,
+        certificates: ClientCertificates,
+    ) -> RunningServer {
         let Self { listener, address } = self;
         match tls {
             // Without `TCP_NODELAY`, each reply waits 40 ms for the peer's delayed acknowledgement.
@@ -45,7 +55,7 @@ impl BoundPort {
                 })
             }
             Some(tls) => {
-                let incoming = tls.incoming(listener);
+                let incoming = tls.incoming(listener, certificates);
                 RunningServer::start(name, address, |shutdown| {
                     router.serve_with_incoming_shutdown(incoming, shutdown.wait())
                 })
@@ -62,7 +72,7 @@ pub struct RunningServer {
 
 impl RunningServer {
     /// Spawns `serve` with a shutdown signal. `name` names the server in the log if it fails.
-    pub(crate) fn start<S, E>(name: &'static str, address: SocketAddr, serve: impl FnOnce(ShutdownSignal) -> S) -> Self
+    fn start<S, E>(name: &'static str, address: SocketAddr, serve: impl FnOnce(ShutdownSignal) -> S) -> Self
     where
         S: Future<Output = Result<(), E>> + Send + 'static,
         E: Display + Send,
@@ -87,11 +97,11 @@ impl RunningServer {
     }
 }
 
-pub(crate) struct ShutdownSignal(oneshot::Receiver<()>);
+struct ShutdownSignal(oneshot::Receiver<()>);
 
 impl ShutdownSignal {
     /// Resolves when shutdown is requested.
-    pub(crate) async fn wait(self) {
+    async fn wait(self) {
         let _ = self.0.await; // dropping the sender also signals shutdown
     }
 }

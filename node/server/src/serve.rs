@@ -1,7 +1,8 @@
 //! The client APIs of a node: gRPC (`featuregrid.v1`, health and reflection) and Feast's HTTP API.
 //!
 //! Parts: the feature service (name resolution, reads, pushes, response encoding), the admin service (entity
-//! inspection, definitions changes, backfills, imports, members and ranges), the Feast server, and `monitoring` with metrics and probes.
+//! inspection, definitions changes, backfills, imports, members and ranges), the Feast server, `monitoring` with metrics and probes,
+//! and the protection of their ports.
 
 mod actor;
 mod admin;
@@ -18,6 +19,7 @@ pub mod monitoring;
 mod push;
 mod reexamine;
 mod response;
+mod security;
 mod service;
 mod sinks;
 mod requested;
@@ -30,20 +32,22 @@ use std::time::Duration;
 
 use admin::AdminService;
 pub use feast::FeastServer;
+use featuregrid_access::{CallRefusal, ClientApi};
+use featuregrid_protocol::limits::GRPC_REQUEST_BYTES_MAX;
 use featuregrid_protocol::wire::DESCRIPTORS;
 use featuregrid_protocol::wire::v1::admin_server::AdminServer;
 use featuregrid_protocol::wire::v1::feature_grid_server::{FeatureGridServer, SERVICE_NAME};
 use featuregrid_protocol::wire::v1::sinks_server::SinksServer;
 use featuregrid_protocol::wire::v1::tables_server::TablesServer;
+pub use security::PortSecurity;
 use service::FeatureGridService;
 use thiserror::Error;
-use tonic::transport::Server as Transport;
+use tonic::service::Routes;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
-use crate::listening::{BoundPort, PENDING_RESETS_MAX, RunningServer};
+use crate::listening::{BoundPort, RunningServer};
 use crate::node::Node;
-use crate::tls::TlsContext;
 
 /// A failure to start a server.
 #[derive(Debug, Error)]
@@ -62,9 +66,6 @@ pub enum ServeError {
 /// How long calls in flight may take to finish when a server stops.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Room for a push of the largest record, with its key and headers, and for a file of an import.
-const REQUEST_BYTES_MAX: usize = 16 << 20;
-
 pub struct GrpcServer {
     health: HealthReporter,
     listening: RunningServer,
@@ -73,15 +74,11 @@ pub struct GrpcServer {
 impl GrpcServer {
     /// Starts the server. Health is `NOT_SERVING` until [`Self::set_serving`].
     pub async fn start(node: Arc<Node>, listen: &str) -> Result<Self, ServeError> {
-        Self::start_with_tls(node, listen, None).await
+        Self::start_secured(node, listen, &PortSecurity::default()).await
     }
 
-    /// Like [`Self::start`]; with `tls`, clients must present a certificate.
-    pub async fn start_with_tls(
-        node: Arc<Node>,
-        listen: &str,
-        tls: Option<&Arc<TlsContext>>,
-    ) -> Result<Self, ServeError> {
+    /// Like [`Self::start`], with TLS or access control.
+    pub async fn start_secured(node: Arc<Node>, listen: &str, security: &PortSecurity) -> Result<Self, ServeError> {
         let refused = |error| ServeError::Listen(listen.to_owned(), error);
         let bound = BoundPort::bind(listen).await.map_err(refused)?;
         let (health, health_service) = tonic_health::server::health_reporter();
@@ -91,20 +88,19 @@ impl GrpcServer {
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
             .build_v1()
             .map_err(|error| ServeError::Reflection(error.to_string()))?;
-        let router = Transport::builder()
-            .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
-            .add_service(health_service)
+        let routes = Routes::new(health_service)
             .add_service(reflection)
             .add_service(TablesServer::new(tables::TableService(Arc::clone(&node))))
             .add_service(SinksServer::new(sinks::SinkService(Arc::clone(&node))))
             .add_service(
-                AdminServer::new(AdminService::new(Arc::clone(&node))).max_decoding_message_size(REQUEST_BYTES_MAX),
+                AdminServer::new(AdminService::new(Arc::clone(&node)))
+                    .max_decoding_message_size(GRPC_REQUEST_BYTES_MAX),
             )
             .add_service(
-                FeatureGridServer::new(FeatureGridService::new(node)).max_decoding_message_size(REQUEST_BYTES_MAX),
+                FeatureGridServer::new(FeatureGridService::new(node)).max_decoding_message_size(GRPC_REQUEST_BYTES_MAX),
             );
-        let listening = bound.serve("the gRPC server", router, tls);
-        tracing::info!(address = %listening.address, tls = tls.is_some(), "listening");
+        let listening = security.serve(ClientApi::Grpc, bound, routes.into_axum_router(), CallRefusal::as_grpc);
+        tracing::info!(address = %listening.address, tls = security.tls(ClientApi::Grpc).is_some(), "listening");
         Ok(Self { health, listening })
     }
 

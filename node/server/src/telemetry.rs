@@ -12,6 +12,7 @@
 //! Parts: [`names`] declares the metrics, [`metrics`] holds their values, [`logs`]
 //! sets up logging, [`traces`] exports spans.
 
+pub(crate) mod access;
 mod clients;
 pub mod feature_status;
 pub mod freshness;

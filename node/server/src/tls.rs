@@ -1,6 +1,7 @@
 //! Mutual TLS between nodes and with clients.
 //!
-//! Both sides present a certificate from an authority that the other trusts. The files may change at any time and apply
+//! Both sides present a certificate from an authority that the other trusts; clients may have another credential instead.
+//! The files may change at any time and apply
 //! to new connections. Node addresses change, so all node certificates carry one cluster-wide name.
 //!
 //! `files` loads certificates, `dial` and `incoming` establish connections, and `diagnosis` explains failures.
@@ -18,8 +19,8 @@ use tokio_rustls::rustls::pki_types::ServerName;
 
 pub use self::diagnosis::{ProbeFailure, explain_tls_error, is_unknown_service, probe_endpoint, probe_tls_failure};
 pub use self::dial::NodeDialer;
+pub use self::files::{ClientCertificates, TlsError, TlsIdentity, TlsSettings};
 use self::files::{PemFiles, TlsConfigs};
-pub use self::files::{TlsError, TlsIdentity, TlsSettings};
 
 /// Minimum interval between checks for changed files, which happen on new connections.
 pub const RELOAD_INTERVAL: Duration = Duration::from_secs(1);

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{anyhow, bail};
 use featuregrid_base::say;
 use featuregrid_base::terminal::{escaped, thousands};
+use featuregrid_protocol::client::AuthorizedChannel;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
@@ -15,7 +16,6 @@ use featuregrid_protocol::wire::v1::{
     PartialFeature,
 };
 use serde_json::{Value, json};
-use tonic::transport::Channel;
 
 use super::output::print_warnings;
 use super::output::{OutputFormat, table};
@@ -89,7 +89,7 @@ impl WaitArguments {
     /// Follows the backfill that `begun` reports, if any, and prints the result with the members of `report`.
     pub(super) async fn finish(
         &self,
-        client: &mut AdminClient<Channel>,
+        client: &mut AdminClient<AuthorizedChannel>,
         mut begun: ApplyResponse,
         output: OutputFormat,
         mut report: Value,
@@ -133,7 +133,7 @@ impl WaitArguments {
 
 /// Returns the last status: that of the end, or the one after `wait`.
 async fn follow(
-    client: &mut AdminClient<Channel>,
+    client: &mut AdminClient<AuthorizedChannel>,
     index: u64,
     wait: Option<Duration>,
 ) -> anyhow::Result<BackfillStatus> {

@@ -25,6 +25,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
             "upgrade",
             "tables",
             "sinks",
+            "access",
             "dlq",
             "snapshot",
             "state",

@@ -75,6 +75,7 @@ pub(super) async fn run(arguments: DoctorArguments) -> anyhow::Result<ExitCode> 
     let (definitions, plan) = definitions(&config);
     let mut findings = vec![definitions, open_files()];
     findings.extend(certificates(&config));
+    findings.extend(access(&config).await);
     findings.extend(kafka(&config, plan.as_ref()).await);
     findings.extend(bucket(&config).await);
     if let Some(grid) = &config.grid {
@@ -124,6 +125,24 @@ fn certificates(config: &NodeConfig) -> Option<Finding> {
         Ok(_) => finding(WHAT, Verdict::Good, "valid, and the key matches"),
         Err(error) => finding(WHAT, Verdict::Bad, error.to_string()),
     })
+}
+
+/// Checks the access file against the ports, and asks each issuer for its keys.
+async fn access(config: &NodeConfig) -> Vec<Finding> {
+    let Some(settings) = &config.access else { return Vec::new() };
+    let issuers = match settings.probe().await {
+        Ok(issuers) => issuers,
+        Err(error) => return vec![finding("access", Verdict::Bad, format!("{error:#}"))],
+    };
+    let issuers = issuers.into_iter().map(|(name, keys)| match keys {
+        Ok(0) => finding("issuer", Verdict::Doubtful, format!("{name} has no key for signatures")),
+        Ok(keys) => finding("issuer", Verdict::Good, format!("{name}, keys: {keys}")),
+        Err(error) => finding("issuer", Verdict::Doubtful, format!("{name}: {error:#}")),
+    });
+    [finding("access", Verdict::Good, format!("{} is valid", settings.file.display()))]
+        .into_iter()
+        .chain(issuers)
+        .collect()
 }
 
 /// Checks the brokers and the topics of the definitions.

@@ -27,7 +27,7 @@ pub(super) struct EventFileArguments {
     /// Memory to use, for example 8GiB [default: half of the memory].
     ///
     /// If the events of all keys do not fit, the files are read several times, each time for another part of the keys.
-    #[arg(long, value_parser = featuregrid_server::config::size)]
+    #[arg(long, value_parser = featuregrid_base::memory::parse_size)]
     memory: Option<usize>,
 }
 

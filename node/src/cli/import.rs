@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, bail, ensure};
 use featuregrid_base::terminal::thousands;
 use featuregrid_base::{clock, say};
+use featuregrid_protocol::client::AuthorizedChannel;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::import::ImportId;
@@ -18,7 +19,6 @@ use featuregrid_server::client;
 use featuregrid_server::import::{ImportCounts, ImportOptions, PreparedImport};
 use featuregrid_server::machine::memory_budget;
 use serde_json::{Value, json};
-use tonic::transport::Channel;
 
 use super::backfill::{ProgressLine, WaitArguments, changes_json, message, show_changes};
 use super::event_files::FileFormatArguments;
@@ -53,7 +53,7 @@ pub(super) struct ImportArguments {
     /// Memory for sorting, for example 8GiB [default: half of the memory].
     ///
     /// The rest is sorted in temporary files, which need about the size of the events as text.
-    #[arg(long, value_parser = featuregrid_server::config::size)]
+    #[arg(long, value_parser = featuregrid_base::memory::parse_size)]
     memory: Option<usize>,
     #[command(flatten)]
     waiting: WaitArguments,
@@ -158,7 +158,7 @@ async fn local_path(file: &str, downloads: &Path) -> anyhow::Result<PathBuf> {
 }
 
 async fn upload(
-    client: &mut AdminClient<Channel>,
+    client: &mut AdminClient<AuthorizedChannel>,
     request: &ImportRequest,
     prepared: &PreparedImport,
     stored: &[u64],

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use featuregrid_base::say;
+use featuregrid_protocol::client::AuthorizedChannel;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::{BusyKey, DrainRequest, GetMembersRequest, Member, MoveRangeRequest, Range};
 use featuregrid_server::client::{self, all_ranges};
 use serde_json::json;
-use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use super::duration;
@@ -87,7 +87,7 @@ pub(super) struct DrainArguments {
     undo: bool,
 }
 
-async fn all_members(client: &mut AdminClient<Channel>) -> anyhow::Result<Vec<Member>> {
+async fn all_members(client: &mut AdminClient<AuthorizedChannel>) -> anyhow::Result<Vec<Member>> {
     match client.get_members(GetMembersRequest {}).await {
         Ok(reply) => Ok(reply.into_inner().members),
         Err(status) => bail!("{}", status.message()),

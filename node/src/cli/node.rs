@@ -103,7 +103,7 @@ impl<'c> PreparedNode<'c> {
             None => None,
             Some(grid) => {
                 let keyring =
-                    grid.keys.as_deref().map_or_else(|| Ok(ClusterKeyring::insecure()), ClusterKeyring::parse)?;
+                    grid.keys.as_deref().map_or_else(|| Ok(ClusterKeyring::insecure()), ClusterKeyring::load)?;
                 Some(ClusterMembers::listen(grid.clone(), keyring, tls.as_ref()).await?)
             }
         };

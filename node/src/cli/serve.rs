@@ -12,9 +12,8 @@ use featuregrid_server::config::{EffectiveSettings, FlagGroup, ListenAddress, No
 use featuregrid_server::node::Node;
 use featuregrid_server::node::offset_commit::commit_durable_offsets;
 use featuregrid_server::serve::monitoring::MonitoringServer;
-use featuregrid_server::serve::{FeastServer, GrpcServer};
+use featuregrid_server::serve::{FeastServer, GrpcServer, PortSecurity};
 use featuregrid_server::telemetry::traces::TraceExporter;
-use featuregrid_server::tls::TlsContext;
 
 use super::huge_pages::HugePages;
 use super::node::{NodeArguments, PreparedNode};
@@ -60,13 +59,13 @@ pub(super) async fn run(arguments: ServeArguments, huge_pages: HugePages) -> any
         warn_if_unoptimized();
     }
     let collector = TraceExporter::start(effective.get("node.name"));
-    let monitoring = match &config.metrics {
-        None => None,
-        Some(listen) => optional_server(listen, MonitoringServer::start(&listen.address).await)?,
-    };
     let stop = shutdown_signal();
     let prepared = PreparedNode::new(&config)?;
-    let tls = prepared.tls.clone();
+    let security = PortSecurity::start(prepared.tls.clone(), config.client_certificates, config.access.as_ref(), data)?;
+    let monitoring = match &config.metrics {
+        None => None,
+        Some(listen) => optional_server(listen, MonitoringServer::start(&listen.address, &security).await)?,
+    };
     let starting = prepared.start(data, OutagePolicy::Wait);
     let node = tokio::select! {
         node = starting => Arc::new(node?),
@@ -78,10 +77,11 @@ pub(super) async fn run(arguments: ServeArguments, huge_pages: HugePages) -> any
     // The task ends only with the runtime, so it must not keep the router alive after the node has stopped.
     let router = Arc::downgrade(&node.router);
     tokio::spawn(huge_pages.enable_when_large(move || router.upgrade().map_or(0, |router| router.bytes())));
-    let served = serve(&config, &node, tls.as_ref(), monitoring.as_ref()).await;
+    let served = serve(&config, &node, &security, monitoring.as_ref()).await;
     if let Some(monitoring) = monitoring {
         monitoring.stop().await;
     }
+    security.flush().await;
     // After an error, too: the threads of the node use the runtime, which ends with this command.
     if let Ok(node) = Arc::try_unwrap(node) {
         node.stop().await;
@@ -96,15 +96,13 @@ pub(super) async fn run(arguments: ServeArguments, huge_pages: HugePages) -> any
 async fn serve(
     config: &NodeConfig,
     node: &Arc<Node>,
-    tls: Option<&Arc<TlsContext>>,
+    security: &PortSecurity,
     monitoring: Option<&MonitoringServer>,
 ) -> anyhow::Result<ExitCode> {
-    let server = GrpcServer::start_with_tls(Arc::clone(node), &config.listen, tls).await?;
+    let server = GrpcServer::start_secured(Arc::clone(node), &config.listen, security).await?;
     let feast = match &config.feast {
         None => Ok(None),
-        // Feast clients present no certificate, so with TLS this endpoint must be enabled explicitly.
-        Some(listen) if tls.is_some() && !listen.is_explicit => Ok(None),
-        Some(listen) => optional_server(listen, FeastServer::start(Arc::clone(node), &listen.address).await),
+        Some(listen) => optional_server(listen, FeastServer::start(Arc::clone(node), &listen.address, security).await),
     };
     let feast = match feast {
         Ok(feast) => feast,

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use rdkafka::error::KafkaError;
 use rdkafka::{ClientContext, bindings as sys};
 
-use super::token_feed::TokenFeed;
+use super::credentials::CredentialFeed;
 use super::{ClientDiagnosis, ClientHandle, QueueServer};
 
 const VISIT_INTERVAL: Duration = Duration::from_millis(100);
@@ -29,7 +29,7 @@ static THREAD: LazyLock<io::Result<()>> =
 struct LiveClient {
     handle: Arc<dyn ClientHandle>,
     server: QueueServer,
-    tokens: Option<TokenFeed>,
+    credentials: CredentialFeed,
 }
 
 /// An entry of the list, removed on drop.
@@ -39,12 +39,12 @@ impl ClientRegistration {
     pub(super) fn new(
         handle: Arc<dyn ClientHandle>,
         server: QueueServer,
-        tokens: Option<TokenFeed>,
+        credentials: CredentialFeed,
     ) -> Result<Self, KafkaError> {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         THREAD.as_ref().map_err(|error| KafkaError::ClientCreation(format!("cannot start a thread: {error}")))?;
         let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
-        let mut client = LiveClient { handle, server, tokens };
+        let mut client = LiveClient { handle, server, credentials };
         client.visit();
         CLIENTS.lock().insert(id, client);
         Ok(Self(id))
@@ -67,9 +67,7 @@ fn run() {
 impl LiveClient {
     /// Must not block: the list is locked.
     fn visit(&mut self) {
-        if let Some(tokens) = &mut self.tokens {
-            tokens.update(&*self.handle);
-        }
+        self.credentials.update(&*self.handle);
         if self.server == QueueServer::Owner {
             return;
         }

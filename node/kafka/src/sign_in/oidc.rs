@@ -7,6 +7,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use featuregrid_base::clock;
 use featuregrid_base::http_client::HttpClient;
+use featuregrid_base::reload::Reloaded;
 use featuregrid_protocol::time::Span;
 use hyper::{Request, Uri, header};
 use serde_json::Value;
@@ -27,10 +28,15 @@ pub(super) struct OidcIssuer {
 }
 
 enum ClientCredential {
-    /// The header `Authorization`.
-    Basic(String),
+    Basic {
+        id: String,
+        secret: Reloaded<String>,
+    },
     /// The file is read for each request, because the platform rotates it.
-    Assertion { field: &'static str, file: PathBuf },
+    Assertion {
+        field: &'static str,
+        file: PathBuf,
+    },
 }
 
 impl OidcIssuer {
@@ -50,9 +56,9 @@ impl OidcIssuer {
                 ClientCredential::Assertion { field: "client_assertion", file: file.into() }
             }
             (CLIENT_CREDENTIALS, Err(_)) => {
-                // Not percent-encoded, as in librdkafka and by default in Kafka's Java client.
-                let pair = format!("{}:{}", client_id?, required(settings, "sasl.oauthbearer.client.secret")?);
-                ClientCredential::Basic(format!("Basic {}", BASE64_STANDARD.encode(pair)))
+                let id = client_id?.to_owned();
+                let name = "sasl.oauthbearer.client.secret";
+                ClientCredential::Basic { id, secret: Reloaded::line(required(settings, name)?).context(name)? }
             }
             _ => bail!("sasl.oauthbearer.grant.type must be {CLIENT_CREDENTIALS} or {JWT_BEARER}"),
         };
@@ -85,7 +91,11 @@ impl OidcIssuer {
         let mut form = Serializer::new(String::new());
         form.extend_pairs(&self.form);
         match &self.credential {
-            ClientCredential::Basic(value) => request = request.header(header::AUTHORIZATION, value),
+            // Not percent-encoded, as in librdkafka and by default in Kafka's Java client.
+            ClientCredential::Basic { id, secret } => {
+                let pair = BASE64_STANDARD.encode(format!("{id}:{}", secret.get()));
+                request = request.header(header::AUTHORIZATION, format!("Basic {pair}"));
+            }
             ClientCredential::Assertion { field, file } => {
                 form.append_pair(field, &token::read(file)?);
             }

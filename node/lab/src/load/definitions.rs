@@ -26,7 +26,7 @@ pub async fn fetch(dial: &NodeDialer, addresses: &[String]) -> anyhow::Result<Ac
     for address in addresses {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).with_context(|| address.clone())?;
         let mut node =
-            AdminClient::new(dial.connect_lazy(&endpoint.connect_timeout(REQUEST_TIMEOUT).timeout(REQUEST_TIMEOUT)));
+            AdminClient::new(dial.authorized_lazy(&endpoint.connect_timeout(REQUEST_TIMEOUT).timeout(REQUEST_TIMEOUT)));
         match node.get_definitions(GetDefinitionsRequest {}).await {
             Ok(reply) => return history(&reply.into_inner().versions),
             Err(status) => why = format!(": {address}: {}", status.message()),

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use featuregrid_protocol::client::AuthorizedChannel;
 use featuregrid_protocol::wire::v1::GetRangesRequest;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_server::tls::NodeDialer;
 use tokio::task::JoinHandle;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Endpoint;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -40,9 +41,9 @@ impl Drop for OwnerWatcher {
 async fn watch(dial: NodeDialer, addresses: Vec<String>, changes: Arc<AtomicU64>) {
     let nodes = addresses.iter().filter_map(|address| {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;
-        Some(AdminClient::new(dial.connect_lazy(&endpoint.connect_timeout(POLL_INTERVAL))))
+        Some(AdminClient::new(dial.authorized_lazy(&endpoint.connect_timeout(POLL_INTERVAL))))
     });
-    let mut nodes: Vec<AdminClient<Channel>> = nodes.collect();
+    let mut nodes: Vec<AdminClient<AuthorizedChannel>> = nodes.collect();
     // The highest epoch seen for each range, and its owner.
     let mut known: BTreeMap<String, (u64, String)> = BTreeMap::new();
     loop {

@@ -8,6 +8,7 @@ mod history;
 mod backfill;
 mod serve;
 mod tls;
+mod access;
 mod schema_registry;
 mod kafka;
 pub(super) mod sinks;
@@ -62,6 +63,7 @@ pub fn settings() -> impl Iterator<Item = &'static SettingSpec> {
         backfill::SETTINGS,
         serve::SETTINGS,
         tls::SETTINGS,
+        access::SETTINGS,
         schema_registry::SETTINGS,
         kafka::SETTINGS,
         sinks::SETTINGS,

@@ -16,6 +16,6 @@ pub fn effective(config: Option<&Path>, flags: &[FlagValue]) -> anyhow::Result<E
 }
 
 fn read(path: &Path) -> anyhow::Result<(String, String)> {
-    let text = crate::files::small_text(path).map_err(|error| anyhow::anyhow!("configuration {error:#}"))?;
+    let text = featuregrid_base::text_file::read(path).map_err(|error| anyhow::anyhow!("configuration {error:#}"))?;
     Ok((path.display().to_string(), text))
 }

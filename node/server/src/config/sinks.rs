@@ -1,19 +1,23 @@
 //! Converts the sections `sinks` and `connections`.
 
+use anyhow::Context as _;
 use featuregrid_base::http_client::HttpProxy;
+use featuregrid_base::memory::parse_size;
+use featuregrid_base::reload::Reloaded;
 use featuregrid_kafka::settings::KafkaSettings;
 use featuregrid_protocol::plan::sink::HttpDestination;
-use hyper::header::{HeaderMap, HeaderName};
+use hyper::header::{HeaderName, HeaderValue};
 
-use super::{ConfigError, EffectiveSettings, size};
+use super::{ConfigError, EffectiveSettings};
 use crate::sinks::SinkSettings;
-use crate::sinks::connection::{ConnectionSettings, SCHEMES};
+use crate::sinks::connection::{ConnectionHeaders, ConnectionSettings, SCHEMES};
 
 pub(super) fn sink_settings(effective: &EffectiveSettings) -> Result<SinkSettings, ConfigError> {
     let connections = effective.connections().map(|name| Ok((name.to_owned(), connection(effective, name)?)));
     Ok(SinkSettings {
         is_enabled: true,
-        buffer_bytes: size(effective.get("sinks.buffer").unwrap_or_default()).map_err(|why| ConfigError(vec![why]))?,
+        buffer_bytes: parse_size(effective.get("sinks.buffer").unwrap_or_default())
+            .map_err(|why| ConfigError(vec![why]))?,
         connections: connections.collect::<Result<_, _>>()?,
     })
 }
@@ -35,13 +39,16 @@ fn connection(effective: &EffectiveSettings, name: &str) -> Result<ConnectionSet
         return Err(refused(key, "this is only for a URL with http:// or https://; remove it"));
     }
     let kafka = KafkaSettings::parse(text("settings").unwrap_or_default().lines());
+    let secret =
+        |key| text(key).as_deref().map(Reloaded::line).transpose().map_err(|why| refused(key, &format!("{why:#}")));
+    let headers = text("headers").map(|setting| Reloaded::secret(&setting, headers)).transpose();
     Ok(ConnectionSettings {
         user: text("user"),
-        password: text("password"),
-        token: text("token"),
+        password: secret("password")?,
+        token: secret("token")?,
         ca: text("ca").map(Into::into),
         proxy: text("proxy").as_deref().map(HttpProxy::parse).transpose().map_err(|why| refused("proxy", why))?,
-        headers: headers(&text("headers").unwrap_or_default()).map_err(|why| refused("headers", &why))?,
+        headers: headers.map_err(|why| refused("headers", &format!("{why:#}")))?,
         is_cluster: text("cluster").as_deref() == Some("true"),
         kafka: kafka.map_err(|error| refused("settings", &error.to_string()))?,
         url,
@@ -49,16 +56,18 @@ fn connection(effective: &EffectiveSettings, name: &str) -> Result<ConnectionSet
 }
 
 /// An error has the number of the line, because any part of its text may be a secret.
-fn headers(lines: &str) -> Result<HeaderMap, String> {
+fn headers(lines: &str) -> anyhow::Result<ConnectionHeaders> {
     let header = |line: &str| {
-        let (name, value) = line.split_once('=').ok_or("write NAME=VALUE")?;
-        let name = name.trim();
-        let value = value.trim();
-        HttpDestination::check_header(name, value)?;
-        name.parse::<HeaderName>().ok().zip(value.parse().ok()).ok_or("it is too long")
+        let (name, value) = line.split_once('=').context("write NAME=VALUE")?;
+        let owned = name.trim().to_owned();
+        let value = Reloaded::secret(value.trim(), move |value| {
+            HttpDestination::check_header(&owned, value).map_err(anyhow::Error::msg)?;
+            Ok(value.parse::<HeaderValue>()?)
+        })?;
+        anyhow::Ok((name.trim().parse::<HeaderName>().context("it is too long")?, value))
     };
     let lines = (1..).zip(lines.lines()).filter(|(_, line)| !line.trim().is_empty());
-    lines.map(|(number, line)| header(line).map_err(|why: &str| format!("line {number}: {why}"))).collect()
+    lines.map(|(number, line)| header(line).with_context(|| format!("line {number}"))).collect()
 }
 
 #[cfg(test)]
@@ -75,7 +84,7 @@ mod tests {
         let effective = resolve("connections: { my_pager: { url: 'https://pager/secret' } }", "secret\n").unwrap();
         let settings = sink_settings(&effective).unwrap();
         let pager = &settings.connections["my_pager"];
-        assert_eq!((pager.url.as_str(), pager.token.as_deref()), ("https://pager/secret", Some("secret")));
+        assert_eq!((pager.url.as_str(), &pager.token), ("https://pager/secret", &Reloaded::line("secret").ok()));
         assert_eq!(settings.buffer_bytes, SinkSettings::default().buffer_bytes);
         let printed: String = effective.iter().map(|(_, value)| value.display()).collect();
         assert!(!format!("{printed} {settings:?}").contains("secret"));

@@ -40,6 +40,8 @@ fn defaults_equal_the_constants() {
         feast: Some(ListenAddress { address: "127.0.0.1:6566".to_owned(), is_explicit: false }),
         metrics: Some(ListenAddress { address: "127.0.0.1:9464".to_owned(), is_explicit: false }),
         tls: None,
+        client_certificates: ClientCertificates::Required,
+        access: None,
         schema_registry: None,
         brokers: None,
         kafka_settings: KafkaSettings::default(),

@@ -1,5 +1,6 @@
 //! The kinds of values that settings have, and their validation.
 
+use featuregrid_base::memory::parse_size;
 use featuregrid_kafka::{HIDDEN, KafkaSettings};
 use featuregrid_object_store::settings::StoreLocation;
 use featuregrid_protocol::time::Span;
@@ -62,7 +63,7 @@ impl SettingKind {
             },
             Self::BudgetOrOff if text == "off" => Ok(()),
             Self::Budget | Self::BudgetOrOff if text == "half" => Ok(()),
-            Self::Size | Self::Budget | Self::BudgetOrOff => size(text).map(drop),
+            Self::Size | Self::Budget | Self::BudgetOrOff => parse_size(text).map(drop),
             Self::DurationOr(word, ..) if text == word => Ok(()),
             Self::DurationOr(word, least, most) => {
                 Self::Duration(least, most).check(text).map_err(|why| format!("{why}; or write {word}"))
@@ -113,29 +114,9 @@ fn endpoint(text: &str) -> Result<(), String> {
     }
 }
 
-/// `8GiB`, `512MiB`, or a number of bytes.
-///
-/// # Errors
-/// What to write instead.
-pub fn size(text: &str) -> Result<usize, String> {
-    let units = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("", 1)];
-    let parsed = units.into_iter().find_map(|(unit, size)| Some((text.strip_suffix(unit)?.trim(), size)));
-    let count = parsed.and_then(|(digits, size): (&str, usize)| digits.parse::<usize>().ok()?.checked_mul(size));
-    count
-        .filter(|bytes| *bytes > 0)
-        .ok_or_else(|| format!("`{text}` is not a size; write, for example, 8GiB or 512MiB"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn sizes_have_units() {
-        assert_eq!(size("2GiB"), Ok(2 << 30));
-        assert_eq!(size("1000"), Ok(1000));
-        assert!([size("0"), size("x"), size("5GB"), size("99999999999999999999GiB")].iter().all(Result::is_err));
-    }
 
     #[test]
     fn each_kind_accepts_only_its_values() {

@@ -6,7 +6,7 @@ use std::io::{self, BufRead, BufReader, Cursor, Read, Write as _};
 use anyhow::{Context, bail};
 use lz4_flex::frame::FrameDecoder;
 
-use crate::files::utf16_unit;
+use featuregrid_base::text_file::utf16_unit;
 
 /// The bytes from which the format is detected, and the size of buffers.
 const HEAD_BYTES: usize = 64 << 10;

@@ -16,8 +16,6 @@ use hyper::{Request, StatusCode};
 use serde_json::Value;
 use url::Url;
 
-use crate::files;
-
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Confluent's error code. A plain 404 may come from a proxy or a wrong path.
 const SCHEMA_NOT_FOUND: u64 = 40403;
@@ -239,7 +237,7 @@ impl RegistryClient {
 
     fn authorization(&self) -> anyhow::Result<Option<String>> {
         let secret = |setting: &str, file: &Path| {
-            let text = files::small_text(file).with_context(|| format!("schema_registry.{setting}"))?;
+            let text = featuregrid_base::text_file::read(file).with_context(|| format!("schema_registry.{setting}"))?;
             anyhow::Ok(text.trim_end_matches(['\r', '\n']).to_owned())
         };
         Ok(match &self.settings.login {

@@ -3,6 +3,7 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
+use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_base::log::LogError;
 use featuregrid_base::log::backoff::OutagePolicy;
 use featuregrid_base::{clock, obstacles};
@@ -129,7 +130,11 @@ async fn write_history(node: &Node, deadline: std::time::Instant) -> Result<(), 
 
 #[tonic::async_trait]
 impl Admin for AdminService {
-    async fn get_status(&self, _: Request<v1::GetStatusRequest>) -> Result<Response<v1::GetStatusResponse>, Status> {
+    async fn get_status(
+        &self,
+        request: Request<v1::GetStatusRequest>,
+    ) -> Result<Response<v1::GetStatusResponse>, Status> {
+        let may_see_records = CallerIdentity::of(request.extensions()).roles.contains(AccessRole::Operate);
         let state = status(&self.node).await;
         let plan = self.node.router.plan();
         let name = |partition: PartitionId| {
@@ -178,7 +183,11 @@ impl Admin for AdminService {
             memory_budget_bytes: state.memory_budget,
             memory: Some(memory(state.memory)),
             paused: state.paused,
-            input_problems: self.node.metrics.input_problems.lines(state.index),
+            input_problems: if may_see_records {
+                self.node.metrics.input_problems.lines(state.index)
+            } else {
+                Vec::new()
+            },
             schema_conflicts: self.node.schemas.census().conflicts.iter().map(ToString::to_string).collect(),
             obstacles: obstacles::active().into_iter().map(Into::into).collect(),
             accounting_holds: state.accounting_holds,

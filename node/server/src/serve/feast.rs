@@ -11,10 +11,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use axum::serve::ListenerExt as _;
+use axum::response::IntoResponse as _;
+use featuregrid_access::ClientApi;
 
-use super::ServeError;
-use crate::listening::{BoundPort, RunningServer, ShutdownSignal};
+use self::error::FeastError;
+use super::{PortSecurity, ServeError};
+use crate::listening::{BoundPort, RunningServer};
 use crate::node::Node;
 
 pub struct FeastServer {
@@ -27,22 +29,13 @@ impl FeastServer {
     ///
     /// # Errors
     /// [`ServeError::Feast`] if the address is in use or not local.
-    pub async fn start(node: Arc<Node>, listen: &str) -> Result<Self, ServeError> {
+    pub async fn start(node: Arc<Node>, listen: &str, security: &PortSecurity) -> Result<Self, ServeError> {
         let refused = |error| ServeError::Feast(listen.to_owned(), error);
-        let BoundPort { listener, address } = BoundPort::bind(listen).await.map_err(refused)?;
-        // Without it each reply waits for the peer's delayed acknowledgement: 40 ms.
-        let listener = listener.tap_io(|stream| {
-            if let Err(error) = stream.set_nodelay(true) {
-                tracing::debug!(%error, "a connection without TCP_NODELAY");
-            }
-        });
+        let port = BoundPort::bind(listen).await.map_err(refused)?;
         let serving = Arc::new(AtomicBool::new(false));
         let router = http::router(node, Arc::clone(&serving));
-        let serve = |shutdown: ShutdownSignal| {
-            axum::serve(listener, router).with_graceful_shutdown(shutdown.wait()).into_future()
-        };
-        let listening = RunningServer::start("the Feast port", address, serve);
-        tracing::info!(%address, "listening for Feast clients");
+        let listening = security.serve(ClientApi::Feast, port, router, |it| FeastError::from(it).into_response());
+        tracing::info!(address = %listening.address, tls = security.tls(ClientApi::Feast).is_some(), "listening for Feast clients");
         Ok(Self { serving, listening })
     }
 

@@ -15,13 +15,16 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use featuregrid_access::{AccessControl, CallRefusal, ClientApi};
 use featuregrid_base::obstacles;
 use thiserror::Error;
 use tokio::sync::Mutex;
 
 use self::sample::sample;
-use crate::listening::{BoundPort, RunningServer, ShutdownSignal};
+use super::PortSecurity;
+use crate::listening::{BoundPort, RunningServer};
 use crate::node::Node;
+use crate::telemetry::access::encode_access;
 use crate::telemetry::metrics::encode_obstacles;
 use crate::telemetry::watchdog;
 
@@ -44,6 +47,7 @@ pub struct MonitoringServer {
 struct MonitoringState {
     /// Empty while the node starts.
     node: OnceLock<Arc<Node>>,
+    access: Option<Arc<AccessControl>>,
     is_serving: AtomicBool,
     /// Serializes sampling, so that concurrent scrapes do not pile up requests at the shards.
     sample_lock: Mutex<()>,
@@ -51,20 +55,18 @@ struct MonitoringState {
 
 impl MonitoringServer {
     /// Starts the server: live but not ready, and without metrics until a node is attached.
-    pub async fn start(listen: &str) -> Result<Self, ListenError> {
+    pub async fn start(listen: &str, security: &PortSecurity) -> Result<Self, ListenError> {
         let refused = |error| ListenError(listen.to_owned(), error);
-        let BoundPort { listener, address } = BoundPort::bind(listen).await.map_err(refused)?;
-        let state = Arc::new(MonitoringState::default());
+        let port = BoundPort::bind(listen).await.map_err(refused)?;
+        let state = Arc::new(MonitoringState { access: security.access.clone(), ..MonitoringState::default() });
         let routes = Router::new()
             .route("/metrics", get(metrics))
             .route("/livez", get(live))
             .route("/readyz", get(ready))
             .with_state(Arc::clone(&state));
-        let serve = |shutdown: ShutdownSignal| {
-            axum::serve(listener, routes).with_graceful_shutdown(shutdown.wait()).into_future()
-        };
-        let listening = RunningServer::start("the server of metrics", address, serve);
-        tracing::info!(%address, "metrics at /metrics, probes at /livez and /readyz");
+        let listening = security.serve(ClientApi::Metrics, port, routes, CallRefusal::as_text);
+        let tls = security.tls(ClientApi::Metrics).is_some();
+        tracing::info!(address = %listening.address, tls, "metrics at /metrics, probes at /livez and /readyz");
         Ok(Self { listening, state })
     }
 
@@ -132,5 +134,6 @@ async fn metrics(State(state): State<Arc<MonitoringState>>, headers: HeaderMap) 
     if tokio::time::timeout(SAMPLE_TIMEOUT, sampling).await.is_err() {
         tracing::debug!("shards or brokers are slow; metrics show the previous values");
     }
-    exposition::reply(&headers, node.metrics.encode())
+    let access = state.access.as_ref().map_or_else(|| Ok(String::new()), |access| encode_access(&access.sample()));
+    exposition::reply(&headers, access.and_then(|page| Ok(page + &node.metrics.encode()?)))
 }

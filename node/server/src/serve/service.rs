@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use featuregrid_access::CallerIdentity;
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
 use featuregrid_base::clock;
@@ -89,6 +90,15 @@ impl FeatureGrid for FeatureGridService {
             release: env!("CARGO_PKG_VERSION").to_owned(),
             addresses: members::addresses(&self.node),
         }))
+    }
+
+    async fn get_identity(
+        &self,
+        request: Request<v1::GetIdentityRequest>,
+    ) -> Result<Response<v1::GetIdentityResponse>, Status> {
+        let caller = CallerIdentity::of(request.extensions());
+        let roles = caller.roles.iter().map(|role| role.name().to_owned()).collect();
+        Ok(Response::new(v1::GetIdentityResponse { identity: caller.name.to_string(), roles }))
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 
+use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_actors::sinks::SinkEvaluator;
 use featuregrid_actors::sinks::encode::json;
 use featuregrid_base::clock;
@@ -26,8 +27,13 @@ type Reply<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
 impl Sinks for SinkService {
-    async fn list_sinks(&self, _: Request<v1::ListSinksRequest>) -> Reply<v1::ListSinksResponse> {
-        Ok(Response::new(self.0.sinks.summarize(&SinkQuery::default()).await))
+    async fn list_sinks(&self, request: Request<v1::ListSinksRequest>) -> Reply<v1::ListSinksResponse> {
+        let mut reply = self.0.sinks.summarize(&SinkQuery::default()).await;
+        // An error may quote a record.
+        if !CallerIdentity::of(request.extensions()).roles.contains(AccessRole::Operate) {
+            reply.sinks.iter_mut().for_each(|sink| sink.last_error.clear());
+        }
+        Ok(Response::new(reply))
     }
 
     async fn show_sink_record(&self, request: Request<v1::ShowSinkRecordRequest>) -> Reply<v1::ShowSinkRecordResponse> {

@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_128;
 
 use self::later::EndpointPatience;
+use super::connection::ConnectionSettings;
 use super::{SinkSettings, duration, excerpt, unavailable};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -31,7 +32,8 @@ pub(super) struct HttpEndpoint {
     client: HttpClient,
     connection: String,
     uri: Uri,
-    /// Those of every request.
+    settings: ConnectionSettings,
+    /// Those of the definitions.
     headers: HeaderMap,
     timeout: Span,
     patience: Mutex<EndpointPatience>,
@@ -46,6 +48,7 @@ impl HttpEndpoint {
         timeout: Span,
     ) -> anyhow::Result<Self> {
         let connection = settings.connection(name, "http")?;
+        connection.http_headers().with_context(|| format!("connections.{name}"))?;
         let base = if path.is_empty() { &connection.url } else { connection.url.trim_end_matches('/') };
         Ok(Self {
             role,
@@ -56,7 +59,8 @@ impl HttpEndpoint {
                 .concat()
                 .parse()
                 .with_context(|| format!("connections.{name}.url with the path `{path}`"))?,
-            headers: connection.http_headers().with_context(|| format!("connections.{name}"))?,
+            settings: connection.clone(),
+            headers: HeaderMap::new(),
             timeout,
             patience: Mutex::default(),
         })
@@ -87,6 +91,7 @@ impl HttpEndpoint {
         let mut request = request.body(body.into()).map_err(|error| unavailable(self.explain(error)))?;
         request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         request.headers_mut().extend(self.headers.clone());
+        request.headers_mut().extend(self.settings.http_headers().map_err(|error| unavailable(self.explain(error)))?);
         let response = match self.client.send(request, duration(self.timeout), SINK_RECORD_BYTES_MAX).await {
             Ok(response) => response.map(Some),
             Err(HttpError::TooLarge { head, .. }) => head.map(|()| None),

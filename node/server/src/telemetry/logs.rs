@@ -9,6 +9,9 @@ use tracing_subscriber::fmt::format::FmtSpan;
 /// The default of `FEATUREGRID_LOG`: `info` for featuregrid, `warn` for libraries.
 const FILTER: &str = "warn,featuregrid=info";
 
+/// No filter may silence the audit log.
+const AUDIT: &str = "featuregrid_access::audit=info";
+
 /// The targets of log lines are module paths. Filters may name these paths of earlier releases.
 const MOVED_TARGETS: [(&str, &str); 5] = [
     ("featuregrid_server::ingest::kafka", "featuregrid_kafka"),
@@ -41,6 +44,7 @@ pub fn start(format: LogFormat, quiet: bool) {
     let configured = std::env::var("FEATUREGRID_LOG").ok();
     let filter = configured.and_then(|filter| EnvFilter::try_new(with_moved_targets(&filter)).ok());
     let filter = filter.unwrap_or_else(|| EnvFilter::new(default_filter));
+    let filter = AUDIT.parse().into_iter().fold(filter, EnvFilter::add_directive);
     let on_terminal = std::io::stderr().is_terminal();
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)

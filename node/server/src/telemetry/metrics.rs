@@ -381,7 +381,7 @@ pub(crate) fn labels(name: &MetricDescriptor, values: &[&str]) -> MetricLabels {
     name.labels.iter().copied().zip(values.iter().map(|value| (*value).to_owned())).collect()
 }
 
-fn register(registry: &mut Registry, name: &MetricDescriptor, metric: impl Metric) {
+pub(super) fn register(registry: &mut Registry, name: &MetricDescriptor, metric: impl Metric) {
     match name.unit {
         None => registry.register(name.stem(), name.help, metric),
         Some("seconds") => registry.register_with_unit(name.stem(), name.help, Unit::Seconds, metric),

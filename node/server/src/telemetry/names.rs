@@ -1,6 +1,6 @@
 //! Names, types, labels and help texts of all metrics. The manual has them as a table.
 //!
-//! Label values are names from the definitions (sources, views), topics, partitions, or the words listed in the help
+//! Label values are names from the definitions (sources, views) or the access file, topics, partitions, or the words listed in the help
 //! text; never an entity's key.
 
 /// Type of a metric, as in OpenMetrics.
@@ -460,6 +460,23 @@ pub const TABLE_LAG: MetricDescriptor = gauge(
     &["table"],
     "How long ago that loader was at the end of its source, without the `check` of files",
 );
+pub const ACCESS: MetricDescriptor = counter(
+    "featuregrid_access_total",
+    &["api", "role", "outcome"],
+    "With access.file: calls by port (grpc, feast, metrics), the role that they need (or none), and outcome: allowed, unauthenticated, denied, limited, or unaudited if the audit log cannot be written",
+);
+pub const ACCESS_LIMITED: MetricDescriptor =
+    counter("featuregrid_access_limited_total", &["grant"], "Calls beyond the limits of a grant, by its `to`");
+pub const ACCESS_KEYS_AGE: MetricDescriptor = gauge(
+    "featuregrid_access_keys_age_seconds",
+    &["issuer"],
+    "Time since the keys of an issuer were fetched, or infinite without keys. They are fetched every 5 minutes, and used for 24 hours",
+);
+pub const ACCESS_FILE_VALID: MetricDescriptor = gauge(
+    "featuregrid_access_file_valid",
+    &[],
+    "0 while access.file is missing or has a mistake, so that earlier rules are in force; else 1",
+);
 
 /// The table of the manual.
 pub fn markdown() -> String {
@@ -538,6 +555,10 @@ pub const ALL: &[&MetricDescriptor] = &[
     &MODEL,
     &TABLE_STATE,
     &TABLE_LAG,
+    &ACCESS,
+    &ACCESS_LIMITED,
+    &ACCESS_KEYS_AGE,
+    &ACCESS_FILE_VALID,
     &ACCOUNTING_HOLDS,
     &START_TIME,
     &BUILD_INFO,

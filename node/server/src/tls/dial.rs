@@ -2,8 +2,9 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use featuregrid_protocol::client::{Client, ClientTimeouts};
+use featuregrid_protocol::client::{AuthorizedChannel, Client, ClientCredential, ClientTimeouts, TOKEN_WITHHELD};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::TcpStream;
@@ -16,20 +17,44 @@ use tower::service_fn;
 
 use super::TlsContext;
 
-/// Connects to nodes; without TLS by default.
+/// Connects to nodes; without TLS and without a token by default.
 #[derive(Clone, Default)]
-pub struct NodeDialer(Option<Arc<TlsContext>>);
+pub struct NodeDialer {
+    tls: Option<Arc<TlsContext>>,
+    credential: ClientCredential,
+}
 
 impl NodeDialer {
     #[must_use]
     pub fn new(tls: Option<Arc<TlsContext>>) -> Self {
-        Self(tls)
+        Self { tls, credential: ClientCredential::default() }
+    }
+
+    #[must_use]
+    pub fn with_credential(self, credential: ClientCredential) -> Self {
+        Self { credential: if self.tls.is_some() { credential.over_tls() } else { credential }, ..self }
+    }
+
+    /// Adds the token to the calls on a channel of this dialer.
+    #[must_use]
+    pub fn authorize(&self, channel: Channel, endpoint: &Endpoint) -> AuthorizedChannel {
+        static HAS_WARNED: AtomicBool = AtomicBool::new(false);
+        if self.credential.is_withheld_from(endpoint.uri()) && !HAS_WARNED.swap(true, Ordering::Relaxed) {
+            tracing::warn!("{TOKEN_WITHHELD}; set tls.ca (FEATUREGRID_TLS__CA)");
+        }
+        self.credential.authorize(channel, endpoint.uri())
+    }
+
+    /// Like [`Self::connect_lazy`], with the token.
+    #[must_use]
+    pub fn authorized_lazy(&self, endpoint: &Endpoint) -> AuthorizedChannel {
+        self.authorize(self.connect_lazy(endpoint), endpoint)
     }
 
     /// A channel that connects on first use and reconnects after failures. Must be called within a tokio runtime.
     #[must_use]
     pub fn connect_lazy(&self, endpoint: &Endpoint) -> Channel {
-        match self.0.clone() {
+        match self.tls.clone() {
             None => endpoint.connect_lazy(),
             Some(tls) => endpoint.connect_with_connector_lazy(service_fn(move |uri| connect(Arc::clone(&tls), uri))),
         }
@@ -40,7 +65,7 @@ impl NodeDialer {
     /// # Errors
     /// The node is unreachable or the TLS handshake fails.
     pub async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, Error> {
-        match self.0.clone() {
+        match self.tls.clone() {
             None => endpoint.connect().await,
             Some(tls) => endpoint.connect_with_connector(service_fn(move |uri| connect(Arc::clone(&tls), uri))).await,
         }
@@ -52,7 +77,8 @@ impl NodeDialer {
     /// As [`Client::connect`].
     pub fn client(&self, addresses: &[String], timeouts: ClientTimeouts) -> Result<Client, Status> {
         let dialer = self.clone();
-        Client::connect_with(Box::new(move |endpoint| Ok(dialer.connect_lazy(&endpoint))), addresses, timeouts)
+        let channels = Box::new(move |endpoint| Ok(dialer.connect_lazy(&endpoint)));
+        Client::connect_as(self.credential.clone(), channels, addresses, timeouts)
     }
 }
 

@@ -8,12 +8,21 @@ use thiserror::Error;
 use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tokio_rustls::rustls::server::WebPkiClientVerifier;
+use tokio_rustls::rustls::server::{ClientCertVerifierBuilder, WebPkiClientVerifier};
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, ServerConfig, version};
 
 /// TLS 1.3 only; all gRPC clients support it.
 const VERSIONS: &[&rustls::SupportedProtocolVersion] = &[&version::TLS13];
 const ALPN_H2: &[u8] = b"h2";
+const ALPN_HTTP1: &[u8] = b"http/1.1";
+
+/// Whether a port accepts clients without a certificate. One that is presented must be valid in any case.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ClientCertificates {
+    #[default]
+    Required,
+    Optional,
+}
 
 /// Paths of the PEM files, and the name of the nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,8 +75,8 @@ pub(super) struct PemFiles {
 #[derive(Clone)]
 pub(super) struct TlsConfigs {
     pub(super) client: Arc<ClientConfig>,
-    /// `None` without a certificate.
-    pub(super) server: Option<Arc<ServerConfig>>,
+    /// By [`ClientCertificates`]; `None` without a certificate.
+    pub(super) server: Option<[Arc<ServerConfig>; 2]>,
 }
 
 impl PemFiles {
@@ -96,13 +105,17 @@ impl PemFiles {
                     rustls::Error::InconsistentKeys(_) => TlsError::KeyMismatch(identity.clone()),
                     error => TlsError::Refused(error),
                 };
-                let verifier = WebPkiClientVerifier::builder_with_provider(trusted, Arc::clone(&provider)).build();
-                let verifier = verifier.map_err(|error| rustls::Error::General(error.to_string()))?;
-                let server = ServerConfig::builder_with_provider(provider).with_protocol_versions(VERSIONS)?;
-                let server = server.with_client_cert_verifier(verifier);
-                let mut server = server.with_single_cert(chain.clone(), key.clone_key()).map_err(refused)?;
-                server.alpn_protocols = vec![ALPN_H2.to_vec()];
-                (client.with_client_auth_cert(chain, key).map_err(refused)?, Some(Arc::new(server)))
+                let server = |verifier: ClientCertVerifierBuilder| {
+                    let verifier = verifier.build().map_err(|error| rustls::Error::General(error.to_string()))?;
+                    let server = ServerConfig::builder_with_provider(Arc::clone(&provider));
+                    let server = server.with_protocol_versions(VERSIONS)?.with_client_cert_verifier(verifier);
+                    let mut server = server.with_single_cert(chain.clone(), key.clone_key()).map_err(refused)?;
+                    server.alpn_protocols = vec![ALPN_H2.to_vec(), ALPN_HTTP1.to_vec()];
+                    Ok::<_, TlsError>(Arc::new(server))
+                };
+                let verifier = WebPkiClientVerifier::builder_with_provider(trusted, Arc::clone(&provider));
+                let servers = [server(verifier.clone())?, server(verifier.allow_unauthenticated())?];
+                (client.with_client_auth_cert(chain, key).map_err(refused)?, Some(servers))
             }
             _ => (client.with_no_client_auth(), None),
         };

@@ -12,7 +12,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::{TlsContext, explain_tls_error};
+use super::{ClientCertificates, TlsContext, explain_tls_error};
 
 /// Concurrent handshakes. Further connections wait in the listen backlog.
 const HANDSHAKES_MAX: usize = 256;
@@ -23,17 +23,21 @@ const ALERT_LINGER: Duration = Duration::from_secs(1);
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 impl TlsContext {
-    /// Yields authenticated connections until the stream is dropped. Must be called within a tokio runtime.
-    pub(crate) fn incoming(self: &Arc<Self>, port: TcpListener) -> ReceiverStream<io::Result<TlsStream<TcpStream>>> {
+    /// Yields connections until the stream is dropped. Must be called within a tokio runtime.
+    pub(crate) fn incoming(
+        self: &Arc<Self>,
+        port: TcpListener,
+        certificates: ClientCertificates,
+    ) -> ReceiverStream<io::Result<TlsStream<TcpStream>>> {
         let (accepted, stream) = mpsc::channel(HANDSHAKES_MAX);
-        tokio::spawn(listen(Arc::clone(self), port, accepted));
+        tokio::spawn(listen(Arc::clone(self), certificates, port, accepted));
         ReceiverStream::new(stream)
     }
 }
 
 type AcceptedSender = mpsc::Sender<io::Result<TlsStream<TcpStream>>>;
 
-async fn listen(tls: Arc<TlsContext>, port: TcpListener, accepted: AcceptedSender) {
+async fn listen(tls: Arc<TlsContext>, certificates: ClientCertificates, port: TcpListener, accepted: AcceptedSender) {
     let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
     loop {
         let connected = async {
@@ -51,7 +55,9 @@ async fn listen(tls: Arc<TlsContext>, port: TcpListener, accepted: AcceptedSende
         let tls = Arc::clone(&tls);
         let accepted = accepted.clone();
         tokio::spawn(async move {
-            if let Ok(Some(stream)) = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake(&tls, stream, from)).await {
+            if let Ok(Some(stream)) =
+                tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake(&tls, certificates, stream, from)).await
+            {
                 // Fails only if the server has stopped.
                 let _ = accepted.send(Ok(stream)).await;
             }
@@ -60,10 +66,15 @@ async fn listen(tls: Arc<TlsContext>, port: TcpListener, accepted: AcceptedSende
     }
 }
 
-async fn handshake(tls: &TlsContext, stream: TcpStream, from: SocketAddr) -> Option<TlsStream<TcpStream>> {
+async fn handshake(
+    tls: &TlsContext,
+    certificates: ClientCertificates,
+    stream: TcpStream,
+    from: SocketAddr,
+) -> Option<TlsStream<TcpStream>> {
     // Without it each reply waits for the peer's delayed acknowledgement: 40 ms.
     let _ = stream.set_nodelay(true);
-    let acceptor = TlsAcceptor::from(tls.configs().server?);
+    let acceptor = TlsAcceptor::from(Arc::clone(&tls.configs().server?[certificates as usize]));
     match acceptor.accept(stream).into_fallible().await {
         Ok(stream) => Some(stream),
         Err((error, mut stream)) => {

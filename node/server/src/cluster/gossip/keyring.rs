@@ -5,6 +5,7 @@ use base64::prelude::BASE64_STANDARD;
 use chacha20poly1305::aead::{Aead, KeyInit, Payload};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use featuregrid_base::entropy;
+use featuregrid_base::reload::Reloaded;
 use featuregrid_protocol::ids::Nonce;
 use thiserror::Error;
 
@@ -16,22 +17,24 @@ pub(super) const SEAL_BYTES: usize = NONCE_BYTES + 16;
 /// An invalid key; holds its position, starting at 1.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("key {0} is not 32 bytes in base64; make one with: head -c 32 /dev/urandom | base64")]
-pub struct ClusterKeyError(usize);
+struct ClusterKeyError(usize);
 
 #[derive(Clone)]
-pub struct ClusterKeyring(Vec<XChaCha20Poly1305>);
+pub struct ClusterKeyring(Reloaded<Vec<XChaCha20Poly1305>>);
 
 impl ClusterKeyring {
-    /// Parses comma-separated base64 keys.
-    pub fn parse(text: &str) -> Result<Self, ClusterKeyError> {
+    /// Takes base64 keys, separated by commas or line breaks; or `file:PATH`, whose changes it follows.
+    pub fn load(setting: &str) -> anyhow::Result<Self> {
         let key = |(at, key): (usize, &str)| {
             let bytes = BASE64_STANDARD.decode(key.trim()).map_err(|_| ClusterKeyError(at + 1))?;
             XChaCha20Poly1305::new_from_slice(&bytes).map_err(|_| ClusterKeyError(at + 1))
         };
-        text.split(',').enumerate().map(key).collect::<Result<_, _>>().map(Self)
+        let keys =
+            move |text: &str| Ok(text.trim().split([',', '\n']).enumerate().map(key).collect::<Result<_, _>>()?);
+        Reloaded::secret(setting, keys).map(Self)
     }
 
-    /// Generates a key in the format of [`Self::parse`].
+    /// Generates a key in the format of [`Self::load`].
     #[must_use]
     pub fn new_key() -> String {
         BASE64_STANDARD.encode([entropy::bytes(), entropy::bytes()].concat())
@@ -40,14 +43,15 @@ impl ClusterKeyring {
     /// No encryption or authentication: any sender that reaches the port is trusted.
     #[must_use]
     pub fn insecure() -> Self {
-        Self(Vec::new())
+        Self(Reloaded::fixed(Vec::new()))
     }
 
     /// Encrypts a message and binds it to the cluster.
     #[must_use]
     pub fn seal(&self, cluster: Nonce, message: &[u8]) -> Vec<u8> {
         let associated_data = cluster.0.to_le_bytes();
-        let Some(key) = self.0.first() else { return [&associated_data, message].concat() };
+        let keys = self.0.get();
+        let Some(key) = keys.first() else { return [&associated_data, message].concat() };
         let mut nonce = [0; NONCE_BYTES];
         let random = [entropy::bytes(), entropy::bytes()].concat();
         nonce.copy_from_slice(&random[..NONCE_BYTES]);
@@ -62,11 +66,12 @@ impl ClusterKeyring {
     #[must_use]
     pub fn open(&self, cluster: Nonce, sealed: &[u8]) -> Option<Vec<u8>> {
         let associated_data = cluster.0.to_le_bytes();
-        if self.0.is_empty() {
+        let keys = self.0.get();
+        if keys.is_empty() {
             return sealed.strip_prefix(&associated_data).map(<[u8]>::to_vec);
         }
         let (nonce, message) = sealed.split_at_checked(NONCE_BYTES)?;
-        self.0.iter().find_map(|key| {
+        keys.iter().find_map(|key| {
             key.decrypt(XNonce::from_slice(nonce), Payload { msg: message, aad: &associated_data }).ok()
         })
     }
@@ -79,7 +84,7 @@ mod tests {
     #[test]
     fn keys_can_be_rotated_node_by_node() {
         let [old, new] = [[1; 32], [2; 32]].map(|key| BASE64_STANDARD.encode(key));
-        let keyring = |text: &str| ClusterKeyring::parse(text).unwrap();
+        let keyring = |text: &str| ClusterKeyring::load(text).unwrap();
         let before = keyring(&old);
         let both = keyring(&format!("{new}, {old}"));
         let after = keyring(&new);
@@ -101,7 +106,10 @@ mod tests {
     #[test]
     fn invalid_key_is_reported() {
         let good = BASE64_STANDARD.encode([1; 32]);
-        assert_eq!(ClusterKeyring::parse(&format!("{good},short")).err(), Some(ClusterKeyError(2)));
-        assert!(ClusterKeyring::parse("").err().unwrap().to_string().contains("/dev/urandom"));
+        assert_eq!(
+            ClusterKeyring::load(&format!("{good},short")).err().unwrap().downcast_ref(),
+            Some(&ClusterKeyError(2))
+        );
+        assert!(ClusterKeyring::load("").err().unwrap().to_string().contains("/dev/urandom"));
     }
 }

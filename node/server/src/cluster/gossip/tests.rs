@@ -17,7 +17,7 @@ fn start_member(node: u32, cluster: u64, seed: &str) -> (GossipService, SeenMemb
         socket,
         me: MemberId { incarnation: Incarnation { node: NodeId(node), boot: 1 }, address, rejoins: 0 },
         cluster: Nonce(cluster),
-        keyring: Arc::new(ClusterKeyring::parse(&format!("{}=", "A".repeat(43))).unwrap()),
+        keyring: Arc::new(ClusterKeyring::load(&format!("{}=", "A".repeat(43))).unwrap()),
         seeds: vec![seed.to_owned()],
         profile: GossipProfile::Fast,
         listener: Box::new(move |all| {

@@ -50,9 +50,9 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::Secret,
         default: None,
         meaning: "Keys that encrypt the traffic between nodes. The first key encrypts, all of them decrypt. To \
-            rotate, restart all nodes three times: with OLD,NEW, then NEW,OLD, then NEW. Keys are never \
+            rotate, set on all nodes OLD,NEW, then NEW,OLD, then NEW; a file needs no restart. Keys are never \
             printed, and there is no flag, because other users of the machine could read it.",
-        range: "32 bytes in base64, several separated by commas",
+        range: "32 bytes in base64, several separated by commas; or file:PATH",
         flag: None,
     },
     SettingSpec {

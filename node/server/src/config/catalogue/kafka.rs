@@ -23,7 +23,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         default: None,
         meaning: "Settings of librdkafka under their own names, for consumers and producers. Secrets are never \
             printed. File, environment and flags are merged setting by setting, so a password can come from \
-            FEATUREGRID_KAFKA__SETTINGS and the rest from the file.",
+            FEATUREGRID_KAFKA__SETTINGS and the rest from the file. sasl.password and \
+            sasl.oauthbearer.client.secret may be file:PATH, which is read again each second.",
         range: "a table of NAME: VALUE (~ removes one), or NAME=VALUE, one per line",
         flag: Some(SettingFlag {
             name: "--kafka-setting",

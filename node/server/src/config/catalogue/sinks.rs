@@ -24,11 +24,15 @@ pub(in crate::config) const CONNECTION_KEYS: [(&str, SettingKind, &str); 9] = [
         "http://, https://, redis://, rediss:// or kafka://HOST:PORT,HOST:PORT; for tables, s3:// or file://",
     ),
     ("user", SettingKind::Text, "For HTTP basic authentication, or for Redis"),
-    ("password", SettingKind::Secret, "That of the user"),
-    ("token", SettingKind::Secret, "For HTTP and gRPC: a bearer token"),
+    ("password", SettingKind::Secret, "That of the user, or file:PATH"),
+    ("token", SettingKind::Secret, "For HTTP and gRPC: a bearer token, or file:PATH"),
     ("ca", SettingKind::Text, "PEM file with the authorities to trust, instead of those of the system"),
     ("proxy", SettingKind::Secret, "For HTTP and gRPC: a proxy, as http://HOST:PORT or http://USER:PASSWORD@HOST:PORT"),
-    ("headers", SettingKind::Secret, "For HTTP and gRPC: headers of every request as NAME=VALUE, one per line"),
+    (
+        "headers",
+        SettingKind::Secret,
+        "For HTTP and gRPC: headers of every request as NAME=VALUE, one per line. A value, or all lines, may be file:PATH",
+    ),
     ("cluster", SettingKind::Switch, "Whether the URL is that of a Redis cluster"),
     ("settings", SettingKind::Secret, "For Kafka: settings of librdkafka as NAME=VALUE, one per line"),
 ];

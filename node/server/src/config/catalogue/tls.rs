@@ -10,8 +10,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         meaning: "Certificates of the CAs that sign the certificates of nodes and clients. Setting this enables \
             mutual TLS for all connections between nodes and from gRPC clients; commands read this section \
             from FEATUREGRID_CONFIG or the environment. You can replace the files at any time: new connections \
-            use them after a second. Feast's API and /metrics stay without TLS, and serve.feast is off unless \
-            you set it.",
+            use them after a second. Without access.file, Feast's API and /metrics stay without TLS, and \
+            serve.feast is off unless you set it.",
         range: "path of a PEM file",
         flag: Some(SettingFlag {
             name: "--tls-ca",
@@ -58,6 +58,20 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
             value_name: "NAME",
             group: FlagGroup::Serve,
             help: "DNS name in the certificates of all nodes",
+        }),
+    },
+    SettingSpec {
+        name: "tls.clients",
+        kind: SettingKind::OneOf(&["required", "optional"]),
+        default: Some("required"),
+        meaning: "Whether gRPC clients must present a certificate. With optional, an API token or a JWT suffices. \
+            Nodes always present one to each other.",
+        range: "required, or optional, which needs access.file",
+        flag: Some(SettingFlag {
+            name: "--tls-clients",
+            value_name: "RULE",
+            group: FlagGroup::Serve,
+            help: "Whether a certificate of gRPC clients is required or optional",
         }),
     },
 ];

@@ -3,6 +3,7 @@
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use featuregrid_access::CallRefusal;
 use serde_json::json;
 
 use crate::routing::ReadError;
@@ -50,6 +51,16 @@ impl From<ReadError> for FeastError {
     /// All read errors are retryable, and Feast's clients retry after a 503.
     fn from(error: ReadError) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string())
+    }
+}
+
+impl From<&CallRefusal> for FeastError {
+    fn from(refusal: &CallRefusal) -> Self {
+        let error = Self::new(refusal.http_status(), &refusal.message);
+        match error.status {
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Self { class: "FeastPermissionError", ..error },
+            _ => error,
+        }
     }
 }
 

@@ -186,7 +186,7 @@ async fn running_node_exports_every_metric() {
     let folder = tempfile::tempdir().unwrap();
     let data = DataDir::open(folder.path()).unwrap();
     let log = EmbeddedLog::open(&data.log(), 1).unwrap();
-    let metrics = MonitoringServer::start("127.0.0.1:0").await.unwrap();
+    let metrics = MonitoringServer::start("127.0.0.1:0", &Default::default()).await.unwrap();
     let obstacle = ObstacleReporter::new(ObstacleCause::SignIn);
     obstacle.report("a token", "ask the issuer");
     assert!(get(metrics.address(), "/livez").await.starts_with("HTTP/1.1 200"));
@@ -224,7 +224,8 @@ async fn running_node_exports_every_metric() {
     let samples = parse(&get(metrics.address(), "/metrics").await);
     let mut unexpected = Vec::new();
     // tests/scenarios/sinks/test_destinations.py has a node with sinks, and the topic `tables` one with tables.
-    for name in ALL.iter().filter(|name| !name.labels.contains(&"sink") && !name.labels.contains(&"table")) {
+    let present = ALL.iter().filter(|name| !name.name.starts_with("featuregrid_access_")); // topic `access`
+    for name in present.filter(|name| !name.labels.contains(&"sink") && !name.labels.contains(&"table")) {
         let family = match name.kind {
             MetricKind::Histogram => format!("{}_count", name.name),
             MetricKind::Counter | MetricKind::Gauge | MetricKind::Info => name.name.to_owned(),

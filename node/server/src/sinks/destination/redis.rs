@@ -75,8 +75,8 @@ async fn connect(context: &SinkContext, to: &RedisDestination) -> anyhow::Result
     let connect = async {
         let address = settings.url.as_str().into_connection_info()?;
         let login = settings.user.iter().fold(address.redis_settings().clone(), |login, user| login.set_username(user));
-        let address =
-            address.set_redis_settings(settings.password.iter().fold(login, |login, it| login.set_password(it)));
+        let address = address
+            .set_redis_settings(settings.password.iter().fold(login, |login, it| login.set_password(&*it.get())));
         if settings.is_cluster {
             let client =
                 certificates.into_iter().fold(ClusterClient::builder([address]), |client, it| client.certs(it));

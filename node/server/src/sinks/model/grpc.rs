@@ -4,11 +4,10 @@ use std::error::Error as _;
 
 use anyhow::Context;
 use featuregrid_actors::sinks::SinkError;
-use featuregrid_base::http_client::{AGENT, HttpProxy};
+use featuregrid_base::http_client::AGENT;
 use featuregrid_protocol::limits::SINK_RECORD_BYTES_MAX;
 use featuregrid_protocol::plan::sink::ModelPlan;
 use half::{bf16, f16};
-use hyper::HeaderMap;
 use hyper::http::uri::PathAndQuery;
 use parking_lot::Mutex;
 use tonic::client::Grpc;
@@ -19,6 +18,7 @@ use tonic_prost::ProstCodec;
 
 use super::choose_output;
 use super::tensors::ModelTensor;
+use crate::sinks::connection::ConnectionSettings;
 use crate::sinks::{SinkSettings, duration, excerpt, unavailable};
 
 const METHOD: &str = "/inference.GRPCInferenceService/ModelInfer";
@@ -47,8 +47,7 @@ struct InferResponse {
 
 pub(super) struct InferenceChannel {
     endpoint: Endpoint,
-    proxy: Option<HttpProxy>,
-    headers: HeaderMap,
+    connection: ConnectionSettings,
     /// With the number of its latest calls that got no answer.
     channel: Mutex<Option<(Channel, u32)>>,
 }
@@ -56,6 +55,7 @@ pub(super) struct InferenceChannel {
 impl InferenceChannel {
     pub(super) fn new(settings: &SinkSettings, model: &ModelPlan) -> anyhow::Result<Self> {
         let connection = settings.connection(&model.connection, "http")?;
+        connection.http_headers().with_context(|| format!("connections.{}", model.connection))?;
         let mut endpoint = Endpoint::from_shared(connection.url.clone())
             .with_context(|| format!("connections.{}.url", model.connection))?;
         if connection.url.starts_with("https") {
@@ -66,14 +66,13 @@ impl InferenceChannel {
         }
         Ok(Self {
             endpoint: endpoint.user_agent(AGENT)?.connect_timeout(std::time::Duration::from_secs(2)),
-            proxy: connection.proxy.clone(),
-            headers: connection.http_headers().with_context(|| format!("connections.{}", model.connection))?,
+            connection: connection.clone(),
             channel: Mutex::default(),
         })
     }
 
     fn channel(&self) -> Channel {
-        let connect = || match self.proxy.clone() {
+        let connect = || match self.connection.proxy.clone() {
             Some(proxy) => {
                 self.endpoint.connect_with_connector_lazy(tower::service_fn(move |target| proxy.clone().tunnel(target)))
             }
@@ -93,7 +92,7 @@ impl InferenceChannel {
     ) -> Result<Option<Vec<f64>>, SinkError> {
         let mut request =
             Request::new(InferRequest { model_name: model.target.clone(), id: headers[0].1.clone(), inputs });
-        *request.metadata_mut() = MetadataMap::from_headers(self.headers.clone());
+        *request.metadata_mut() = MetadataMap::from_headers(self.connection.http_headers().map_err(unavailable)?);
         for (name, value) in headers {
             request.metadata_mut().insert(name, value.parse().map_err(unavailable)?);
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use super::*;
 
 /// The allowed label names, all of bounded cardinality.
-const LABELS: [&str; 22] = [
+const LABELS: [&str; 25] = [
     "use",
     "sink",
     "table",
@@ -27,6 +27,9 @@ const LABELS: [&str; 22] = [
     "kind",
     "reader",
     "client",
+    "role",
+    "grant",
+    "issuer",
 ];
 
 #[test]

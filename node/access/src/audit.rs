@@ -1,0 +1,198 @@
+//! The audit log. A thread of its own writes it, so that a slow disk holds up only the calls that it must record.
+
+use std::collections::HashMap;
+use std::fs::{File, OpenOptions};
+use std::io::{self, Write as _};
+use std::net::{IpAddr, SocketAddr};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use featuregrid_base::{clock, entropy, terminal};
+use parking_lot::Mutex;
+use serde::Serialize;
+use tokio::sync::{mpsc, oneshot};
+
+/// For each address, between two calls of [`AuditLog::next_second`].
+const REFUSALS_MAX: u32 = 10;
+/// Further addresses share one entry.
+const ADDRESSES_MAX: usize = 100;
+const QUEUED_LINES_MAX: usize = 4096;
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AuditTarget {
+    Log,
+    File(PathBuf),
+    Off,
+}
+
+#[derive(Clone, Debug, Default, Serialize)]
+pub(crate) struct AuditLine {
+    pub(crate) time: String,
+    /// Empty if the credential is refused.
+    pub(crate) identity: String,
+    pub(crate) address: Option<SocketAddr>,
+    pub(crate) call: String,
+    pub(crate) object: String,
+    pub(crate) outcome: String,
+    /// The same before and after a call.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) id: Option<String>,
+    /// The refusals of this address that got no line.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) suppressed: Option<u64>,
+    /// Why the credential is refused.
+    #[serde(skip)]
+    pub(crate) reason: Option<String>,
+}
+
+/// A line, and who waits until it is on the disk.
+type QueuedLine = (Option<AuditLine>, Option<oneshot::Sender<io::Result<()>>>);
+
+#[derive(Default)]
+struct AddressRefusals {
+    written: u32,
+    /// The last one, which counts those before it.
+    withheld: Option<AuditLine>,
+}
+
+pub(crate) struct AuditLog {
+    target: AuditTarget,
+    queue: mpsc::Sender<QueuedLine>,
+    refusals: Mutex<HashMap<Option<IpAddr>, AddressRefusals>>,
+}
+
+impl AuditLog {
+    pub(crate) fn start(target: AuditTarget) -> anyhow::Result<Self> {
+        let (queue, lines) = mpsc::channel(QUEUED_LINES_MAX);
+        if let AuditTarget::File(path) = target.clone() {
+            open(&path).with_context(|| format!("access.audit: {}", path.display()))?;
+            std::thread::Builder::new().name("audit".to_owned()).spawn(move || write_lines(&path, lines))?;
+        }
+        Ok(Self { target, queue, refusals: Mutex::default() })
+    }
+
+    /// Writes the line before a call, and returns it for [`Self::write`] after the call.
+    pub(crate) async fn begin(&self, line: AuditLine) -> io::Result<AuditLine> {
+        let line = AuditLine { outcome: "started".to_owned(), id: Some(format!("{:016x}", entropy::number())), ..line };
+        match self.target {
+            AuditTarget::File(_) => self.write_and_wait(Some(stamped(line.clone()))).await?,
+            AuditTarget::Log | AuditTarget::Off => self.write(line.clone()),
+        }
+        Ok(line)
+    }
+
+    pub(crate) fn write(&self, line: AuditLine) {
+        match self.target {
+            AuditTarget::Log => log(&line),
+            AuditTarget::File(_) => {
+                if let Some((Some(line), _)) =
+                    self.queue.try_send((Some(stamped(line)), None)).err().map(|it| it.into_inner())
+                {
+                    log(&line);
+                }
+            }
+            AuditTarget::Off => {}
+        }
+    }
+
+    pub(crate) fn refusal(&self, mut line: AuditLine) {
+        let mut refusals = self.refusals.lock();
+        let address = line.address.map(|address| address.ip());
+        let has_room = refusals.len() < ADDRESSES_MAX || refusals.contains_key(&address);
+        let entry = refusals.entry(address.filter(|_| has_room)).or_default();
+        if entry.written >= REFUSALS_MAX {
+            line.suppressed = entry.withheld.take().map(|last| last.suppressed.unwrap_or(0) + 1);
+            entry.withheld = Some(line);
+            return;
+        }
+        entry.written += 1;
+        drop(refusals);
+        if let Some(reason) = &line.reason {
+            let AuditLine { address, call, suppressed, .. } = &line;
+            let address = address.map(tracing::field::display);
+            tracing::warn!(address, call, reason = &*terminal::escaped(reason), suppressed, "a credential was refused");
+        }
+        self.write(line);
+    }
+
+    /// Writes the refusals that were withheld.
+    pub(crate) fn next_second(&self) {
+        let refusals = std::mem::take(&mut *self.refusals.lock());
+        refusals.into_values().filter_map(|entry| entry.withheld).for_each(|line| self.refusal(line));
+    }
+
+    /// Waits for the lines in the queue.
+    pub(crate) async fn flush(&self) {
+        self.next_second();
+        let _ = self.write_and_wait(None).await; // a line that fails is in the log
+    }
+
+    async fn write_and_wait(&self, line: Option<AuditLine>) -> io::Result<()> {
+        let (sender, written) = oneshot::channel();
+        self.queue.try_send((line, Some(sender))).map_err(|_| io::Error::other("too many lines wait"))?;
+        tokio::time::timeout(WRITE_TIMEOUT, written).await?.map_err(io::Error::other)?
+    }
+}
+
+fn stamped(line: AuditLine) -> AuditLine {
+    AuditLine { time: clock::wall().to_string(), ..line }
+}
+
+fn log(line: &AuditLine) {
+    let AuditLine { identity, address, call, object, outcome, id, suppressed, .. } = line;
+    let address = address.map(tracing::field::display);
+    tracing::info!(identity, address, call, object, outcome, id, suppressed, "audit");
+}
+
+fn write_lines(path: &Path, mut lines: mpsc::Receiver<QueuedLine>) {
+    while let Some((line, waiter)) = lines.blocking_recv() {
+        let written = line.as_ref().map_or(Ok(()), |line| append(path, line, waiter.is_some()));
+        if let Err(error) = &written {
+            tracing::error!(path = %path.display(), %error, "cannot write the audit file");
+        }
+        match waiter {
+            Some(waiter) => drop(waiter.send(written)),
+            None => line.iter().filter(|_| written.is_err()).for_each(log),
+        }
+    }
+}
+
+fn open(path: &Path) -> io::Result<File> {
+    OpenOptions::new().create(true).append(true).mode(0o600).open(path)
+}
+
+/// Opens the file for each line, so that it may be renamed at any time.
+fn append(path: &Path, line: &AuditLine, must_sync: bool) -> io::Result<()> {
+    let mut file = open(path)?;
+    let before = file.metadata()?;
+    let text = serde_json::to_string(line)? + "\n";
+    // A full disk may take a part of the line, which would spoil the next one.
+    file.write_all(text.as_bytes()).inspect_err(|_| _ = file.set_len(before.len()))?;
+    if must_sync && before.is_file() { file.sync_data() } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn refusals_beyond_ten_a_second_are_counted() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("audit");
+        let log = AuditLog::start(AuditTarget::File(path.clone())).unwrap();
+        let from = |address: &str| AuditLine { address: address.parse().ok(), ..AuditLine::default() };
+        (1..=25).for_each(|port| log.refusal(from(&format!("127.0.0.1:{port}"))));
+        log.refusal(from("127.0.0.2:1"));
+        log.flush().await;
+        let text = std::fs::read_to_string(path).unwrap();
+        let lines: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+        assert_eq!(lines.len(), 12);
+        assert_eq!(lines[10]["address"], "127.0.0.2:1");
+        assert!(lines[11]["address"] == "127.0.0.1:25" && lines[11]["suppressed"] == 14);
+    }
+}

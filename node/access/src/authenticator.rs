@@ -1,0 +1,235 @@
+//! Turns the credential of a call into an identity. A cache spares later calls the signature.
+
+use std::collections::HashMap;
+use std::sync::{Arc, LazyLock};
+
+use featuregrid_base::clock;
+use featuregrid_protocol::time::Timestamp;
+use hyper::header::HeaderValue;
+use parking_lot::RwLock;
+use tokio::sync::Semaphore;
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use tonic::Extensions;
+use webpki::EndEntityCert;
+
+use crate::api_token::{self, Sha256, sha256};
+use crate::jwt::{IssuerKeys, KeySet, KeyStore, PresentedJwt};
+use crate::limits::GrantLimits;
+use crate::roles::RoleSet;
+use crate::rules::{AccessRules, GrantSubject, has_claim};
+
+const CACHE_ENTRIES_MAX: usize = 10_000;
+const NEVER: Timestamp = Timestamp(i64::MAX);
+
+static ANONYMOUS: LazyLock<Arc<CallerIdentity>> =
+    LazyLock::new(|| Arc::new(CallerIdentity { name: "anonymous".into(), roles: RoleSet::ALL, limits: None }));
+
+#[derive(Debug)]
+pub struct CallerIdentity {
+    pub name: Arc<str>,
+    pub roles: RoleSet,
+    /// Those of its first grant that has some, with the `to` of that grant.
+    pub(crate) limits: Option<(String, GrantLimits)>,
+}
+
+impl CallerIdentity {
+    /// The caller of a request. On a port that needs no credential, it is anonymous and has all roles.
+    #[must_use]
+    pub fn of(request: &Extensions) -> &Self {
+        request.get::<Arc<Self>>().unwrap_or_else(|| &ANONYMOUS)
+    }
+
+    fn new(name: &str, rules: &AccessRules, is_subject: impl Fn(&GrantSubject) -> bool) -> Arc<Self> {
+        let grants = || rules.grants.iter().filter(|grant| is_subject(&grant.subject));
+        Arc::new(Self {
+            name: name.into(),
+            roles: grants().flat_map(|grant| grant.roles.iter()).collect(),
+            limits: grants().find_map(|grant| Some((grant.to.clone(), grant.limits?))),
+        })
+    }
+}
+
+pub(crate) enum CallerCredential {
+    /// The port needs none.
+    Needless,
+    Missing,
+    /// The header `Authorization`.
+    Header(HeaderValue),
+    /// A chain that TLS has verified.
+    Certificates(Arc<Vec<CertificateDer<'static>>>),
+}
+
+pub(crate) struct BadCredential {
+    /// For the log alone.
+    pub(crate) reason: String,
+    /// The issuer whose newer keys could accept the credential.
+    keys: Option<Arc<IssuerKeys>>,
+}
+
+impl<T: Into<String>> From<T> for BadCredential {
+    fn from(reason: T) -> Self {
+        Self { reason: reason.into(), keys: None }
+    }
+}
+
+type Identified = Result<Arc<CallerIdentity>, BadCredential>;
+
+/// An identity, with all that it depends on.
+struct CachedIdentity {
+    identity: Arc<CallerIdentity>,
+    rules: Arc<AccessRules>,
+    keys: Option<(Arc<IssuerKeys>, Arc<KeySet>)>,
+    end: Timestamp,
+}
+
+impl CachedIdentity {
+    fn holds(&self, rules: &Arc<AccessRules>, now: Timestamp) -> bool {
+        let is_current =
+            |(issuer, used): &(Arc<IssuerKeys>, _)| issuer.usable(now).is_some_and(|it| Arc::ptr_eq(&it, used));
+        now < self.end && Arc::ptr_eq(&self.rules, rules) && self.keys.as_ref().is_none_or(is_current)
+    }
+}
+
+pub(crate) struct CallerAuthenticator {
+    pub(crate) keys: KeyStore,
+    /// By whether the credential is a certificate, and its hash. Certificates are public, so a header must not find one.
+    cache: RwLock<HashMap<(bool, Sha256), CachedIdentity>>,
+    /// Forged signatures take at most half of the cores.
+    verifiers: Semaphore,
+}
+
+impl CallerAuthenticator {
+    pub(crate) fn new(keys: KeyStore) -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        Self { keys, cache: RwLock::default(), verifiers: Semaphore::new((cores / 2).max(1)) }
+    }
+
+    /// May wait for newer keys of an issuer.
+    pub(crate) async fn identify(&self, rules: &Arc<AccessRules>, credential: &CallerCredential) -> Identified {
+        if let Some(identity) = self.cached(rules, credential) {
+            return Ok(identity);
+        }
+        let verify = async || {
+            let _permit = self.verifiers.acquire().await;
+            self.identify_now(rules, credential)
+        };
+        match verify().await {
+            Err(BadCredential { keys: Some(keys), .. }) => {
+                keys.refresh().await;
+                verify().await
+            }
+            identified => identified,
+        }
+    }
+
+    pub(crate) fn identify_now(&self, rules: &Arc<AccessRules>, credential: &CallerCredential) -> Identified {
+        if let Some(identity) = self.cached(rules, credential) {
+            return Ok(identity);
+        }
+        let now = clock::wall();
+        let entry = match credential {
+            CallerCredential::Header(header) => self.of_header(rules, header, now)?,
+            CallerCredential::Certificates(chain) => of_certificate(rules, chain)?,
+            _ => return Err("the call has no credential".into()),
+        };
+        let identity = Arc::clone(&entry.identity);
+        let mut cache = self.cache.write();
+        if cache.len() >= CACHE_ENTRIES_MAX {
+            cache.clear();
+        }
+        cache.extend(cache_key(credential).zip(Some(entry)));
+        Ok(identity)
+    }
+
+    /// Drops the entries that no longer hold, and with them old rules and keys.
+    pub(crate) fn sweep(&self, rules: &Arc<AccessRules>) {
+        let now = clock::wall();
+        self.cache.write().retain(|_, entry| entry.holds(rules, now));
+    }
+
+    fn cached(&self, rules: &Arc<AccessRules>, credential: &CallerCredential) -> Option<Arc<CallerIdentity>> {
+        if matches!(credential, CallerCredential::Needless) {
+            return Some(Arc::clone(&ANONYMOUS));
+        }
+        let key = cache_key(credential)?;
+        self.cache.read().get(&key).filter(|it| it.holds(rules, clock::wall())).map(|it| Arc::clone(&it.identity))
+    }
+
+    fn of_header(
+        &self,
+        rules: &Arc<AccessRules>,
+        header: &HeaderValue,
+        now: Timestamp,
+    ) -> Result<CachedIdentity, BadCredential> {
+        let parts = header.to_str().ok().and_then(|text| text.split_once(' '));
+        let token = parts.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
+        let token = token.ok_or("the header Authorization is not a bearer token")?.1.trim();
+        if !token.starts_with(api_token::PREFIX) {
+            return self.of_jwt(rules, &PresentedJwt::parse(token)?, now);
+        }
+        let known = rules.tokens.get(&sha256(token.as_bytes())).ok_or("the call has an unknown API token")?;
+        let end = match &known.end {
+            Some((end, until)) if now >= *end => return Err(format!("token `{}` ended on {until}", known.name).into()),
+            end => end.as_ref().map_or(NEVER, |(end, _)| *end),
+        };
+        let is_subject = |subject: &_| matches!(subject, GrantSubject::Token(name) if *name == known.name);
+        let identity = CallerIdentity::new(&format!("token:{}", known.name), rules, is_subject);
+        Ok(CachedIdentity { identity, rules: Arc::clone(rules), keys: None, end })
+    }
+
+    /// Several entries of the file may have one issuer, with different audiences. The first that accepts decides.
+    fn of_jwt(
+        &self,
+        rules: &Arc<AccessRules>,
+        jwt: &PresentedJwt<'_>,
+        now: Timestamp,
+    ) -> Result<CachedIdentity, BadCredential> {
+        let mut rejection = None;
+        for trusted in &rules.issuers {
+            let keys = self.keys.of(&trusted.source);
+            if !keys.may_be(&jwt.issuer) {
+                continue;
+            }
+            let Some(set) = keys.usable(now) else {
+                let reason = format!("the issuer `{}` has not supplied its keys", trusted.name);
+                rejection.get_or_insert(BadCredential { reason, keys: Some(keys) });
+                continue;
+            };
+            match jwt.verify(&set, &trusted.audience) {
+                Ok((claims, end)) => {
+                    let name = format!("{}:sub={}", trusted.name, claims["sub"].as_str().unwrap_or_default());
+                    let identity = CallerIdentity::new(&name, rules, |subject| {
+                        matches!(subject, GrantSubject::Claim { issuer, claim, value }
+                            if *issuer == trusted.name && has_claim(&claims, claim, value))
+                    });
+                    return Ok(CachedIdentity { identity, rules: Arc::clone(rules), keys: Some((keys, set)), end });
+                }
+                Err(why) => {
+                    rejection = Some(BadCredential { reason: why.reason, keys: why.blames_keys.then_some(keys) })
+                }
+            }
+        }
+        Err(rejection.unwrap_or_else(|| format!("the JWT has the unknown issuer `{:.200}`", jwt.issuer).into()))
+    }
+}
+
+fn cache_key(credential: &CallerCredential) -> Option<(bool, Sha256)> {
+    match credential {
+        CallerCredential::Header(header) => Some((false, sha256(header.as_bytes()))),
+        CallerCredential::Certificates(chain) => Some((true, sha256(chain.first()?))),
+        CallerCredential::Needless | CallerCredential::Missing => None,
+    }
+}
+
+/// It has the grants of all its DNS names, and is named after the first that has one.
+fn of_certificate(rules: &Arc<AccessRules>, chain: &[CertificateDer<'_>]) -> Result<CachedIdentity, BadCredential> {
+    let own = chain.first().and_then(|own| EndEntityCert::try_from(own).ok());
+    let names: Vec<String> = own.iter().flat_map(|own| own.valid_dns_names()).map(str::to_lowercase).collect();
+    let is_named =
+        |subject: &GrantSubject, name: &String| matches!(subject, GrantSubject::Certificate(it) if it == name);
+    let granted = names.iter().find(|name| rules.grants.iter().any(|grant| is_named(&grant.subject, name)));
+    let name = granted.or(names.first()).ok_or("the certificate has no DNS name among its alternative names")?;
+    let is_subject = |subject: &_| names.iter().any(|name| is_named(subject, name));
+    let identity = CallerIdentity::new(&format!("certificate:{name}"), rules, is_subject);
+    Ok(CachedIdentity { identity, rules: Arc::clone(rules), keys: None, end: NEVER })
+}

@@ -1,0 +1,226 @@
+//! The table of all calls on the client ports. A call without an entry is refused.
+
+use featuregrid_protocol::wire::v1;
+use prost::{DecodeError, Message};
+
+use crate::api_token::sha256;
+use crate::roles::AccessRole::{self, Define, Operate, Push, Read};
+
+/// A port for clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClientApi {
+    Grpc,
+    Feast,
+    Metrics,
+}
+
+impl ClientApi {
+    pub(crate) const ALL: [Self; 3] = [Self::Grpc, Self::Feast, Self::Metrics];
+
+    pub(crate) fn name(self) -> &'static str {
+        ["grpc", "feast", "metrics"][self as usize]
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CallAudience {
+    Everybody,
+    AnyIdentity,
+    /// Any one of the roles suffices.
+    Roles(&'static [AccessRole]),
+}
+
+impl CallAudience {
+    pub(crate) fn roles(self) -> &'static [AccessRole] {
+        if let Self::Roles(roles) = self { roles } else { &[] }
+    }
+
+    pub(crate) fn is_audited(self) -> bool {
+        matches!(self, Self::Roles(roles) if !roles.contains(&Read) && !roles.contains(&Push))
+    }
+}
+
+/// What the request of a call adds to its entry.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct CallDetails {
+    /// Replaces the audience of the entry.
+    pub(crate) audience: Option<CallAudience>,
+    /// For the audit log. It never has the key of an entity.
+    pub(crate) object: String,
+}
+
+pub(crate) type RequestInspector = fn(&[u8]) -> Result<CallDetails, DecodeError>;
+
+pub(crate) struct CallEntry {
+    pub(crate) audience: CallAudience,
+    pub(crate) inspect: Option<RequestInspector>,
+    /// A stream is checked again for each message.
+    pub(crate) is_stream: bool,
+}
+
+const STATUS: CallAudience = CallAudience::Roles(&[Read, Define, Operate]);
+const READ: CallAudience = CallAudience::Roles(&[Read]);
+const DEFINE: CallAudience = CallAudience::Roles(&[Define]);
+const OPERATE: CallAudience = CallAudience::Roles(&[Operate]);
+
+/// The name of a call in messages: the method of an RPC, or the route.
+pub(crate) fn call_name(api: ClientApi, path: &str) -> &str {
+    if api == ClientApi::Grpc { path.rsplit('/').next().unwrap_or(path) } else { path }
+}
+
+pub(crate) fn entry_of(api: ClientApi, path: &str) -> Option<CallEntry> {
+    match (api, path) {
+        (ClientApi::Grpc, _) => grpc_entry(path),
+        (ClientApi::Metrics, "/livez" | "/readyz") | (ClientApi::Feast, "/health") => plain(CallAudience::Everybody),
+        (ClientApi::Metrics, "/metrics") => plain(READ),
+        (
+            ClientApi::Feast,
+            "/get-online-features"
+            | "/push"
+            | "/write-to-online-store"
+            | "/materialize"
+            | "/materialize-incremental"
+            | "/search"
+            | "/retrieve-online-documents",
+        ) => plain(READ),
+        _ => None,
+    }
+}
+
+fn grpc_entry(path: &str) -> Option<CallEntry> {
+    match path.strip_prefix("/featuregrid.v1.").unwrap_or(path) {
+        "FeatureGrid/GetFeatures" | "Admin/WaitDurable" => plain(READ),
+        "FeatureGrid/Push" => inspected(CallAudience::Roles(&[Push]), |message| {
+            let PushSelection { views, service } = Message::decode(message)?;
+            Ok(CallDetails {
+                audience: (!views.is_empty() || !service.is_empty()).then_some(READ),
+                ..Default::default()
+            })
+        }),
+        "/grpc.health.v1.Health/Check" | "/grpc.health.v1.Health/Watch" => plain(CallAudience::Everybody),
+        // Clients need these to route.
+        "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo"
+        | "FeatureGrid/GetIdentity"
+        | "FeatureGrid/Describe"
+        | "Admin/GetMembers" => plain(CallAudience::AnyIdentity),
+        "Admin/GetRanges" => inspected(CallAudience::AnyIdentity, |message| {
+            let v1::GetRangesRequest { busy } = Message::decode(message)?;
+            Ok(CallDetails { audience: busy.then_some(OPERATE), object: marked("", &[("busy", busy)]) })
+        }),
+        "Admin/GetStatus" | "Admin/GetBackfill" | "Tables/ListTables" => plain(STATUS),
+        "Tables/SyncTable" => inspected(STATUS, |message| {
+            let v1::SyncTableRequest { table, compare, accept } = Message::decode(message)?;
+            let object = marked(&table, &[("compare", compare), ("accept", accept)]);
+            Ok(CallDetails { audience: (compare || accept).then_some(DEFINE), object })
+        }),
+        "Sinks/ListSinks" => plain(CallAudience::Roles(&[Read, Operate])),
+        "Admin/GetDefinitions" => plain(CallAudience::Roles(&[Read, Define])),
+        "Admin/Apply" => inspected(DEFINE, |message| {
+            let v1::ApplyRequest { file, definitions, dry_run, cancel, .. } = Message::decode(message)?;
+            let hash = format!("sha256 {}", hex::encode(sha256(definitions.as_bytes())));
+            about(marked(&file, &[(&hash, !cancel), ("dry run", dry_run), ("cancel", cancel)]))
+        }),
+        "Admin/Import" => inspected(DEFINE, |message| {
+            let v1::ImportRequest { source, dry_run, .. } = Message::decode(message)?;
+            about(marked(&source, &[("dry run", dry_run)]))
+        }),
+        "Admin/PutImportFile" => inspected(DEFINE, |message| about(v1::PutImportFileRequest::decode(message)?.source)),
+        "Admin/GetDigest" | "Admin/Upgrade" => plain(OPERATE),
+        "Admin/GetActor" => inspected(OPERATE, |message| about(v1::GetActorRequest::decode(message)?.view)),
+        "Admin/MoveRange" => inspected(OPERATE, |message| {
+            let v1::MoveRangeRequest { range, node } = Message::decode(message)?;
+            about(format!("{range} to {node}"))
+        }),
+        "Admin/Drain" => inspected(OPERATE, |message| {
+            let v1::DrainRequest { node, undo } = Message::decode(message)?;
+            about(marked(&node, &[("undo", undo)]))
+        }),
+        "Admin/ListDeadLetters" => {
+            stream(inspected(OPERATE, |message| about(source_of(v1::ListDeadLettersRequest::decode(message)?.filter))))
+        }
+        "Admin/ReplayDeadLetters" => inspected(OPERATE, |message| {
+            let v1::ReplayDeadLettersRequest { filter, dry_run } = Message::decode(message)?;
+            about(marked(&source_of(filter), &[("dry run", dry_run)]))
+        }),
+        "Sinks/ShowSinkRecord" => inspected(OPERATE, |message| about(v1::ShowSinkRecordRequest::decode(message)?.sink)),
+        "Sinks/ResendSink" => inspected(OPERATE, |message| about(v1::ResendSinkRequest::decode(message)?.sink)),
+        "Sinks/ListSinkDeadLetters" => stream(inspected(OPERATE, filtered_sink)),
+        "Sinks/ReplaySinkDeadLetters" => inspected(OPERATE, filtered_sink),
+        _ => None,
+    }
+}
+
+/// The fields of `PushRequest` that ask for features. Decoding them does not copy the payload.
+#[derive(Message)]
+struct PushSelection {
+    #[prost(string, repeated, tag = "4")]
+    views: Vec<String>,
+    #[prost(string, tag = "5")]
+    service: String,
+}
+
+fn plain(audience: CallAudience) -> Option<CallEntry> {
+    Some(CallEntry { audience, inspect: None, is_stream: false })
+}
+
+fn inspected(audience: CallAudience, inspect: RequestInspector) -> Option<CallEntry> {
+    Some(CallEntry { audience, inspect: Some(inspect), is_stream: false })
+}
+
+fn stream(entry: Option<CallEntry>) -> Option<CallEntry> {
+    Some(CallEntry { is_stream: true, ..entry? })
+}
+
+fn about(object: String) -> Result<CallDetails, DecodeError> {
+    Ok(CallDetails { audience: None, object })
+}
+
+/// `name (mark, mark)`, with the marks that are set.
+fn marked(name: &str, marks: &[(&str, bool)]) -> String {
+    let set: Vec<&str> = marks.iter().filter(|(_, is_set)| *is_set).map(|(mark, _)| *mark).collect();
+    match (name, set.join(", ")) {
+        (_, marks) if marks.is_empty() => name.to_owned(),
+        ("", marks) => marks,
+        (_, marks) => format!("{name:.200} ({marks})"),
+    }
+}
+
+fn source_of(filter: Option<v1::DeadLetterFilter>) -> String {
+    filter.and_then(|filter| filter.source).unwrap_or_else(|| "all sources".to_owned())
+}
+
+fn filtered_sink(message: &[u8]) -> Result<CallDetails, DecodeError> {
+    about(v1::SinkDeadLetterFilter::decode(message)?.sink)
+}
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_protocol::wire::DESCRIPTORS;
+    use prost_reflect::DescriptorPool;
+
+    use super::*;
+
+    #[test]
+    fn every_rpc_has_an_entry() {
+        let pool = DescriptorPool::decode(DESCRIPTORS).unwrap();
+        let services: Vec<_> = pool.services().filter(|it| it.package_name() == "featuregrid.v1").collect();
+        assert!(services.len() >= 4);
+        for method in services.iter().flat_map(|service| service.methods()) {
+            let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
+            let entry = entry_of(ClientApi::Grpc, &path).unwrap_or_else(|| panic!("{path} has no entry"));
+            assert_eq!(entry.is_stream, method.is_server_streaming(), "{path}");
+            assert!(!method.is_client_streaming(), "{path}: only the first message would be inspected");
+        }
+        assert!(entry_of(ClientApi::Grpc, "/metrics").is_none() && entry_of(ClientApi::Feast, "/livez").is_none());
+    }
+
+    #[test]
+    fn push_needs_read_if_it_asks_for_features() {
+        let inspect = entry_of(ClientApi::Grpc, "/featuregrid.v1.FeatureGrid/Push").unwrap().inspect.unwrap();
+        let audience = |request: v1::PushRequest| inspect(&request.encode_to_vec()).unwrap().audience;
+        let event = v1::PushRequest { source: "payments".into(), payload: b"{}".to_vec(), ..Default::default() };
+        assert_eq!(audience(v1::PushRequest { views: vec!["spend".into()], ..event.clone() }), Some(READ));
+        assert_eq!(audience(v1::PushRequest { service: "fraud".into(), ..event.clone() }), Some(READ));
+        assert_eq!(audience(event), None);
+    }
+}

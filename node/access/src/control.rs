@@ -1,0 +1,144 @@
+//! The state that the ports of a node share, and its upkeep.
+
+use std::net::ToSocketAddrs as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use featuregrid_base::reload::{ReloadMessages, Reloaded};
+
+use crate::audit::{AuditLog, AuditTarget};
+use crate::authenticator::CallerAuthenticator;
+use crate::calls::ClientApi;
+use crate::counts::{AccessCounts, AccessSample};
+use crate::jwt::KeyStore;
+use crate::limits::UsageTable;
+use crate::rules::AccessRules;
+
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
+const MESSAGES: ReloadMessages = ReloadMessages {
+    reloaded: "the access file was reloaded",
+    refused: "cannot load the changed access file; the previous rules stay in force",
+};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AccessSettings {
+    pub file: PathBuf,
+    pub audit: AuditTarget,
+    /// Has the pod's `token` and `ca.crt`.
+    pub service_account: PathBuf,
+    /// Whether credentials may cross the network without TLS.
+    pub is_insecure: bool,
+    pub has_tls: bool,
+    /// The ports that the node opens, with their addresses.
+    pub ports: Vec<(ClientApi, String)>,
+}
+
+impl AccessSettings {
+    /// Checks what a start would, and returns for each issuer the number of its keys.
+    ///
+    /// # Errors
+    /// The node would not start.
+    pub async fn probe(&self) -> anyhow::Result<Vec<(String, anyhow::Result<usize>)>> {
+        let keys = KeyStore::new(None, self.service_account.clone());
+        let mut issuers = Vec::new();
+        for issuer in &self.watch()?.0.get().issuers {
+            issuers.push((issuer.name.clone(), keys.of(&issuer.source).probe().await));
+        }
+        Ok(issuers)
+    }
+
+    /// The rules, and the ports that speak TLS. A port cannot change that, so the first rules decide.
+    fn watch(&self) -> anyhow::Result<(Reloaded<AccessRules>, Vec<ClientApi>)> {
+        let first = AccessRules::read(&self.file)?;
+        let is_plain = |api: &ClientApi| !self.has_tls || *api == ClientApi::Metrics && first.open.contains(api);
+        let is_loopback =
+            |address: &str| address.to_socket_addrs().is_ok_and(|mut all| all.all(|it| it.ip().is_loopback()));
+        let mut exposed = self.ports.clone();
+        exposed.retain(|(api, address)| !self.is_insecure && is_plain(api) && !is_loopback(address));
+        let path = self.file.clone();
+        let advice = if self.has_tls { "restart the node" } else { "set tls.ca (--tls-ca)" };
+        let rules = Reloaded::watch(&self.file, MESSAGES, move |text| {
+            let rules = AccessRules::parse(&path, text)?;
+            let Some((api, address)) = exposed.iter().find(|(api, _)| !rules.open.contains(api)) else {
+                return Ok(rules);
+            };
+            anyhow::bail!(
+                "the port {} at {address} has no TLS, so others could read its credentials; {advice}, list the port under `open`, or set access.insecure",
+                api.name()
+            )
+        })?;
+        Ok((rules, ClientApi::ALL.into_iter().filter(|api| !is_plain(api)).collect()))
+    }
+}
+
+pub struct AccessControl {
+    pub(crate) rules: Reloaded<AccessRules>,
+    pub(crate) authenticator: CallerAuthenticator,
+    pub(crate) usage: UsageTable,
+    pub(crate) audit: AuditLog,
+    pub(crate) counts: AccessCounts,
+    tls_ports: Vec<ClientApi>,
+}
+
+impl AccessControl {
+    /// The keys of issuers are stored below `data`. Must be called within a tokio runtime.
+    ///
+    /// # Errors
+    /// A mistake in the file, a port without protection, or an audit file that cannot be opened.
+    pub fn start(settings: &AccessSettings, data: &Path) -> anyhow::Result<Arc<Self>> {
+        let (rules, tls_ports) = settings.watch().context("access.file")?;
+        let keys = KeyStore::new(Some(data.join("access-keys")), settings.service_account.clone());
+        let control = Arc::new(Self {
+            rules,
+            authenticator: CallerAuthenticator::new(keys),
+            usage: UsageTable::default(),
+            audit: AuditLog::start(settings.audit.clone())?,
+            counts: AccessCounts::default(),
+            tls_ports,
+        });
+        let weak = Arc::downgrade(&control);
+        tokio::spawn(async move {
+            while weak.upgrade().inspect(|control| control.maintain()).is_some() {
+                tokio::time::sleep(UPKEEP_INTERVAL).await;
+            }
+        });
+        Ok(control)
+    }
+
+    fn maintain(&self) {
+        let rules = self.rules.get();
+        self.authenticator.keys.maintain(&rules.issuers);
+        self.authenticator.sweep(&rules);
+        self.usage.sweep(Instant::now());
+        self.audit.next_second();
+    }
+
+    #[must_use]
+    pub fn speaks_tls(&self, api: ClientApi) -> bool {
+        self.tls_ports.contains(&api)
+    }
+
+    #[must_use]
+    pub fn sample(&self) -> AccessSample {
+        let rules = self.rules.get();
+        let limited = self.counts.limited.lock().clone();
+        let grants = rules.grants.iter().filter(|grant| grant.limits.is_some());
+        AccessSample {
+            calls: self.counts.calls(),
+            limited: grants.map(|grant| (grant.to.clone(), limited.get(&grant.to).copied().unwrap_or(0))).collect(),
+            key_ages: rules
+                .issuers
+                .iter()
+                .map(|it| (it.name.clone(), self.authenticator.keys.of(&it.source).age()))
+                .collect(),
+            is_file_valid: self.rules.is_valid(),
+        }
+    }
+
+    /// Waits until the audit log has all lines.
+    pub async fn flush(&self) {
+        self.audit.flush().await;
+    }
+}

@@ -1,0 +1,67 @@
+//! Counts the decisions about calls, for metrics.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use featuregrid_protocol::time::Span;
+use parking_lot::Mutex;
+
+use crate::calls::ClientApi;
+use crate::roles::AccessRole;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AccessOutcome {
+    Allowed,
+    Unauthenticated,
+    Denied,
+    Limited,
+    /// The audit log could not be written.
+    Unaudited,
+}
+
+const OUTCOMES: [&str; 5] = ["allowed", "unauthenticated", "denied", "limited", "unaudited"];
+/// The last one is for calls that need no role.
+const ROLES: usize = AccessRole::ALL.len() + 1;
+
+impl AccessOutcome {
+    pub(crate) fn name(self) -> &'static str {
+        OUTCOMES[self as usize]
+    }
+}
+
+#[derive(Debug)]
+pub struct AccessSample {
+    /// By port, role and outcome.
+    pub calls: Vec<([&'static str; 3], u64)>,
+    /// For each grant with limits.
+    pub limited: Vec<(String, u64)>,
+    /// For each issuer; `None` if it has supplied no keys.
+    pub key_ages: Vec<(String, Option<Span>)>,
+    pub is_file_valid: bool,
+}
+
+#[derive(Default)]
+pub(crate) struct AccessCounts {
+    calls: [[[AtomicU64; OUTCOMES.len()]; ROLES]; ClientApi::ALL.len()],
+    pub(crate) limited: Mutex<BTreeMap<String, u64>>,
+}
+
+impl AccessCounts {
+    pub(crate) fn add(&self, api: ClientApi, role: Option<AccessRole>, outcome: AccessOutcome) {
+        let role = role.map_or(ROLES - 1, |role| role as usize);
+        self.calls[api as usize][role][outcome as usize].fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn calls(&self) -> Vec<([&'static str; 3], u64)> {
+        let mut calls = Vec::new();
+        for (api, by_role) in ClientApi::ALL.into_iter().zip(&self.calls) {
+            for (role, counts) in AccessRole::ALL.map(AccessRole::name).into_iter().chain(["none"]).zip(by_role) {
+                if api == ClientApi::Grpc || ["read", "none"].contains(&role) {
+                    let counts = OUTCOMES.into_iter().zip(counts);
+                    calls.extend(counts.map(|(name, count)| ([api.name(), role, name], count.load(Ordering::Relaxed))));
+                }
+            }
+        }
+        calls
+    }
+}

@@ -1,0 +1,93 @@
+//! Checks JWTs. `keys` fetches the keys of issuers, and `signatures` verifies with them.
+
+mod keys;
+mod signatures;
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use featuregrid_protocol::time::{Span, Timestamp};
+use jsonwebtoken::errors::ErrorKind;
+use jsonwebtoken::{Algorithm, AlgorithmFamily, Validation};
+use serde_json::Value;
+
+pub(crate) use self::keys::{IssuerKeys, KeySet, KeyStore};
+
+const BYTES_MAX: usize = 12 << 10;
+/// For clocks that differ.
+const LEEWAY_SECONDS: u64 = 60;
+
+/// A JWT that is not verified yet.
+pub(crate) struct PresentedJwt<'t> {
+    text: &'t str,
+    algorithm: Algorithm,
+    key_id: Option<String>,
+    pub(crate) issuer: String,
+}
+
+pub(crate) struct JwtRejection {
+    pub(crate) reason: String,
+    /// Whether newer keys of the issuer could accept it.
+    pub(crate) blames_keys: bool,
+}
+
+impl<'t> PresentedJwt<'t> {
+    pub(crate) fn parse(text: &'t str) -> Result<Self, String> {
+        if text.len() > BYTES_MAX {
+            return Err(format!("the JWT is larger than {BYTES_MAX} bytes"));
+        }
+        let mut parts = text.split('.').map(|part| {
+            serde_json::from_slice::<Value>(&BASE64_URL_SAFE_NO_PAD.decode(part).ok()?).ok().filter(Value::is_object)
+        });
+        let (Some(Some(header)), Some(Some(claims))) = (parts.next(), parts.next()) else {
+            return Err("the credential is not a bearer token of a known form, an API token or a JWT".to_owned());
+        };
+        let name = header["alg"].as_str().unwrap_or("none");
+        // Whoever can verify a shared secret can also sign with it.
+        let algorithm = name.parse().ok().filter(|algorithm: &Algorithm| algorithm.family() != AlgorithmFamily::Hmac);
+        Ok(Self {
+            text,
+            algorithm: algorithm
+                .ok_or_else(|| format!("the JWT has the algorithm {name:.20}, which is never accepted"))?,
+            key_id: header["kid"].as_str().map(str::to_owned),
+            issuer: claims["iss"].as_str().ok_or("the JWT names no issuer")?.to_owned(),
+        })
+    }
+
+    /// Returns the claims, and the time from which the JWT is refused.
+    pub(crate) fn verify(&self, keys: &KeySet, audience: &str) -> Result<(Value, Timestamp), JwtRejection> {
+        signatures::install();
+        let mut validation = Validation::new(self.algorithm);
+        validation.set_required_spec_claims(&["iss", "aud", "exp"]);
+        validation.set_issuer(&[&keys.issuer]);
+        validation.set_audience(&[audience]);
+        validation.validate_nbf = true;
+        validation.leeway = LEEWAY_SECONDS;
+        let id = self.key_id.as_deref();
+        let mut reason =
+            format!("the JWT has the unknown key `{:.100}` for {:?}", id.unwrap_or_default(), self.algorithm);
+        for key in keys.matching(id, self.algorithm) {
+            match jsonwebtoken::decode::<Value>(self.text, key, &validation) {
+                Ok(verified) => {
+                    let seconds = verified.claims["exp"].as_f64().unwrap_or_default().min(1e12) as i64;
+                    return Ok((verified.claims, Timestamp(0) + Span::seconds(seconds + LEEWAY_SECONDS as i64)));
+                }
+                Err(error) if *error.kind() == ErrorKind::InvalidSignature => reason = explain(error.kind(), audience),
+                Err(error) => return Err(JwtRejection { reason: explain(error.kind(), audience), blames_keys: false }),
+            }
+        }
+        Err(JwtRejection { reason, blames_keys: true })
+    }
+}
+
+fn explain(error: &ErrorKind, audience: &str) -> String {
+    match error {
+        ErrorKind::InvalidSignature => "the JWT has a wrong signature".to_owned(),
+        ErrorKind::ExpiredSignature => "the JWT has expired".to_owned(),
+        ErrorKind::ImmatureSignature => "the JWT is not valid yet; compare the clocks".to_owned(),
+        ErrorKind::InvalidAudience => format!("the JWT is not for the audience `{audience}`"),
+        ErrorKind::MissingRequiredClaim(claim) if claim == "aud" => "the JWT names no audience".to_owned(),
+        ErrorKind::MissingRequiredClaim(claim) | ErrorKind::InvalidClaimFormat(claim) => {
+            format!("the JWT has no valid claim `{claim}`")
+        }
+        _ => "the JWT is malformed".to_owned(),
+    }
+}

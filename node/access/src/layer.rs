@@ -1,0 +1,211 @@
+//! Decides about each call before its handler runs. `reply` follows an admitted call to its end.
+
+mod reply;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::middleware::{self, Next};
+use axum::response::Response;
+use featuregrid_protocol::limits::GRPC_REQUEST_BYTES_MAX;
+use http_body_util::BodyExt as _;
+use hyper::header::AUTHORIZATION;
+use tonic::Code;
+use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
+
+use crate::audit::AuditLine;
+use crate::authenticator::{BadCredential, CallerCredential, CallerIdentity};
+use crate::calls::{CallAudience, ClientApi, RequestInspector, call_name, entry_of};
+use crate::control::AccessControl;
+use crate::counts::AccessOutcome;
+use crate::limits::CallPermit;
+use crate::refusal::CallRefusal;
+use crate::roles::AccessRole;
+
+/// A flag for compression, and the length of the message.
+const GRPC_PREFIX_BYTES: usize = 5;
+
+impl AccessControl {
+    /// Guards all routes of a port, and its fallback. `render` turns a refusal into the reply of that port.
+    pub fn guard(self: &Arc<Self>, api: ClientApi, routes: Router, render: fn(&CallRefusal) -> Response) -> Router {
+        let control = Arc::clone(self);
+        routes.layer(middleware::from_fn(move |request: Request, next: Next| {
+            let mut call = GuardedCall::new(Arc::clone(&control), api, &request);
+            async move {
+                match call.admit(request).await {
+                    Ok(request) => reply::follow(call, next.run(request)).await,
+                    Err(refusal) => refusal.add_headers(render(&refusal)),
+                }
+            }
+        }))
+    }
+}
+
+/// What is known of a call so far.
+struct GuardedCall {
+    control: Arc<AccessControl>,
+    api: ClientApi,
+    uri: hyper::Uri,
+    address: Option<SocketAddr>,
+    credential: CallerCredential,
+    audience: CallAudience,
+    is_stream: bool,
+    identity: Option<Arc<CallerIdentity>>,
+    object: String,
+    permit: Option<CallPermit>,
+    /// The first line of the audit log, until the second is written.
+    audited: Option<AuditLine>,
+}
+
+impl GuardedCall {
+    fn new(control: Arc<AccessControl>, api: ClientApi, request: &Request) -> Self {
+        let tls = request.extensions().get::<TlsConnectInfo<TcpConnectInfo>>();
+        let tcp = tls.map(TlsConnectInfo::get_ref).or_else(|| request.extensions().get());
+        // A bad header is refused even beside a good certificate.
+        let credential = match request.headers().get(AUTHORIZATION) {
+            _ if control.rules.get().open.contains(&api) => CallerCredential::Needless,
+            Some(header) => CallerCredential::Header(header.clone()),
+            None => tls
+                .and_then(TlsConnectInfo::peer_certs)
+                .map_or(CallerCredential::Missing, CallerCredential::Certificates),
+        };
+        Self {
+            control,
+            api,
+            uri: request.uri().clone(),
+            address: tcp.and_then(TcpConnectInfo::remote_addr),
+            credential,
+            audience: CallAudience::Roles(&[]),
+            is_stream: false,
+            identity: None,
+            object: String::new(),
+            permit: None,
+            audited: None,
+        }
+    }
+
+    /// Returns the request for the handler.
+    async fn admit(&mut self, mut request: Request) -> Result<Request, CallRefusal> {
+        let mut inspect = None;
+        match entry_of(self.api, self.uri.path()) {
+            Some(entry) => (self.audience, self.is_stream, inspect) = (entry.audience, entry.is_stream, entry.inspect),
+            None if matches!(self.credential, CallerCredential::Needless) => return Ok(request),
+            None => {}
+        }
+        if self.audience != CallAudience::Everybody {
+            let identified = self.control.authenticator.identify(&self.control.rules.get(), &self.credential).await;
+            request.extensions_mut().insert(self.authorize(identified)?);
+            request = self.apply_limits(request)?;
+        }
+        if let Some(inspect) = inspect {
+            request = self.inspect(request, inspect).await?;
+        }
+        if self.audience.is_audited() {
+            self.audited = Some(self.control.audit.begin(self.line()).await.map_err(|_| {
+                self.count(AccessOutcome::Unaudited);
+                let why = "the node cannot write its audit log, so it refuses this call; see its log, and access.audit";
+                CallRefusal::new(Code::Unavailable, why)
+            })?);
+        }
+        self.count(AccessOutcome::Allowed);
+        Ok(request)
+    }
+
+    fn authorize(
+        &mut self,
+        identified: Result<Arc<CallerIdentity>, BadCredential>,
+    ) -> Result<Arc<CallerIdentity>, CallRefusal> {
+        let identity = identified.map_err(|bad| {
+            self.record_refusal(AccessOutcome::Unauthenticated, Some(bad.reason));
+            CallRefusal::unauthenticated()
+        })?;
+        self.identity = Some(Arc::clone(&identity));
+        self.check_role()?;
+        Ok(identity)
+    }
+
+    fn check_role(&self) -> Result<(), CallRefusal> {
+        let CallAudience::Roles(roles) = self.audience else { return Ok(()) };
+        if self.held_role().is_some() {
+            return Ok(());
+        }
+        self.record_refusal(AccessOutcome::Denied, None);
+        Err(CallRefusal::denied(&self.line().identity, call_name(self.api, self.uri.path()), roles))
+    }
+
+    fn held_role(&self) -> Option<AccessRole> {
+        let held = self.identity.as_ref()?.roles;
+        self.audience.roles().iter().copied().find(|role| held.contains(*role))
+    }
+
+    /// Calls without a role do not count: clients make them every second, to route.
+    fn apply_limits(&mut self, request: Request) -> Result<Request, CallRefusal> {
+        let identity = self.identity.as_ref().filter(|_| self.permit.is_none() && !self.audience.roles().is_empty());
+        let Some(CallerIdentity { name, limits: Some((grant, limits)), .. }) = identity.map(|it| &**it) else {
+            return Ok(request);
+        };
+        let permit = self.control.usage.admit(name, *limits, Instant::now()).map_err(|limit| {
+            *self.control.counts.limited.lock().entry(grant.clone()).or_default() += 1;
+            self.record_refusal(AccessOutcome::Limited, None);
+            CallRefusal::limited(name, &limit)
+        })?;
+        let meter = self.permit.insert(permit).0.clone();
+        Ok(request.map(|body| {
+            Body::new(
+                body.inspect_frame(move |frame| {
+                    meter.charge(frame.data_ref().map_or(0, |it| it.len()), Instant::now())
+                }),
+            )
+        }))
+    }
+
+    /// Reads the message of an RPC, which may need a further role.
+    async fn inspect(&mut self, request: Request, inspect: RequestInspector) -> Result<Request, CallRefusal> {
+        let (head, body) = request.into_parts();
+        let bytes = axum::body::to_bytes(body, GRPC_PREFIX_BYTES + GRPC_REQUEST_BYTES_MAX).await.map_err(|error| {
+            let why = format!("cannot read the request: {error}; it may have {GRPC_REQUEST_BYTES_MAX} bytes");
+            CallRefusal::new(Code::OutOfRange, why)
+        })?;
+        // Exactly one message, so that the handler decodes the same bytes.
+        let details = match bytes.split_first_chunk::<GRPC_PREFIX_BYTES>() {
+            Some(([0, length @ ..], message)) if u32::from_be_bytes(*length) as usize == message.len() => {
+                inspect(message).map_err(|error| error.to_string())
+            }
+            _ => Err("the request is not one message without compression".to_owned()),
+        };
+        let details = details.map_err(|why| CallRefusal::new(Code::InvalidArgument, why))?;
+        self.object = format!("{:.400}", details.object);
+        let request = Request::from_parts(head, Body::from(bytes));
+        let Some(audience) = details.audience else { return Ok(request) };
+        let own = std::mem::replace(&mut self.audience, audience);
+        self.check_role()?;
+        // A push that reads is still counted as a push.
+        if !audience.is_audited() {
+            self.audience = own;
+        }
+        self.apply_limits(request)
+    }
+
+    fn count(&self, outcome: AccessOutcome) {
+        self.control.counts.add(self.api, self.held_role().or(self.audience.roles().first().copied()), outcome);
+    }
+
+    fn record_refusal(&self, outcome: AccessOutcome, reason: Option<String>) {
+        self.count(outcome);
+        self.control.audit.refusal(AuditLine { outcome: outcome.name().to_owned(), reason, ..self.line() });
+    }
+
+    fn line(&self) -> AuditLine {
+        AuditLine {
+            identity: self.identity.as_ref().map_or_else(String::new, |identity| identity.name.to_string()),
+            address: self.address,
+            call: format!("{:.100}", call_name(self.api, self.uri.path())),
+            object: self.object.clone(),
+            ..AuditLine::default()
+        }
+    }
+}

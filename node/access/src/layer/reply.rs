@@ -1,0 +1,106 @@
+//! Follows the reply of an admitted call: counts its bytes, ends a stream whose caller has lost the role, and records
+//! the outcome.
+
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Instant;
+
+use axum::body::Body;
+use axum::response::Response;
+use bytes::Bytes;
+use hyper::HeaderMap;
+use hyper::body::{Body as HttpBody, Frame, SizeHint};
+use tonic::{Code, Status};
+
+use super::GuardedCall;
+use crate::audit::AuditLine;
+use crate::authenticator::CallerCredential;
+use crate::refusal::CallRefusal;
+
+pub(super) async fn follow(mut call: GuardedCall, handler: impl Future<Output = Response>) -> Response {
+    let response = handler.await;
+    // An RPC that fails before its first message has its status in the headers.
+    if let Some(code) = grpc_code(response.headers()) {
+        call.finish(code);
+    }
+    if call.permit.is_none() && call.audited.is_none() {
+        return response;
+    }
+    response.map(|body| Body::new(FollowedBody { body, call }))
+}
+
+fn grpc_code(headers: &HeaderMap) -> Option<Code> {
+    Some(Code::from_bytes(headers.get(Status::GRPC_STATUS)?.as_bytes()))
+}
+
+impl GuardedCall {
+    /// Called before the last frame is sent, so that the caller's next call finds this one ended.
+    fn finish(&mut self, code: Code) {
+        self.permit = None;
+        let Some(line) = self.audited.take() else { return };
+        let words = format!("{code:?}").chars().fold(String::new(), |text, next| {
+            format!("{text}{}{}", if next.is_uppercase() && !text.is_empty() { "_" } else { "" }, next.to_lowercase())
+        });
+        self.control.audit.write(AuditLine { outcome: words, ..line });
+    }
+
+    fn check_again(&mut self) -> Result<(), CallRefusal> {
+        let rules = self.control.rules.get();
+        if rules.open.contains(&self.api) {
+            return Ok(());
+        }
+        if matches!(self.credential, CallerCredential::Needless) {
+            self.credential = CallerCredential::Missing;
+        }
+        self.authorize(self.control.authenticator.identify_now(&rules, &self.credential)).map(drop)
+    }
+}
+
+impl Drop for GuardedCall {
+    /// The caller has left, or its deadline has passed.
+    fn drop(&mut self) {
+        self.finish(Code::Cancelled);
+    }
+}
+
+struct FollowedBody {
+    body: Body,
+    call: GuardedCall,
+}
+
+impl HttpBody for FollowedBody {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        let Self { body, call } = self.get_mut();
+        let mut frame = match ready!(Pin::new(&mut *body).poll_frame(context)) {
+            Some(Ok(frame)) => frame,
+            ended => return Poll::Ready(ended),
+        };
+        if call.is_stream
+            && frame.is_data()
+            && let Err(refusal) = call.check_again()
+        {
+            let mut trailers = HeaderMap::new();
+            refusal.status().add_header(&mut trailers).map_err(axum::Error::new)?;
+            frame = Frame::trailers(trailers);
+            *body = Body::empty();
+        }
+        if let Some((permit, bytes)) = call.permit.as_ref().zip(frame.data_ref()) {
+            permit.0.charge(bytes.len(), Instant::now());
+        }
+        if let Some(code) = frame.trailers_ref().and_then(grpc_code).or(body.is_end_stream().then_some(Code::Ok)) {
+            call.finish(code);
+        }
+        Poll::Ready(Some(Ok(frame)))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

@@ -1,0 +1,136 @@
+//! The content of the access file, and which grants apply to a caller. `parse` reads the file.
+
+mod parse;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+
+use featuregrid_base::http_client::HttpProxy;
+use featuregrid_base::text_file;
+use featuregrid_protocol::client::is_loopback;
+use featuregrid_protocol::time::Timestamp;
+use hyper::Uri;
+use serde_json::Value;
+
+use crate::api_token::Sha256;
+use crate::calls::ClientApi;
+use crate::limits::GrantLimits;
+use crate::roles::RoleSet;
+
+#[derive(Debug, Default)]
+pub struct AccessRules {
+    pub(crate) issuers: Vec<TrustedIssuer>,
+    pub(crate) tokens: HashMap<Sha256, KnownToken>,
+    pub(crate) grants: Vec<AccessGrant>,
+    /// The ports that need no credential.
+    pub(crate) open: Vec<ClientApi>,
+}
+
+#[derive(Debug)]
+pub(crate) struct TrustedIssuer {
+    pub(crate) name: String,
+    pub(crate) audience: String,
+    pub(crate) source: KeySource,
+}
+
+/// Where the keys of an issuer come from. `issuer` is the claim `iss`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum KeySource {
+    /// Without `keys`, their URL is discovered.
+    Web {
+        issuer: String,
+        keys: Option<Uri>,
+        ca: Option<PathBuf>,
+        proxy: Option<Box<HttpProxy>>,
+    },
+    File {
+        issuer: String,
+        path: PathBuf,
+    },
+    Kubernetes,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct KnownToken {
+    pub(crate) name: String,
+    /// The first time at which it is refused, and `until` as it is written.
+    pub(crate) end: Option<(Timestamp, String)>,
+}
+
+#[derive(Debug)]
+pub(crate) struct AccessGrant {
+    /// As it is written.
+    pub(crate) to: String,
+    pub(crate) subject: GrantSubject,
+    pub(crate) roles: RoleSet,
+    pub(crate) limits: Option<GrantLimits>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum GrantSubject {
+    Token(String),
+    /// A DNS name, in lower case.
+    Certificate(String),
+    Claim {
+        issuer: String,
+        claim: String,
+        value: String,
+    },
+}
+
+impl AccessRules {
+    /// # Errors
+    /// The first mistake in the file, with its line and column.
+    pub fn read(path: &Path) -> anyhow::Result<Self> {
+        Self::parse(path, &text_file::read(path)?)
+    }
+
+    /// Relative paths in `text` start at the folder of `path`.
+    pub(crate) fn parse(path: &Path, text: &str) -> anyhow::Result<Self> {
+        parse::rules(text, path.parent().unwrap_or(path)).map_err(|mistake| {
+            anyhow::anyhow!("{}:{}:{}: {}", path.display(), mistake.at.line, mistake.at.column, mistake.value)
+        })
+    }
+
+    /// One line for each grant and each open port.
+    #[must_use]
+    pub fn describe(&self) -> Vec<[String; 2]> {
+        let grants = self.grants.iter().map(|grant| {
+            let roles = grant.roles.iter().map(|role| role.name()).collect::<Vec<_>>().join(", ");
+            [grant.to.clone(), roles + if grant.limits.is_some() { " (with limits)" } else { "" }]
+        });
+        grants
+            .chain(self.open.iter().map(|api| ["everybody".to_owned(), format!("all of the port {}", api.name())]))
+            .collect()
+    }
+}
+
+/// Whether the claim at a dotted path is `wanted`, or is a list with it. The names of claims may have dots themselves.
+pub(crate) fn has_claim(claims: &Value, path: &str, wanted: &str) -> bool {
+    let is_wanted = |value: &Value| match value {
+        // RFC 8693 separates scopes by spaces.
+        Value::String(text) if ["scope", "scp"].contains(&path) => text.split(' ').any(|scope| scope == wanted),
+        Value::String(text) => text == wanted,
+        Value::Bool(flag) => wanted.parse() == Ok(*flag),
+        Value::Number(number) => wanted.parse().is_ok_and(|wanted: serde_json::Number| wanted == *number),
+        _ => false,
+    };
+    match claims.get(path) {
+        Some(Value::Array(values)) => values.iter().any(is_wanted),
+        Some(value) => is_wanted(value),
+        None => path.match_indices('.').any(|(at, _)| has_claim(&claims[&path[..at]], &path[at + 1..], wanted)),
+    }
+}
+
+/// Whoever can change keys on their way can sign JWTs.
+pub(crate) fn trusted_url(text: &str) -> Result<Uri, String> {
+    let url = text.parse::<Uri>().ok().filter(|url| url.authority().is_some_and(|it| !it.as_str().contains('@')));
+    match url.as_ref().map(|url| (url, url.scheme_str())) {
+        Some((url, Some("https"))) => Ok(url.clone()),
+        Some((url, Some("http"))) if is_loopback(url) => Ok(url.clone()),
+        Some((_, Some("http"))) => Err(format!("`{text}` is not encrypted; write https://, or use loopback")),
+        _ => Err("this is not a URL without credentials; write https://HOST/PATH".to_owned()),
+    }
+}

@@ -1,0 +1,247 @@
+//! Reads the YAML of the access file. A mistake never quotes its line, where a token may have been pasted.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use featuregrid_base::http_client::HttpProxy;
+use featuregrid_base::memory::parse_size;
+use featuregrid_protocol::diagnostics::location::{LocatedText, TextLocation, YamlStyle};
+use featuregrid_protocol::diagnostics::suggest;
+use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::yaml::{YamlFile, YamlNode, YamlProblem, YamlValue};
+
+use super::{AccessGrant, AccessRules, GrantSubject, KeySource, KnownToken, TrustedIssuer, trusted_url};
+use crate::api_token::{self, Sha256};
+use crate::calls::ClientApi;
+use crate::limits::{GrantLimits, LimitRate};
+use crate::roles::AccessRole;
+
+type Parsed<T> = Result<T, LocatedText>;
+
+/// What a grant's `to` begins with, apart from the names of issuers.
+const KINDS: [&str; 2] = ["token", "certificate"];
+
+pub(super) fn rules(text: &str, folder: &Path) -> Parsed<AccessRules> {
+    let file = YamlFile::parse(text.trim_start_matches('\u{feff}'));
+    if let Some(problem) = file.problems.first() {
+        return Err(mistake(problem.at, explain(&problem.value)));
+    }
+    let is_empty = |root: &&YamlNode| is_null(root) || matches!(&root.value, YamlValue::Map(map) if map.is_empty());
+    let Some(root) = file.documents.first().filter(|root| !is_empty(root)) else {
+        return Err(mistake(TextLocation { line: 1, column: 1 }, "the file is empty; write `grants`"));
+    };
+    let [issuers, tokens, grants, open] = keys(root, ["issuers", "tokens", "grants", "open"])?;
+    let mut rules = AccessRules::default();
+    for (name, node) in named(issuers)? {
+        rules.issuers.push(issuer(name, node, folder)?);
+    }
+    for (name, node) in named(tokens)? {
+        let [hashes, until] = keys(node, ["sha256", "until"])?;
+        let token = KnownToken { name: name.value.clone(), end: optional(until, end)? };
+        for hash in items(Some(required(hashes, node, "sha256")?)) {
+            if let Some(other) = rules.tokens.insert(scalar(hash, sha256)?, token.clone()) {
+                return Err(mistake(hash.at, format!("token `{}` has this hash too; remove one", other.name)));
+            }
+        }
+    }
+    for node in items(grants) {
+        let [to, may, limits] = keys(node, ["to", "may", "limits"])?;
+        let (to, subject) = scalar(required(to, node, "to")?, |to| Ok((to.to_owned(), subject(to, &rules)?)))?;
+        let roles = items(Some(required(may, node, "may")?)).iter();
+        let roles =
+            roles.map(|role| one_of(role, "role", &AccessRole::ALL, AccessRole::name)).collect::<Parsed<_>>()?;
+        let limits = limits.map(grant_limits).transpose()?.filter(|limits| *limits != GrantLimits::default());
+        rules.grants.push(AccessGrant { to, subject, roles, limits });
+    }
+    for port in items(open) {
+        rules.open.push(one_of(port, "port", &ClientApi::ALL, ClientApi::name)?);
+    }
+    Ok(rules)
+}
+
+fn issuer(name: &LocatedText, node: &YamlNode, folder: &Path) -> Parsed<TrustedIssuer> {
+    if KINDS.contains(&&*name.value) {
+        return Err(mistake(name.at, format!("`{}` has another meaning in grants; rename the issuer", name.value)));
+    }
+    let [issuer, audience, location, ca, proxy, kubernetes] =
+        keys(node, ["issuer", "audience", "keys", "ca", "proxy", "kubernetes"])?;
+    let text = |text: &str| Ok(text.to_owned());
+    let file = |path: &str| -> Result<PathBuf, String> {
+        let path = folder.join(path);
+        std::fs::metadata(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+        Ok(path)
+    };
+    let switch = |text: &str| text.to_lowercase().parse().map_err(|_| "write true or false".to_owned());
+    let source = if optional(kubernetes, switch)? == Some(true) {
+        if let Some(other) = issuer.or(location).or(ca).or(proxy) {
+            return Err(mistake(other.at, "with `kubernetes: true`, the API server supplies this; remove it"));
+        }
+        KeySource::Kubernetes
+    } else {
+        let issuer = required(issuer, node, "issuer")?;
+        let path = optional(location, |keys| (!keys.contains("://")).then(|| file(keys)).transpose())?;
+        if location.is_none() || scalar(issuer, text)?.starts_with("http://") {
+            scalar(issuer, trusted_url)?;
+        }
+        let issuer = scalar(issuer, text)?;
+        match path.flatten() {
+            Some(path) => KeySource::File { issuer, path },
+            None => KeySource::Web {
+                issuer,
+                keys: optional(location, trusted_url)?,
+                ca: optional(ca, file)?,
+                proxy: optional(proxy, |url| Ok(Box::new(HttpProxy::parse(url)?)))?,
+            },
+        }
+    };
+    Ok(TrustedIssuer {
+        name: name.value.clone(),
+        audience: scalar(required(audience, node, "audience")?, text)?,
+        source,
+    })
+}
+
+fn sha256(text: &str) -> Result<Sha256, String> {
+    let mut hash = Sha256::default();
+    hex::decode_to_slice(text, &mut hash).map_err(|_| match text.starts_with(api_token::PREFIX) {
+        true => "this is the token, not its hash; make a new one with `featuregrid access token NAME`",
+        false => "this is not a SHA-256 of 64 hex digits; `featuregrid access token NAME` prints one",
+    })?;
+    Ok(hash)
+}
+
+/// A date includes its day.
+fn end(text: &str) -> Result<(Timestamp, String), String> {
+    let after_day = Timestamp::parse(&format!("{text}T00:00:00Z")).map(|day| day + Span::seconds(86_400));
+    let end = after_day.or_else(|_| Timestamp::parse(text));
+    let end = end.map_err(|_| format!("`{text}` is not a date; write 2027-06-30, or 2027-06-30T12:00:00Z"))?;
+    Ok((end, text.to_owned()))
+}
+
+fn subject(to: &str, rules: &AccessRules) -> Result<GrantSubject, String> {
+    let usage = || "write token:NAME, certificate:DNS_NAME or ISSUER:CLAIM=VALUE".to_owned();
+    let (kind, name) = to.split_once(':').map(|(kind, name)| (kind.trim(), name.trim())).ok_or_else(usage)?;
+    match kind {
+        _ if name.is_empty() => Err(usage()),
+        "token" if rules.tokens.values().any(|token| token.name == name) => Ok(GrantSubject::Token(name.to_owned())),
+        "token" => Err(unknown("token", name, rules.tokens.values().map(|token| &*token.name))),
+        "certificate" => Ok(GrantSubject::Certificate(name.to_lowercase())),
+        _ if rules.issuers.iter().any(|issuer| issuer.name == kind) => {
+            let parts = name.split_once('=').map(|(claim, value)| (claim.trim(), value.trim()));
+            let (claim, value) =
+                parts.filter(|(claim, value)| !claim.is_empty() && !value.is_empty()).ok_or_else(usage)?;
+            Ok(GrantSubject::Claim { issuer: kind.to_owned(), claim: claim.to_owned(), value: value.to_owned() })
+        }
+        _ => Err(unknown("issuer", kind, rules.issuers.iter().map(|issuer| &*issuer.name).chain(KINDS))),
+    }
+}
+
+fn grant_limits(node: &YamlNode) -> Parsed<GrantLimits> {
+    let [calls, running, bytes] = keys(node, ["calls", "at_once", "bytes"])?;
+    let count = |text: &str| {
+        text.parse().ok().filter(|count| *count > 0).ok_or_else(|| format!("`{text}` is not a whole number above 0"))
+    };
+    Ok(GrantLimits {
+        calls: optional(calls, |text| rate(text, count))?,
+        running: optional(running, count)?,
+        bytes: optional(bytes, |text| rate(text, |size| Ok(parse_size(size)? as u64)))?,
+    })
+}
+
+fn rate(text: &str, amount: impl Fn(&str) -> Result<u64, String>) -> Result<LimitRate, String> {
+    let (first, unit) = text.split_once('/').unwrap_or_default();
+    let seconds = match unit.trim() {
+        "s" => 1,
+        "m" => 60,
+        "h" => 3_600,
+        "d" => 86_400,
+        _ => return Err(format!("`{text}` is not a rate; write an amount and /s, /m, /h or /d")),
+    };
+    Ok(LimitRate { amount: amount(first.trim())?, period: Duration::from_secs(seconds) })
+}
+
+fn mistake(at: TextLocation, why: impl Into<String>) -> LocatedText {
+    LocatedText { at, value: why.into() }
+}
+
+fn explain(problem: &YamlProblem) -> String {
+    match problem {
+        YamlProblem::Syntax(why) => format!("this is not valid YAML: {why}; check indentation and quotes up to here"),
+        YamlProblem::FurtherDocument => "a second YAML document starts here; remove `---`".to_owned(),
+        _ => "only plain maps, lists and values are supported; write the value out".to_owned(),
+    }
+}
+
+fn unknown<'n>(what: &str, name: &str, known: impl Iterator<Item = &'n str>) -> String {
+    if name.starts_with(api_token::PREFIX) {
+        return format!("this is an API token, not the name of a {what}; remove it, and make a new one");
+    }
+    let mut known: Vec<&str> = known.collect();
+    known.sort_unstable();
+    known.dedup();
+    match suggest::closest(name, known.iter().copied()) {
+        Some(near) => format!("there is no {what} `{name}`; did you mean `{near}`?"),
+        None if known.is_empty() => format!("there is no {what} `{name}`; declare it under `{what}s`"),
+        None => format!("there is no {what} `{name}`; available: {}", known.join(", ")),
+    }
+}
+
+fn is_null(node: &YamlNode) -> bool {
+    matches!(&node.value, YamlValue::Scalar(it) if it.style == YamlStyle::Plain && ["", "~", "null"].contains(&&*it.text))
+}
+
+fn entries(node: &YamlNode) -> Parsed<&[(LocatedText, YamlNode)]> {
+    let YamlValue::Map(entries) = &node.value else { return Err(mistake(node.at, "write a map: { KEY: VALUE }")) };
+    for (at, (key, _)) in entries.iter().enumerate() {
+        if entries[..at].iter().any(|(earlier, _)| earlier.value == key.value) {
+            return Err(mistake(key.at, format!("`{}` is set twice; remove one", key.value)));
+        }
+    }
+    Ok(entries)
+}
+
+/// The values of a map that has no other keys. Null is as if the key were missing.
+fn keys<'n, const N: usize>(node: &'n YamlNode, known: [&str; N]) -> Parsed<[Option<&'n YamlNode>; N]> {
+    let entries = entries(node)?;
+    if let Some((key, _)) = entries.iter().find(|(key, _)| !known.contains(&&*key.value)) {
+        return Err(mistake(key.at, unknown("key", &key.value, known.into_iter())));
+    }
+    Ok(known.map(|name| entries.iter().find(|(key, value)| key.value == name && !is_null(value)).map(|it| &it.1)))
+}
+
+/// A map whose keys the user chooses.
+fn named(node: Option<&YamlNode>) -> Parsed<&[(LocatedText, YamlNode)]> {
+    let entries = node.map_or(Ok(&[][..]), entries)?;
+    entries.iter().try_for_each(|(name, _)| api_token::check_name(&name.value).map_err(|why| mistake(name.at, why)))?;
+    Ok(entries)
+}
+
+/// A single value counts as a list of one.
+fn items(node: Option<&YamlNode>) -> &[YamlNode] {
+    match node {
+        Some(YamlNode { value: YamlValue::List(items), .. }) => items,
+        Some(node) => std::slice::from_ref(node),
+        None => &[],
+    }
+}
+
+fn required<'n>(value: Option<&'n YamlNode>, map: &YamlNode, key: &str) -> Parsed<&'n YamlNode> {
+    value.ok_or_else(|| mistake(map.at, format!("`{key}` is missing; add it")))
+}
+
+fn scalar<T>(node: &YamlNode, convert: impl Fn(&str) -> Result<T, String>) -> Parsed<T> {
+    match &node.value {
+        YamlValue::Scalar(it) if !it.text.trim().is_empty() => convert(it.text.trim()),
+        _ => Err("write a single value".to_owned()),
+    }
+    .map_err(|why| mistake(node.at, why))
+}
+
+fn optional<T>(node: Option<&YamlNode>, convert: impl Fn(&str) -> Result<T, String>) -> Parsed<Option<T>> {
+    node.map(|node| scalar(node, convert)).transpose()
+}
+
+fn one_of<T: Copy>(node: &YamlNode, what: &str, all: &[T], name: fn(T) -> &'static str) -> Parsed<T> {
+    let all = || all.iter().copied();
+    scalar(node, |text| all().find(|it| name(*it) == text).ok_or_else(|| unknown(what, text, all().map(name))))
+}

@@ -1,0 +1,67 @@
+//! How each port for clients is protected: by TLS, and by access control.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::response::Response;
+use featuregrid_access::{AccessControl, AccessSettings, CallRefusal, ClientApi};
+use tonic::transport::Server;
+
+use crate::listening::{BoundPort, PENDING_RESETS_MAX, RunningServer};
+use crate::tls::{ClientCertificates, TlsContext};
+
+/// The default is no protection.
+#[derive(Clone, Default)]
+pub struct PortSecurity {
+    tls: Option<Arc<TlsContext>>,
+    /// On the gRPC port. Feast's clients and probes present none.
+    certificates: ClientCertificates,
+    pub(super) access: Option<Arc<AccessControl>>,
+}
+
+impl PortSecurity {
+    /// # Errors
+    /// As [`AccessControl::start`].
+    pub fn start(
+        tls: Option<Arc<TlsContext>>,
+        certificates: ClientCertificates,
+        access: Option<&AccessSettings>,
+        data: &Path,
+    ) -> anyhow::Result<Self> {
+        let access = access.map(|settings| AccessControl::start(settings, data)).transpose()?;
+        Ok(Self { tls, certificates, access })
+    }
+
+    pub(super) fn tls(&self, api: ClientApi) -> Option<&Arc<TlsContext>> {
+        self.tls.as_ref().filter(|_| self.access.as_ref().map_or(api == ClientApi::Grpc, |it| it.speaks_tls(api)))
+    }
+
+    /// `render` turns a refusal into the reply of that port.
+    pub(super) fn serve(
+        &self,
+        api: ClientApi,
+        port: BoundPort,
+        mut routes: Router,
+        render: fn(&CallRefusal) -> Response,
+    ) -> RunningServer {
+        if let Some(access) = &self.access {
+            routes = access.guard(api, routes, render);
+        }
+        let (name, certificates) = match api {
+            ClientApi::Grpc => ("the gRPC server", self.certificates),
+            ClientApi::Feast => ("the Feast port", ClientCertificates::Optional),
+            ClientApi::Metrics => ("the server of metrics", ClientCertificates::Optional),
+        };
+        let server = Server::builder().accept_http1(api != ClientApi::Grpc);
+        let router = server.http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX)).add_routes(routes.into());
+        port.serve_with(name, router, self.tls(api), certificates)
+    }
+
+    /// Waits until the audit log has all lines.
+    pub async fn flush(&self) {
+        if let Some(access) = &self.access {
+            access.flush().await;
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! `featuregrid access`: makes API tokens, checks an access file, and asks a node who the caller is.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::anyhow;
+use clap::Subcommand;
+use featuregrid_access::{AccessRules, api_token};
+use featuregrid_base::say;
+use featuregrid_base::terminal::escaped;
+use featuregrid_protocol::wire::v1::{GetIdentityRequest, GetIdentityResponse};
+use featuregrid_server::client;
+use serde_json::json;
+use tonic::Code;
+
+use super::output::{OutputFormat, table};
+
+/// `featuregrid access`
+#[derive(Debug, Subcommand)]
+pub(super) enum AccessCommand {
+    /// Make an API token.
+    ///
+    /// Prints the token to stdout, and its line for the access file to stderr. The token is stored nowhere.
+    Token {
+        /// Name of the token in the access file and in the audit log.
+        name: String,
+    },
+    /// Check an access file, and list its grants.
+    Check {
+        /// The access file.
+        file: PathBuf,
+    },
+    /// Print who you are for a node, and your roles.
+    ///
+    /// Like all commands, it sends access.token or FEATUREGRID_TOKEN, and the certificate of `tls`.
+    Whoami {
+        /// Address of a node.
+        #[arg(long, default_value = super::ADDRESS)]
+        address: String,
+        /// Output format.
+        #[arg(short, long, value_enum, default_value = "table")]
+        output: OutputFormat,
+    },
+}
+
+pub(super) async fn run(command: AccessCommand) -> anyhow::Result<ExitCode> {
+    match command {
+        AccessCommand::Token { name } => {
+            let (token, hash) = api_token::generate(&name)?;
+            say!("{token}");
+            eprintln!("add this below `tokens:` in the access file, and a grant to 'token:{name}':");
+            eprintln!("  {name}: {{ sha256: ['{hash}'] }}");
+        }
+        AccessCommand::Check { file } => {
+            let rows: Vec<_> = AccessRules::read(&file)?.describe().into_iter().map(Vec::from).collect();
+            table(&["to", "may"], &rows);
+            say!("{} is valid", file.display());
+        }
+        AccessCommand::Whoami { address, output } => {
+            let reply = client::connect(&address, Duration::ZERO).await?.get_identity(GetIdentityRequest {}).await;
+            let reply = reply.map_err(|status| match status.code() {
+                Code::Unimplemented => {
+                    anyhow!("the node runs a release without access control; restart it with this one")
+                }
+                _ => anyhow!("{}", status.message()),
+            })?;
+            let GetIdentityResponse { identity, roles } = reply.into_inner();
+            match output {
+                OutputFormat::Json => say!("{}", json!({ "identity": identity, "roles": roles })),
+                OutputFormat::Table if roles.is_empty() => say!("{} has no role", escaped(&identity)),
+                OutputFormat::Table => say!("{} may {}", escaped(&identity), roles.join(", ")),
+            }
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}

@@ -205,7 +205,7 @@ access:
   insecure: false
 
   # Folder with the files token and ca.crt, with which the node fetches the keys of an issuer that has `kubernetes: true`.
-  # Range: path of a folder. Default: /var/run/secrets/kubernetes.io/serviceaccount.
+  # Range: path of a folder. Default: /var/run/secrets/kubernetes.io/serviceaccount. Flag: --access-service-account.
   service_account: /var/run/secrets/kubernetes.io/serviceaccount
 
   # API token or JWT that commands send to a node, only over TLS or to loopback. If it is not set, they use FEATUREGRID_TOKEN. A

@@ -35,10 +35,11 @@ impl AccessControl {
         let control = Arc::clone(self);
         routes.layer(middleware::from_fn(move |request: Request, next: Next| {
             let mut call = GuardedCall::new(Arc::clone(&control), api, &request);
+            let version = request.version();
             async move {
                 match call.admit(request).await {
                     Ok(request) => reply::follow(call, next.run(request)).await,
-                    Err(refusal) => refusal.add_headers(render(&refusal)),
+                    Err(refusal) => refusal.add_headers(version, render(&refusal)),
                 }
             }
         }))

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use axum::response::{IntoResponse as _, Response};
-use hyper::StatusCode;
-use hyper::header::{HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
+use hyper::header::{CONNECTION, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
+use hyper::{StatusCode, Version};
 use tonic::{Code, Status};
 
 use crate::limits::ExceededLimit;
@@ -70,9 +70,13 @@ impl CallRefusal {
     }
 
     /// Without `Retry-After`, Feast's client would repeat a limited call three times without a pause.
-    pub(crate) fn add_headers(&self, mut response: Response) -> Response {
+    pub(crate) fn add_headers(&self, version: Version, mut response: Response) -> Response {
         let headers = response.headers_mut();
         headers.extend(self.retry_after.map(|wait| (RETRY_AFTER, wait.as_secs().into())));
+        // The body of the request is not read, so HTTP/1 cannot use the connection again.
+        if version < Version::HTTP_2 {
+            headers.insert(CONNECTION, HeaderValue::from_static("close"));
+        }
         if self.code == Code::Unauthenticated {
             headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }

@@ -21,8 +21,10 @@ use featuregrid_base::log::EventLog;
 use featuregrid_base::log::backoff::OutagePolicy;
 use featuregrid_protocol::client::ClientTimeouts;
 use featuregrid_protocol::time::Span;
+use featuregrid_protocol::wire::v1::GetFeaturesRequest;
 use featuregrid_server::tls::NodeDialer;
 use serde::Serialize;
+use tonic::Code;
 
 use self::clients::LoadClients;
 pub use self::clients::ReadStatistics;
@@ -101,6 +103,11 @@ pub async fn run(
     let total = (events as f64 * settings.duration.as_secs_f64()).ceil() as u64;
     let generator = GeneratorSettings::real_time(seed, total.max(1), partitions.len() as u32, clock::wall(), events);
     let client = settings.dial.client(&settings.addresses, settings.timeouts)?;
+    if let Err(status) = client.get_features(GetFeaturesRequest::default()).await
+        && matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied)
+    {
+        anyhow::bail!("{}", status.message());
+    }
     let owners = OwnerWatcher::watch(&settings.dial, &settings.addresses);
     let appends = Arc::new(AppendTimes::default());
     let recorded = Arc::clone(&appends);

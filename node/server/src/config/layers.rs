@@ -18,6 +18,8 @@ use super::values::SettingKind;
 /// Several settings under one name.
 const KAFKA: &str = "kafka.settings";
 const CONNECTIONS: &str = "connections.";
+/// An error does not quote a line with one of these, also if its key is misspelled.
+const SECRET_WORDS: [&str; 6] = ["tok", "passw", "secret", "keys", "headers", "fg1_"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SettingOrigin {
@@ -158,8 +160,10 @@ struct SettingsMerger {
 impl SettingsMerger {
     fn file(&mut self, name: &str, text: &str) {
         let origin = |line| SettingOrigin::File { file: name.to_owned(), line };
-        let display =
-            |line: usize| text.lines().nth(line - 1).map_or_else(String::new, |it| format!("\n  {line} | {it}"));
+        let display = |line: usize| {
+            let shown = text.lines().nth(line - 1).filter(|it| !SECRET_WORDS.iter().any(|word| it.contains(word)));
+            shown.map_or_else(String::new, |it| format!("\n  {line} | {it}"))
+        };
         let entries = match file::parse(text) {
             Ok(entries) => entries,
             Err(LocatedText { at: TextLocation { line, column }, value: why }) => {

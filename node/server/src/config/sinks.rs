@@ -81,13 +81,13 @@ mod tests {
 
     #[test]
     fn file_and_environment_are_merged_and_secrets_are_not_printed() {
-        let effective = resolve("connections: { my_pager: { url: 'https://pager/secret' } }", "secret\n").unwrap();
+        let effective = resolve("connections: { my_pager: { url: 'https://pager/hush' } }", "hush\n").unwrap();
         let settings = sink_settings(&effective).unwrap();
         let pager = &settings.connections["my_pager"];
-        assert_eq!((pager.url.as_str(), &pager.token), ("https://pager/secret", &Reloaded::line("secret").ok()));
+        assert_eq!((pager.url.as_str(), &pager.token), ("https://pager/hush", &Reloaded::line("hush").ok()));
         assert_eq!(settings.buffer_bytes, SinkSettings::default().buffer_bytes);
         let printed: String = effective.iter().map(|(_, value)| value.display()).collect();
-        assert!(!format!("{printed} {settings:?}").contains("secret"));
+        assert!(!format!("{printed} {settings:?}").contains("hush"));
     }
 
     #[test]

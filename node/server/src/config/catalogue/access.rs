@@ -52,7 +52,12 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         meaning: "Folder with the files token and ca.crt, with which the node fetches the keys of an issuer that has \
             `kubernetes: true`.",
         range: "path of a folder",
-        flag: None,
+        flag: Some(SettingFlag {
+            name: "--access-service-account",
+            value_name: "DIR",
+            group: FlagGroup::Serve,
+            help: "Folder with the pod's token and ca.crt, for a Kubernetes issuer",
+        }),
     },
     SettingSpec {
         name: "access.token",

@@ -49,20 +49,21 @@ pub(super) fn router(node: Arc<Node>, serving: Arc<AtomicBool>) -> Router {
     let push = "features are computed from events; push the event itself (`featuregrid push`, or Push over gRPC), or produce it to the topic of the source";
     let live = "materialization is not needed; features are updated when an event is read";
     let vectors = "vector search is not supported";
+    // Each handler reads the body: otherwise the connection would end without notice.
     Router::new()
         .route("/get-online-features", post(get_online_features))
         .route("/health", get(health))
-        .route("/push", post(async move || not_implemented(push)))
-        .route("/write-to-online-store", post(async move || not_implemented(push)))
-        .route("/materialize", post(async move || not_implemented(live)))
-        .route("/materialize-incremental", post(async move || not_implemented(live)))
-        .route("/search", post(async move || not_implemented(vectors)))
-        .route("/retrieve-online-documents", post(async move || not_implemented(vectors)))
-        .fallback(async |uri: http::Uri| {
+        .route("/push", post(async move |_: Bytes| not_implemented(push)))
+        .route("/write-to-online-store", post(async move |_: Bytes| not_implemented(push)))
+        .route("/materialize", post(async move |_: Bytes| not_implemented(live)))
+        .route("/materialize-incremental", post(async move |_: Bytes| not_implemented(live)))
+        .route("/search", post(async move |_: Bytes| not_implemented(vectors)))
+        .route("/retrieve-online-documents", post(async move |_: Bytes| not_implemented(vectors)))
+        .fallback(async |uri: http::Uri, _: Bytes| {
             let known = "/get-online-features (POST) and /health (GET)";
             FeastError::new(StatusCode::NOT_FOUND, format!("there is no {}; available: {known}", uri.path()))
         })
-        .method_not_allowed_fallback(async |uri: http::Uri, method: http::Method| {
+        .method_not_allowed_fallback(async |uri: http::Uri, method: http::Method, _: Bytes| {
             FeastError::new(StatusCode::METHOD_NOT_ALLOWED, format!("{} does not support {method}", uri.path()))
         })
         .layer(DefaultBodyLimit::max(FEAST_BODY_BYTES_MAX))

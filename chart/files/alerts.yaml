@@ -180,3 +180,22 @@ groups:
         annotations:
           summary: "The keys of issuer {{ $labels.issuer }} are missing, or older than 30 minutes"
           runbook_url: RUNBOOK.md#featuregridissuerkeysareold
+      - alert: FeaturegridFeatureDrifts
+        expr: max by (view, feature) (featuregrid_feature_drift) > 0.25
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The served values of {{ $labels.view }}:{{ $labels.feature }} differ from their reference"
+          runbook_url: RUNBOOK.md#featuregridfeaturedrifts
+      # Compares with the same time of the day before or, on the first day, with the mean so far.
+      - alert: FeaturegridFeatureGoesMissing
+        expr: |
+          max by (view, feature) (featuregrid_feature_missing_ratio) - (
+            max by (view, feature) (featuregrid_feature_missing_ratio offset 1d)
+              or avg by (view, feature) (avg_over_time(featuregrid_feature_missing_ratio[1d]))
+          ) > 0.2
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.view }}:{{ $labels.feature }} is served without a value more often than before"
+          runbook_url: RUNBOOK.md#featuregridfeaturegoesmissing

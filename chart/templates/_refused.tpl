@@ -42,6 +42,11 @@
     {{- end }}
   {{- end }}
 {{- end }}
+{{- with ($config.console | default dict).listen }}
+  {{- if not (regexMatch "^(off|(127\\.0\\.0\\.1|localhost|\\[::1\\]):[0-9]+)$" (print .)) }}
+    {{- fail "config.console.listen must be on the pod's loopback, such as 127.0.0.1:7480, or \"off\": use kubectl port-forward, or a proxy in `sidecars`" }}
+  {{- end }}
+{{- end }}
 {{- if hasKey $gossip "keys" }}
   {{- fail "config.gossip.keys would be readable in a ConfigMap: put the keys into a Secret, and its name into secrets.gossip" }}
 {{- end }}

@@ -32,7 +32,8 @@ metadata:
   name: {{ $name }}
   labels: {{- $labels | nindent 4 }}
 spec:
-  {{- .Files.Get "files/alerts.yaml" | replace "RUNBOOK.md" .Values.monitoring.runbook | nindent 2 }}
+  {{- $drift := print "drift) > " ((.Values.config.health | default dict).drift | default 0.25) }}
+  {{- .Files.Get "files/alerts.yaml" | replace "RUNBOOK.md" .Values.monitoring.runbook | replace "drift) > 0.25" $drift | nindent 2 }}
 {{- end }}
 {{- if .Values.monitoring.dashboard }}
 ---

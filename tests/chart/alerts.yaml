@@ -362,3 +362,40 @@ tests:
             exp_annotations:
               summary: "The keys of issuer never are missing, or older than 30 minutes"
               runbook_url: RUNBOOK.md#featuregridissuerkeysareold
+
+  - name: FeaturegridFeatureDrifts
+    interval: 1m
+    input_series:
+      - { series: 'featuregrid_feature_drift{view="spend",feature="tripled",pod="a"}', values: '0.9x60' }
+      - { series: 'featuregrid_feature_drift{view="spend",feature="tripled",pod="b"}', values: '0.8x60' }
+      - { series: 'featuregrid_feature_drift{view="spend",feature="steady",pod="a"}', values: '0.2x60' }
+      - { series: 'featuregrid_feature_drift{view="spend",feature="briefly",pod="a"}', values: '0x20 0.9x10 0x30' }
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: FeaturegridFeatureDrifts
+        exp_alerts:
+          - exp_labels: { severity: warning, view: spend, feature: tripled }
+            exp_annotations:
+              summary: "The served values of spend:tripled differ from their reference"
+              runbook_url: RUNBOOK.md#featuregridfeaturedrifts
+
+  - name: FeaturegridFeatureGoesMissing
+    interval: 5m
+    input_series:
+      - { series: 'featuregrid_feature_missing_ratio{view="spend",feature="renamed",pod="old"}', values: '0.1x280' }
+      - { series: 'featuregrid_feature_missing_ratio{view="spend",feature="renamed",pod="new"}', values: '_x290 0.6x20' }
+      - { series: 'featuregrid_feature_missing_ratio{view="spend",feature="young",pod="new"}', values: '_x240 0x50 0.6x20' }
+      - { series: 'featuregrid_feature_missing_ratio{view="spend",feature="sparse",pod="new"}', values: '0.9x310' }
+      - { series: 'featuregrid_feature_missing_ratio{view="spend",feature="nightly",pod="new"}', values: '0.6x20 0.1x266 0.6x20' }
+    alert_rule_test:
+      - eval_time: 25h
+        alertname: FeaturegridFeatureGoesMissing
+        exp_alerts:
+          - exp_labels: { severity: warning, view: spend, feature: renamed }
+            exp_annotations:
+              summary: "spend:renamed is served without a value more often than before"
+              runbook_url: RUNBOOK.md#featuregridfeaturegoesmissing
+          - exp_labels: { severity: warning, view: spend, feature: young }
+            exp_annotations:
+              summary: "spend:young is served without a value more often than before"
+              runbook_url: RUNBOOK.md#featuregridfeaturegoesmissing

@@ -48,6 +48,7 @@ REFUSED: list[tuple[dict[str, Any], str]] = [
     ({"mode": "standalone", "autoscaling": {"enabled": True}}, "always has one node"),
     ({"config": {**GRID, "serve": {"listen": "0.0.0.0:1"}}}, "config.serve.listen is set by the chart"),
     ({"config": {**GRID, "tls": {"ca": "x"}}}, "config.tls.ca is set by the chart"),
+    ({"config": {**GRID, "console": {"listen": "0.0.0.0:7480"}}}, "must be on the pod's loopback"),
     ({"config": {**GRID, "gossip": {"keys": "x"}}}, "put the keys into a Secret"),
     ({"config": {**GRID, "connections": {"cache": {"url": "redis://:x@cache"}}}}, "its name into secrets.connections"),
     ({"config": {**GRID, "kafka": {"brokers": "k:1", "settings": {"sasl.password": "x"}}}}, "would be readable in a ConfigMap"),

@@ -5,48 +5,11 @@ import json
 import pytest
 import yaml
 
-from servers import ROOT, featuregrid, free_address, peer
+from chart_rendering import Rendering
 
 pytestmark = pytest.mark.quick
 
 OWN_GRANT = {"to": "certificate:featuregrid", "may": ["read", "push", "define", "operate"]}
-
-
-class Rendering:
-    """An example of the chart, in which `values` replace those of the same name."""
-
-    def __init__(self, example, **values):
-        self.values = yaml.safe_load((ROOT / f"chart/examples/{example}.yaml").read_text()) | values
-        [rendered] = peer("chart", "render", input=json.dumps(self.values))
-        self.objects, self.notes = rendered["objects"], rendered["notes"]
-        self.template = self.object("StatefulSet")["spec"]["template"]
-        self.node = self.template["spec"]["containers"][0]
-        self.files = self.object("ConfigMap")["data"]
-
-    def object(self, kind, suffix=""):
-        return next(
-            it for it in self.objects if (it["kind"], it["metadata"]["name"]) == (kind, f"grid-featuregrid{suffix}")
-        )
-
-    def probe_schemes(self):
-        return {self.node[f"{probe}Probe"]["httpGet"]["scheme"] for probe in ("startup", "liveness", "readiness")}
-
-    def protocols(self):
-        return {port["name"]: port["appProtocol"] for port in self.object("Service")["spec"]["ports"]}
-
-    def preflight(self, folder):
-        """The errors of the job's commands, with `folder` as /etc, and without Secrets and nodes."""
-        (folder / "featuregrid").mkdir()
-        for name, text in self.object("ConfigMap", "-preflight")["data"].items():
-            (folder / "featuregrid" / name).write_text(text.replace("/etc", str(folder)))
-        errors = ""
-        for container in self.object("Job", "-preflight")["spec"]["template"]["spec"]["containers"]:
-            container = json.loads(json.dumps(container).replace("/etc", str(folder)))
-            env = {it["name"]: it["value"] for it in container.get("env", []) if "value" in it}
-            env |= {"FEATUREGRID_PREFLIGHT": free_address(), "FEATUREGRID_GOSSIP__ADVERTISE": "127.0.0.1"}
-            done = featuregrid(*container["args"], env=env, check=False)
-            errors += f"exit {done.returncode}: {done.stderr}" if done.returncode else ""
-        return errors
 
 
 def mounted(pod):

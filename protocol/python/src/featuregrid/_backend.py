@@ -11,6 +11,7 @@ from ._changes import ApplyRequest
 from ._decoding import decode
 from ._diagnostics import log
 from ._nodes import NodePool
+from ._program import JSON, run_program
 from ._progress import ShowProgress
 from ._requests import PushRequest, ReadRequest
 from ._waiting import CallContext, Steps
@@ -44,6 +45,10 @@ class Backend(Protocol):
 
     def import_files(self, arguments: Sequence[str], show: ShowProgress, context: CallContext) -> Steps[dict[str, Any]]:
         """Unlike the others, it blocks."""
+        ...
+
+    def run_command(self, command: Sequence[str], arguments: Sequence[str]) -> dict[str, Any]:
+        """Runs the program against a node, and blocks. The result is empty without `--output=json`."""
         ...
 
     def close(self) -> None: ...
@@ -96,6 +101,10 @@ class ClusterBackend:
         if backfill := report.pop("backfill", None):
             report["control_index"] = yield from _changes.follow(self._nodes, backfill["control_index"], show, context)
         return report
+
+    def run_command(self, command: Sequence[str], arguments: Sequence[str]) -> dict[str, Any]:
+        words = [*command, f"--address={self._nodes.addresses()[0]}", *arguments]
+        return run_program(*words, environment=self._nodes.credentials.environment(), has_report=JSON in arguments)
 
     def read(self, request: ReadRequest, context: CallContext) -> Steps[Batch]:
         catalog = self._catalog or (yield from self.fetch_catalog(context))

@@ -11,13 +11,13 @@ from ._batch import Token
 from ._catalog import Features
 from ._credentials import BearerToken, Credentials, FilePath
 from ._diagnostics import optional_import
-from ._encoding import plain
+from ._encoding import key_text, plain, request_texts
 from ._nodes import NodePool
-from ._program import flags
+from ._program import JSON, flags
 from ._progress import progress_bar
 from ._requests import ReadRequest
 from ._scratch import scratch_folder
-from ._tables import InputTable
+from ._tables import InputTable, Table
 from ._times import Duration, Time, from_micros, to_micros, to_seconds
 from ._values import Decimals, is_exact
 from ._waiting import CallContext, Steps, run_blocking
@@ -46,6 +46,15 @@ class ImportOptions(TypedDict, total=False):
     zone: str | None
     decimal_mark: Literal["point", "comma"] | None
     date_order: Literal["month-first", "day-first"] | None
+
+
+class ExplainOptions(TypedDict, total=False):
+    request: Mapping[str, Any] | None
+    as_of: Time | None
+    events: bool
+    tile: Time | None
+    scan: int | Literal["all"] | None
+    reply: FilePath | None
 
 
 UNLIMITED = timedelta(days=365)
@@ -127,3 +136,29 @@ class ClientBase:
             paths = import_paths(events, catalog.source(source), catalog, zone, folder)
             arguments = [*flags(until=end, **options), "--", source, *paths]
             return run_blocking(partial(self._backend.import_files, arguments, show), seconds)
+
+    def _explain(self, feature: str, entity: Mapping[str, Any], options: ExplainOptions) -> dict[str, Any]:
+        values: dict[str, Any] = dict(options)
+        for name in ("as_of", "tile"):
+            if values.get(name) is not None:
+                values[name] = from_micros(to_micros(plain(values[name]), name)).isoformat()
+        request = {name: request_texts(name, [it])[0] for name, it in (values.pop("request", None) or {}).items()}
+        given = [f"--request={name}={text}" for name, text in request.items() if text is not None]
+        keys = [f"{name}={key_text(plain(value))}" for name, value in entity.items()]
+        return self._backend.run_command(["explain"], [JSON, *flags(**values), *given, "--", feature, *keys])
+
+    def _health(self, view: str | None) -> dict[str, Any]:
+        return self._backend.run_command(["health"], [JSON, *(["--", view] if view else [])])
+
+    def _set_health_reference(self, reference: FilePath | Table, views: str | Sequence[str]) -> None:
+        selected = [f"--view={view}" for view in ([views] if isinstance(views, str) else views)]
+        with scratch_folder() as folder:
+            if not isinstance(reference, str | os.PathLike):
+                optional_import("pyarrow")
+                from ._offline.events import write_table
+
+                reference = write_table(InputTable(reference, "reference"), folder)
+            self._backend.run_command(["health", "reference"], [*selected, "--", os.fspath(reference)])
+
+    def _clear_health_reference(self) -> None:
+        self._backend.run_command(["health", "reference"], ["--clear"])

@@ -15,6 +15,8 @@ from ._scratch import without_scratch_paths
 from ._times import from_micros, to_micros
 from .errors import IncompleteHistory, ProgramFailed, ProgramNotFound
 
+JSON = "--output=json"
+
 _ADVICE = "install the platform wheel, run `cargo install --path node` in a clone, or set FEATUREGRID_PROGRAM"
 _ARGUMENTS = {
     "--wait 10m": "wait=600",
@@ -23,6 +25,8 @@ _ARGUMENTS = {
     "--zone UTC": 'zone="UTC"',
     "--skip-invalid": "skip_invalid=True",
     "--allow-gap": "allow_gap=True",
+    "--scan all": 'scan="all"',
+    "`--view`": "`views`",
     "`--as-of-column`": "`as_of_column`",
     "`--key`": "`key`",
     "`--time`": "`time`",
@@ -57,14 +61,16 @@ def run_program(
     *arguments: str,
     on_line: Callable[[str], None] | None = None,
     environment: Mapping[str, str] | None = None,
+    has_report: bool = True,
 ) -> dict[str, Any]:
-    """Returns the command's JSON report. A report of mistakes in definitions is returned too."""
+    """Returns the command's JSON report. One of mistakes in definitions, or of a failed check, is returned too."""
     process = _execute(find_program(), command, *arguments, on_line=on_line, environment=environment)
     try:
         report: dict[str, Any] = json.loads(process.stdout)
     except ValueError:
         report = {}
-    if report and (process.returncode == 0 or "mistakes" in report):
+    is_done = process.returncode == 0 and (report or not has_report)
+    if is_done or report.keys() & {"mistakes", "check"}:
         for line in process.stderr.splitlines():
             if line.startswith("warning: "):
                 warn(line.removeprefix("warning: "))

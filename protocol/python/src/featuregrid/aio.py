@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, overload
 
 from ._catalog import Catalog, Features
 from ._changes import ApplyRequest
-from ._client_base import UNLIMITED, ApplyOptions, ClientBase, ImportOptions, ReadOptions
+from ._client_base import UNLIMITED, ApplyOptions, ClientBase, ExplainOptions, ImportOptions, ReadOptions
+from ._credentials import FilePath
 from ._definitions_text import WrittenDefinitions, read
 from ._progress import progress_bar
 from ._requests import Event, PushRequest
@@ -86,6 +87,24 @@ class AsyncClient(ClientBase):
     ) -> dict[str, Any]:
         """See `Client.import_events`. It runs in a thread, which cancelling does not end."""
         return await asyncio.to_thread(self._import_events, source, events, until, timeout, progress, options)
+
+    async def explain(
+        self, feature: str, entity: Mapping[str, Any], **options: Unpack[ExplainOptions]
+    ) -> dict[str, Any]:
+        """See `Client.explain`. It runs in a thread, which cancelling does not end."""
+        return await asyncio.to_thread(self._explain, feature, entity, options)
+
+    async def health(self, view: str | None = None) -> dict[str, Any]:
+        """See `Client.health`."""
+        return await asyncio.to_thread(self._health, view)
+
+    async def set_health_reference(self, reference: FilePath | Table, *, views: str | Sequence[str] = ()) -> None:
+        """See `Client.set_health_reference`."""
+        await asyncio.to_thread(self._set_health_reference, reference, views)
+
+    async def clear_health_reference(self) -> None:
+        """See `Client.clear_health_reference`."""
+        await asyncio.to_thread(self._clear_health_reference)
 
     async def definitions(self) -> str:
         """Returns the active definitions of the cluster, as YAML."""

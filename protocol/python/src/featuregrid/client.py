@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, overload
 
 from ._catalog import Catalog, Features
 from ._changes import ApplyRequest
-from ._client_base import UNLIMITED, ApplyOptions, ClientBase, ImportOptions, ReadOptions
+from ._client_base import UNLIMITED, ApplyOptions, ClientBase, ExplainOptions, ImportOptions, ReadOptions
+from ._credentials import FilePath
 from ._definitions_text import WrittenDefinitions, read
 from ._progress import progress_bar
 from ._requests import Event, PushRequest
@@ -138,6 +139,37 @@ class Client(ClientBase):
             memory, zone, decimal_mark, date_order: As in `training_set`.
         """
         return self._import_events(source, events, until, timeout, progress, options)
+
+    def explain(self, feature: str, entity: Mapping[str, Any], **options: Unpack[ExplainOptions]) -> dict[str, Any]:
+        """Returns the report of `featuregrid explain`: a value with its window and tiles, or with its inputs.
+
+        Args:
+            feature: VIEW:FEATURE, also of a table or a joined view.
+            entity: The join keys by name.
+            request, as_of: As in `get`.
+            events: Whether to list the events. `check` then tells whether they give the same value.
+            tile: List only the events of the tile that contains this time.
+            scan: The most records to read. Default: 5 million.
+            reply: A file with the output of `featuregrid get -o json`. Its value is explained, not the present one.
+        """
+        return self._explain(feature, entity, options)
+
+    def health(self, view: str | None = None) -> dict[str, Any]:
+        """Returns the report of `featuregrid health`: the distribution and drift of each served feature."""
+        return self._health(view)
+
+    def set_health_reference(self, reference: FilePath | Table, *, views: str | Sequence[str] = ()) -> None:
+        """Stores the distributions with which `health` compares served values.
+
+        Args:
+            reference: A training set of at least 1,000 rows, as a file, a frame or a list of dicts.
+            views: The views that its columns belong to, if several have a feature of the same name.
+        """
+        self._set_health_reference(reference, views)
+
+    def clear_health_reference(self) -> None:
+        """Removes the stored reference. Served values are then compared with those of a day earlier."""
+        self._clear_health_reference()
 
     def definitions(self) -> str:
         """Returns the active definitions of the cluster, as YAML."""

@@ -46,9 +46,9 @@ def infer(
     with scratch_folder() as folder:
         if not isinstance(events, str | os.PathLike):
             optional_import("pyarrow")
-            from ._offline.events import write_sample
+            from ._offline.events import write_table
 
-            events = write_sample(InputTable(events, "events", zone), folder)
+            events = write_table(InputTable(events, "events", zone), folder)
         keys = key if key is None or isinstance(key, str) else ",".join(key)
         options = flags(key=keys, time=time, name=name, sample=sample)
         options += flags(zone=zone, decimal_mark=decimal_mark, date_order=date_order)

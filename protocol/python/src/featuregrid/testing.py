@@ -78,6 +78,9 @@ class _FakeBackend:
     def import_files(self, arguments: Sequence[str], show: ShowProgress, context: CallContext) -> Steps[dict[str, Any]]:
         return {"control_index": (yield from self.fetch_catalog(context)).control_index}
 
+    def run_command(self, command: Sequence[str], arguments: Sequence[str]) -> dict[str, Any]:
+        raise InvalidRequest(f"a fake computes nothing, so it has no `{' '.join(command)}`; use a node")
+
     def read(self, request: ReadRequest, context: CallContext) -> Steps[Batch]:
         batch = request.empty_batch((yield from self.fetch_catalog(context)), self.exact)
         as_of = time.time_ns() // 1000 if request.as_of is None else to_micros(request.as_of, "as_of")

@@ -46,8 +46,8 @@ def event_arguments(
     return arguments
 
 
-def write_sample(table: InputTable, folder: Path) -> Path:
-    pq.write_table(_all_columns(table), path := folder / "events.parquet")
+def write_table(table: InputTable, folder: Path) -> Path:
+    pq.write_table(_all_columns(table), path := folder / f"{table.label}.parquet")
     return path
 
 

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
+use featuregrid_actors::ownership::engine::IdleAdvanceError;
 use featuregrid_actors::ownership::{CommitError, EncodedSnapshot};
 use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_actors::snapshot::compaction::next_delta_start;
@@ -56,6 +57,21 @@ enum SnapshotAttemptError {
     TooLarge(usize),
     #[error(transparent)]
     Durable(#[from] SnapshotCommitError),
+}
+
+impl SnapshotAttemptError {
+    /// A slow start, a write that is still under way, and a switch of definitions during the attempt are no faults.
+    fn is_expected(&self) -> bool {
+        use CommitError::{NotLeased, OldIndex, Undecided};
+        matches!(
+            self,
+            Self::ShardRestarting
+                | Self::Durable(
+                    SnapshotCommitError::Refused(NotLeased(_) | Undecided(_) | OldIndex { .. })
+                        | SnapshotCommitError::NotRecorded(IdleAdvanceError::NotLeased | IdleAdvanceError::Undecided)
+                )
+        )
+    }
 }
 
 /// Snapshot counters for status and metrics.
@@ -191,9 +207,7 @@ async fn run(context: SnapshotContext, scheduler: Arc<Mutex<SnapshotScheduler>>,
                     matches!(done, Err(SnapshotAttemptError::Durable(SnapshotCommitError::Refused(CommitError::NotOwner(_)))));
                 if let (Err(error), false) = (&done, is_gone || is_leaving) {
                     context.durability.failed.fetch_add(1, Ordering::Relaxed);
-                    // A slow start, and a switch of definitions during the attempt, are no faults.
-                    let is_expected = matches!(error, SnapshotAttemptError::ShardRestarting | SnapshotAttemptError::Durable(SnapshotCommitError::Refused(CommitError::NotLeased(_) | CommitError::OldIndex { .. })));
-                    if is_expected {
+                    if error.is_expected() {
                         tracing::debug!(%range, %error, "the snapshot of a range is repeated");
                     } else if now - last_warning >= WARN_INTERVAL {
                         last_warning = now;

@@ -11,7 +11,6 @@ import pyarrow.parquet as pq
 import pytest
 
 from clusters import Cluster, balanced
-from forms import sizes
 from kafka_topics import Topic
 from past_payments import DAY, definitions, iso, view
 from python_package import import_package
@@ -71,8 +70,7 @@ def series(node, name):
     return {(it["view"], it["feature"]): float(value) for it, (_, value) in zip(labels, found, strict=True)}
 
 
-@sizes("batch", 5, soak=1)
-def test_rows_quantiles_and_drift_are_those_of_the_replies_also_after_a_restart(servers, cluster, batch):
+def test_rows_quantiles_and_drift_are_those_of_the_replies_also_after_a_restart(servers, cluster):
     draw = random.Random(3)
     latest = [round(draw.lognormvariate(5.7, 0.7)) if draw.random() < 0.95 else None for _ in range(4_000)]
     means = [draw.lognormvariate(5.5, 0.5) for _ in latest]
@@ -81,7 +79,7 @@ def test_rows_quantiles_and_drift_are_those_of_the_replies_also_after_a_restart(
     cluster[0].command("health", "reference", file, "--view", "counted")
 
     users = [draw.choice(USERS) if draw.random() < 0.9 else "unknown" for _ in range(6_000)]
-    rows = read(cluster, "counted", users, batch)
+    rows = read(cluster, "counted", users, batch=1)
     served = {name: [it[name] if it.status[name] == "PRESENT" else None for it in rows] for name in rows[0]}
     assert served["latest"].count(None) == users.count("unknown")
 

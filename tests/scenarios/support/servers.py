@@ -143,8 +143,11 @@ class Node:
     def start(self):
         ports = ["--listen", self.address, "--feast", self.feast, "--metrics", self.monitoring]
         command = [*self.prefix, self.program, "serve", "--data", self.data, *ports, *self.flags]
+        # Nodes would compete for the default port of the console. A variable that is None in `env` is not set.
+        env = {"FEATUREGRID_CONSOLE__LISTEN": "off" if self.program == PROGRAM else None} | os.environ | self.env
+        env = {name: value for name, value in env.items() if value is not None}
         with open(self.log_file, "a") as log:
-            self.process = subprocess.Popen(list(map(str, command)), stdout=log, stderr=log, env=os.environ | self.env)
+            self.process = subprocess.Popen(list(map(str, command)), stdout=log, stderr=log, env=env)
         return self
 
     def ready(self):

@@ -213,6 +213,37 @@ access:
   # Range: the token, or file:PATH. Default: not set.
   token: ~
 
+console:
+  # Address of the web console. With tls.ca it is off, unless you set it. An address in use is handled as for serve.feast.
+  # Range: HOST:PORT, or off. Default: 127.0.0.1:7480. Flag: --console.
+  listen: 127.0.0.1:7480
+
+  # Roles whose calls the console makes. Without operate, it shows no key of an entity and no record. auto is all three on
+  # loopback, and otherwise read.
+  # Range: auto, or some of read, define and operate, separated by commas. Default: auto. Flag: --console-roles.
+  roles: auto
+
+  # Host names under which browsers may open the console, besides localhost and IP addresses.
+  # Range: host names, separated by commas. Default: not set. Flag: --console-hosts.
+  hosts: ~
+
+health:
+  # Served rows of each view that a node samples for feature health.
+  # Range: ROWS/s, all or off. Default: 100/s. Flag: --health-sample.
+  sample: 100/s
+
+  # Interval at which a node stores the profiles of what it has served, and reads those of the others.
+  # Range: 1s to 1h. Default: 5m. Flag: --health-every.
+  every: 5m
+
+  # Retention of these profiles.
+  # Range: 1d to 36500d. Default: 14d. Flag: --health-keep.
+  keep: 14d
+
+  # Population stability index above which a feature has drifted.
+  # Range: a number above 0. Default: 0.25. Flag: --health-drift.
+  drift: 0.25
+
 schema_registry:
   # Registry with Confluent's API, for Avro and Protobuf records that have a schema id. Apicurio's URL ends in /apis/ccompat/v7.
   # All nodes of a cluster must use the same registry. Its first answer for an id is stored in the object store and never changes.

@@ -18,6 +18,8 @@ fn wire() -> Result<(), Box<dyn std::error::Error>> {
     compiler.include_source_info(true).open_files([
         "featuregrid/v1/featuregrid.proto",
         "featuregrid/v1/admin.proto",
+        "featuregrid/v1/explain.proto",
+        "featuregrid/v1/health.proto",
         "featuregrid/v1/sinks.proto",
         "featuregrid/v1/tables.proto",
         "featuregrid/peer/v1/peer.proto",

@@ -19,6 +19,7 @@ mod fold;
 mod heap;
 mod inspect;
 mod page;
+mod parts;
 mod raw;
 mod read;
 mod remap;
@@ -33,6 +34,8 @@ pub(crate) use canonical::{decode, encode};
 pub(crate) use heap::PageHeap;
 pub use inspect::{LastApplied, LevelFacts, PageFacts};
 pub(crate) use page::{EntityPage, PageMemory, StandalonePage, has_key, initial_words, key_in, tail_words};
+pub use parts::PartKind;
+pub(crate) use parts::{PagePart, PartView};
 pub(crate) use raw::IncomingRow;
 pub(crate) use remap::{ColumnRemap, remap};
 #[cfg(test)]

@@ -8,7 +8,7 @@
 //! [`replicas`] decides which ranges a node holds and serves, [`schemas`] what the schema id of a record means, and
 //! [`sinks`] which records leave the cluster. [`backfill`] decides what is read for new features, and when they answer.
 //! [`joins`] computes joined views from the results of other views, and [`tables`] copies topics and files to table logs.
-//! [`memory`] divides the memory limit of a node.
+//! [`explain`] replays the events behind a value, and [`health`] profiles served values. [`memory`] divides the memory limit of a node.
 
 pub mod ports;
 pub mod schemas;
@@ -26,6 +26,8 @@ pub mod tables;
 pub mod history;
 pub mod training;
 pub mod backfill;
+pub mod explain;
+pub mod health;
 pub mod memory;
 pub mod ownership;
 pub mod replicas;

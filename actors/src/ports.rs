@@ -117,6 +117,7 @@ impl StoreRequest {
                     ObjectPrefix::Parts
                     | ObjectPrefix::History
                     | ObjectPrefix::Imports
+                    | ObjectPrefix::Health
                     | ObjectPrefix::Segments(_)
                     | ObjectPrefix::SinkDeadLetters,
                 ..

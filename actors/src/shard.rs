@@ -10,7 +10,7 @@
 //! - `switch`, `translate`: plan changes. `backfill`: past rows for the prepared views.
 //! - `scan`, `mark`, `snapshot`, `install`: taking and restoring snapshots.
 //! - `bounded`, `eviction`: the memory limit and eviction to disk.
-//! - `digest`, `inspect`, `hot_keys`: diagnostics.
+//! - `digest`, `explain`, `inspect`, `hot_keys`: diagnostics.
 
 mod answers;
 mod apply;
@@ -20,6 +20,7 @@ mod bounded;
 mod hot_keys;
 mod digest;
 mod entities;
+mod explain;
 mod frame_batch;
 mod frontier;
 mod inspect;
@@ -46,6 +47,7 @@ pub use assignment::{GroupedRows, ShardAssignment};
 pub use bounded::{BoundedShard, EvictionStore, MemoryBound, MemoryEvictionStore};
 pub use digest::{Digest, DigestBuilder, IDS, PageBytes};
 pub use eviction::EvictedRecord;
+pub use explain::{EntityExplanation, ExplainQuery, FeatureWindows, TileFacts, VersionFacts};
 use featuregrid_protocol::ids::{ControlIndex, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;

@@ -11,14 +11,17 @@ mod bench;
 mod commands;
 mod completions;
 mod config;
+mod console;
 mod definitions;
 mod demo;
 mod dlq;
 mod doctor;
 mod eval;
 mod event_files;
+mod explain;
 mod feast;
 mod get;
+mod health;
 mod huge_pages;
 mod import;
 mod init;
@@ -127,6 +130,19 @@ enum CliCommand {
     Push(push::PushArguments),
     /// Read the features of one entity.
     Get(get::GetArguments),
+    /// Show why a feature of an entity has its value.
+    ///
+    /// Prints the window and its tiles, or the inputs, from the state. With --events, it also reads the past records,
+    /// lists those of the entity, and checks that they yield the value. Exit code 1 if they yield another one.
+    Explain(explain::ExplainArguments),
+    /// Show the distributions of served values, and their drift.
+    ///
+    /// Without a command: for each feature, what all nodes have served in this hour and the previous one.
+    Health(health::HealthArguments),
+    /// Open the web console of a remote cluster.
+    ///
+    /// It uses your certificate and your token, and runs until Ctrl-C.
+    Console(console::ConsoleArguments),
     /// Add point-in-time features to the rows of a spine, for training.
     ///
     /// `-o` names the file that is written. For a result in JSON on stdout use `--report json`.
@@ -248,6 +264,9 @@ pub fn main() -> ExitCode {
 fn run(command: CliCommand) -> anyhow::Result<ExitCode> {
     match command {
         CliCommand::Access(command) => block_on(access::run(command)),
+        CliCommand::Console(arguments) => block_on(console::run(arguments)),
+        CliCommand::Explain(arguments) => block_on(explain::run(arguments)),
+        CliCommand::Health(arguments) => block_on(health::run(arguments)),
         CliCommand::Actor(command) => block_on(actor::run(command)),
         CliCommand::Bench(command) => block_on(bench::run(command)),
         CliCommand::Completions(arguments) => completions::run(&arguments),

@@ -3,7 +3,7 @@
 //! The stages are `document` (a YAML tree), `draft` (syntax checks, using `shape`) and `compile` (names, types,
 //! columns, ladders). Each continues after an error where possible, so that one run reports all errors. `change`
 //! compares two plans, with `side_effects`. `running` checks a change for a running cluster, and `activation` follows
-//! the control log.
+//! the control log. `written` finds the text of a feature.
 
 mod activation;
 mod change;
@@ -14,6 +14,7 @@ mod running;
 mod shape;
 mod side_effects;
 mod warnings;
+mod written;
 
 pub use self::activation::next_plan;
 pub use self::change::{ChangeEffect, ChangeKind, PlanChange, changes, lost_coverage};
@@ -21,6 +22,7 @@ pub use self::running::{ChangeRefusal, compile_change};
 pub use self::shape::RESERVED;
 pub use self::side_effects::side_effects;
 pub use self::warnings::{may_accept_more, warnings};
+pub use self::written::WrittenDefinitions;
 use crate::backfill::BackfillRequest;
 use crate::backfill::SourceBackfill;
 use crate::diagnostics::errors::{DefinitionErrors, ErrorCollector};

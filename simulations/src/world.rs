@@ -566,6 +566,8 @@ impl<'p, 't> SimWorld<'p, 't> {
             | ObjectKey::Bookmark(_)
             | ObjectKey::Import(..)
             | ObjectKey::Segment(..)
+            | ObjectKey::Health(..)
+            | ObjectKey::HealthReference
             | ObjectKey::History(_) => {}
         }
     }

@@ -8,6 +8,7 @@ mod schemas;
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
+use featuregrid_actors::health::{HourProfiles, ReferenceProfiles};
 use featuregrid_actors::shard::{RangeSnapshot, Shard};
 use featuregrid_protocol::codec::{StoredRecord, decode};
 use featuregrid_protocol::control::{ControlDecision, ControlEntry, PartitionStart};
@@ -115,6 +116,8 @@ fn records(body: &[u8]) {
     record::<KnownSchema>(body);
     record::<SubjectSchema>(body);
     record::<ImportIndex>(body);
+    record::<HourProfiles>(body);
+    record::<ReferenceProfiles>(body);
     drop(TableSegment::decode(body));
     drop(TableRecord::take(&mut ByteReader(body)));
 }

@@ -2,7 +2,9 @@
 
 use ethnum::U256;
 use featuregrid_protocol::number::WIDE_MAX;
+use featuregrid_protocol::plan::ViewPlan;
 use featuregrid_protocol::plan::{MeasureType, Operator};
+use featuregrid_protocol::row::Row;
 use featuregrid_protocol::value::{Value, ValueCounts};
 
 use super::anomaly;
@@ -66,6 +68,22 @@ fn wide(operator: Operator, scale: u8, n: u64, totals: &WideTotals) -> Result<Va
         }
         _ => Value::Null,
     })
+}
+
+/// The value of a measure in a row, if it has a valid one.
+pub(crate) fn row_value(view: &ViewPlan, measure: usize, row: &Row<'_>) -> Option<Value> {
+    let has_value =
+        |at: &usize| (row.head.present & !row.head.bad) >> at & 1 == 1 && view.measures[*at].value.is_some();
+    let before = (0..measure).filter(has_value);
+    let own = Some(&view.measures[measure]).filter(|_| has_value(&measure))?;
+    if !own.has_text() {
+        return Some(item(*row.numbers.get(before.count())?, own.items()));
+    }
+    let text = row.texts.clone().nth(before.filter(|at| view.measures[*at].has_text()).count())?;
+    match own.items() {
+        MeasureType::WideDecimals(scale) => Some(Value::Decimal { unscaled: text.parse().ok()?, scale }),
+        items => Some(labelled(text, items)),
+    }
 }
 
 /// Decodes the label of a ranked row.

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::ids::ViewId;
+use featuregrid_protocol::ids::{ControlIndex, Offset};
 use featuregrid_protocol::limits::{SHARD_READ_BATCHES_MAX, SHARD_ROW_BATCHES_MAX};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, RangePositions};
@@ -15,7 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::replicas::InstallRequest;
 use crate::shard::StoredKey;
-use crate::shard::{ActorFacts, FrameShare};
+use crate::shard::{ActorFacts, EntityExplanation, ExplainQuery, FrameShare};
 use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
 
 use super::mailbox::ShardMailbox;
@@ -118,6 +118,15 @@ impl ShardHandle {
     /// Diagnostics for one view of an entity; `None` if the shard lacks the range or view.
     pub async fn inspect(&self, view: usize, key: Arc<[u8]>) -> Result<Option<ActorFacts>, ShardStopped> {
         self.call_with_permit(|permit, reply| ShardMessage::Inspect(view, key, permit, reply)).await
+    }
+
+    /// `None` if the shard lacks the range, or has it under another plan than that of `index`.
+    pub async fn explain(
+        &self,
+        index: ControlIndex,
+        query: ExplainQuery,
+    ) -> Result<Option<EntityExplanation>, ShardStopped> {
+        self.call_with_permit(|permit, reply| ShardMessage::Explain(index, Box::new(query), permit, reply)).await
     }
 
     /// Restores a range from its snapshot. Takes no permit: it is rare, and the range is not read before.

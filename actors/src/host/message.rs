@@ -15,7 +15,10 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::replicas::InstallRequest;
 use crate::shard::StoredKey;
-use crate::shard::{ActorFacts, AnswerTable, FrameBatch, HotKey, ResultSelection, RowCounts, ScannedRange};
+use crate::shard::{
+    ActorFacts, AnswerTable, EntityExplanation, ExplainQuery, FrameBatch, HotKey, ResultSelection, RowCounts,
+    ScannedRange,
+};
 use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
 use crate::snapshot::RebuildError;
 use crate::window::AsOf;
@@ -137,6 +140,8 @@ pub enum ShardMessage {
     StoredKeys(ViewId, RangeId, Offset, OwnedSemaphorePermit, oneshot::Sender<Option<Vec<StoredKey>>>),
     /// Return diagnostics for one view of an entity; `None` if the range or view is absent.
     Inspect(usize, Arc<[u8]>, OwnedSemaphorePermit, oneshot::Sender<Option<ActorFacts>>),
+    /// Explain one view of an entity; `None` if its range is absent or has another plan.
+    Explain(ControlIndex, Box<ExplainQuery>, OwnedSemaphorePermit, oneshot::Sender<Option<EntityExplanation>>),
     /// Restore a range from its snapshot and switch it to the newest plan.
     Install(Box<InstallRequest>, oneshot::Sender<Result<(), RebuildError>>),
     /// Remove a range.

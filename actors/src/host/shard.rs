@@ -146,6 +146,15 @@ impl Actor for ShardActor {
                 drop(permit);
                 let _ = reply.send(facts);
             }
+            ShardMessage::Explain(index, query, permit, reply) => {
+                let hash = KeyHash::of(&query.key);
+                let shard = state.shard.with_entities(once(hash))?;
+                let is_current = shard.range_of(hash).and_then(|range| shard.index(range)) == Some(index);
+                let explanation = is_current.then(|| shard.explain(&query)).flatten();
+                state.enforce_memory_limit()?;
+                drop(permit);
+                let _ = reply.send(explanation);
+            }
             ShardMessage::Install(installed, reply) => {
                 let _ = reply.send(installed.install(state.shard.shard_mut()));
                 state.enforce_memory_limit()?;

@@ -19,6 +19,8 @@
 //! sinks/served/day=2026-12-18/NAME.parquet   records of a sink
 //! history/source=payments/day=2026-12-18/00003-00000000000000012345.parquet   accepted events of a partition
 //! import/source=payments/5f1c09a2d4e3b876/00000000000000012345   imported rows; `index` lists these files
+//! health/0000499536/0000000002-00000000000000000005   what incarnation 5 of node 2 has served in that hour since 1970
+//! health/reference                        what served values are compared with
 //! table/00002/00000000000000012345        the segment of the table log of source 2 that begins at this offset
 //! ```
 //! Numbers are zero-padded, so listings are in numeric order.
@@ -75,6 +77,9 @@ pub enum ObjectKey {
     Segment(SourceId, Offset),
     /// The name of a node.
     NodeName(NodeId),
+    /// The profiles of an hour and an incarnation.
+    Health(u32, Incarnation),
+    HealthReference,
 }
 
 /// A set of names that can be listed.
@@ -102,6 +107,7 @@ pub enum ObjectPrefix {
     Imports,
     /// The table log of a source.
     Segments(SourceId),
+    Health,
 }
 
 impl ObjectKey {
@@ -117,7 +123,7 @@ impl ObjectKey {
         if self.is_data() { PART_DEADLINE } else { STORE_DEADLINE }
     }
 
-    /// Whether this is a data object: immutable, possibly large, and not needed for any decision.
+    /// Whether this is a data object: possibly large, and not needed for any decision.
     #[must_use]
     pub fn is_data(&self) -> bool {
         matches!(
@@ -128,6 +134,8 @@ impl ObjectKey {
                 | Self::SinkFile(..)
                 | Self::Import(..)
                 | Self::Segment(..)
+                | Self::Health(..)
+                | Self::HealthReference
         )
     }
 
@@ -179,6 +187,15 @@ impl ObjectKey {
                 let (source, first) = name.split_once('/')?;
                 Self::Segment(SourceId(source.parse().ok()?), first.parse().ok()?)
             }
+            "health" if name == "reference" => Self::HealthReference,
+            "health" => {
+                let (hour, incarnation) = name.split_once('/')?;
+                let (node, boot) = incarnation.split_once('-')?;
+                Self::Health(
+                    hour.parse().ok()?,
+                    Incarnation { node: NodeId(node.parse().ok()?), boot: boot.parse().ok()? },
+                )
+            }
             "sink-position" => Self::SinkPositions(NodeId(name.parse().ok()?)),
             "sink-dead" => name.split_once('/').map(|(sink, name)| Self::SinkDeadLetters(sink.into(), name.into()))?,
             "sinks" => name.split_once('/').map(|(sink, path)| Self::SinkFile(sink.into(), path.into()))?,
@@ -218,6 +235,8 @@ impl fmt::Display for ObjectKey {
             Self::Import(source, id, Some(row)) => write!(f, "import/source={source}/{id}/{row:020}"),
             Self::Import(source, id, None) => write!(f, "import/source={source}/{id}/index"),
             Self::Segment(source, first) => write!(f, "table/{:05}/{first:020}", source.0),
+            Self::Health(hour, by) => write!(f, "health/{hour:010}/{:010}-{:020}", by.node.0, by.boot),
+            Self::HealthReference => write!(f, "health/reference"),
             Self::SinkPositions(node) => write!(f, "sink-position/{:010}", node.0),
             Self::SinkDeadLetters(sink, name) => write!(f, "sink-dead/{sink}/{name}"),
             Self::SinkFile(sink, path) => write!(f, "sinks/{sink}/{path}"),
@@ -241,6 +260,7 @@ impl ObjectPrefix {
             Self::History => "history/".to_owned(),
             Self::Imports => "import/".to_owned(),
             Self::Segments(source) => format!("table/{:05}/", source.0),
+            Self::Health => "health/".to_owned(),
             Self::SinkPositions => "sink-position/".to_owned(),
             Self::SinkDeadLetters => "sink-dead/".to_owned(),
         }

@@ -72,6 +72,12 @@ impl WindowResults {
         }
     }
 
+    /// The times of a window's rows; `None` selects the lifetime. Half-lives count as one window.
+    pub(crate) fn bounds(&self, group: &WindowGroup, window: Option<usize>) -> Range<Timestamp> {
+        let own = self.edges.iter().filter(|(_, index)| Some(*index) == window || group.anchor.is_decaying());
+        own.map(|(edge, _)| *edge).min().unwrap_or(Timestamp::MIN)..self.head(group, window)
+    }
+
     /// Whether a window's start was rounded down. Never true for the lifetime.
     pub(crate) fn is_rounded(&self, window: Option<usize>) -> bool {
         window.is_some_and(|window| self.rounded[window])

@@ -221,6 +221,12 @@ impl LadderShape {
         }
     }
 
+    /// The end of the tile of a level that has this start.
+    pub(crate) fn tile_end(&self, level: usize, start: Timestamp) -> Timestamp {
+        let quarters = self.quarters.as_ref().filter(|_| level + 1 == self.levels.len());
+        self.tile_start(level, start + quarters.map_or(self.levels[level].hop, |it| it.longest() + it.hop()))
+    }
+
     /// A T by which a page with this newest event has fully expired; never with a lifetime aggregate or versions.
     pub(crate) fn expires_at(&self, newest: Timestamp) -> Timestamp {
         match self.levels.last() {

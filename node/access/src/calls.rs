@@ -89,7 +89,7 @@ pub(crate) fn entry_of(api: ClientApi, path: &str) -> Option<CallEntry> {
 
 fn grpc_entry(path: &str) -> Option<CallEntry> {
     match path.strip_prefix("/featuregrid.v1.").unwrap_or(path) {
-        "FeatureGrid/GetFeatures" | "Admin/WaitDurable" => plain(READ),
+        "FeatureGrid/GetFeatures" | "Admin/WaitDurable" | "Admin/GetFeatureHealth" => plain(READ),
         "FeatureGrid/Push" => inspected(CallAudience::Roles(&[Push]), |message| {
             let PushSelection { views, service } = Message::decode(message)?;
             Ok(CallDetails {
@@ -125,6 +125,13 @@ fn grpc_entry(path: &str) -> Option<CallEntry> {
             about(marked(&source, &[("dry run", dry_run)]))
         }),
         "Admin/PutImportFile" => inspected(DEFINE, |message| about(v1::PutImportFileRequest::decode(message)?.source)),
+        "Admin/SetHealthReference" => inspected(DEFINE, |message| {
+            about(marked("", &[("clear", v1::SetHealthReferenceRequest::decode(message)?.clear)]))
+        }),
+        "Admin/Explain" => inspected(OPERATE, |message| {
+            let v1::ExplainRequest { view, feature, .. } = Message::decode(message)?;
+            about(if feature.is_empty() { view } else { format!("{view}:{feature}") })
+        }),
         "Admin/GetDigest" | "Admin/Upgrade" => plain(OPERATE),
         "Admin/GetActor" => inspected(OPERATE, |message| about(v1::GetActorRequest::decode(message)?.view)),
         "Admin/MoveRange" => inspected(OPERATE, |message| {

@@ -53,8 +53,6 @@ impl AccessSettings {
     fn watch(&self) -> anyhow::Result<(Reloaded<AccessRules>, Vec<ClientApi>)> {
         let first = AccessRules::read(&self.file)?;
         let is_plain = |api: &ClientApi| !self.has_tls || *api == ClientApi::Metrics && first.open.contains(api);
-        let is_loopback =
-            |address: &str| address.to_socket_addrs().is_ok_and(|mut all| all.all(|it| it.ip().is_loopback()));
         let mut exposed = self.ports.clone();
         exposed.retain(|(api, address)| !self.is_insecure && is_plain(api) && !is_loopback(address));
         let path = self.file.clone();
@@ -71,6 +69,12 @@ impl AccessSettings {
         })?;
         Ok((rules, ClientApi::ALL.into_iter().filter(|api| !is_plain(api)).collect()))
     }
+}
+
+/// Whether only this machine can reach a port at `HOST:PORT`.
+#[must_use]
+pub fn is_loopback(address: &str) -> bool {
+    address.to_socket_addrs().is_ok_and(|mut all| all.all(|it| it.ip().is_loopback()))
 }
 
 pub struct AccessControl {

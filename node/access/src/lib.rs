@@ -30,7 +30,7 @@ mod rules;
 pub use self::audit::AuditTarget;
 pub use self::authenticator::CallerIdentity;
 pub use self::calls::ClientApi;
-pub use self::control::{AccessControl, AccessSettings};
+pub use self::control::{AccessControl, AccessSettings, is_loopback};
 pub use self::counts::AccessSample;
 pub use self::refusal::CallRefusal;
 pub use self::roles::{AccessRole, RoleSet};

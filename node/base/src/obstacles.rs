@@ -86,6 +86,16 @@ pub fn active() -> Vec<ActiveObstacle> {
     all
 }
 
+/// Like [`active`]. Unless the caller may see records, that of a sink lacks the error, which can quote one.
+#[must_use]
+pub fn visible(may_see_records: bool) -> Vec<v1::Obstacle> {
+    let mut all = active();
+    for obstacle in all.iter_mut().filter(|obstacle| obstacle.cause == ObstacleCause::Sink && !may_see_records) {
+        obstacle.waiting_for.truncate(obstacle.waiting_for.find(": ").unwrap_or(usize::MAX));
+    }
+    all.into_iter().map(Into::into).collect()
+}
+
 /// One entry of the list, owned by the code that retries. Dropping it removes the entry.
 #[derive(Debug)]
 pub struct ObstacleReporter {

@@ -2,6 +2,7 @@
 //! terminals.
 
 use std::io::{IsTerminal as _, Write as _};
+use std::process::{Command, Stdio};
 
 /// Prints a line to stdout. Exits silently if the pipe is closed, as with `| head`.
 #[macro_export]
@@ -18,6 +19,18 @@ pub fn print_line(text: std::fmt::Arguments<'_>) {
             std::process::exit(1)
         }
         Ok(()) => {}
+    }
+}
+
+/// Opens a page, if a person at a desktop runs the command.
+pub fn open_browser(url: &str) {
+    let has_display =
+        ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| std::env::var_os(name).is_some_and(|it| !it.is_empty()));
+    if has_display && std::io::stdout().is_terminal() {
+        let mut command = Command::new("xdg-open");
+        command.arg(url).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        // The address is printed too, so a failure does not matter.
+        std::thread::spawn(move || command.status());
     }
 }
 

@@ -5,6 +5,7 @@
 //! - `session`: generates the reads of a client.
 //! - `verify`, `replies`: compare a node's state and recorded replies.
 
+pub mod drift;
 pub mod producer;
 pub mod replies;
 pub mod session;

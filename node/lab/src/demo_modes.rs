@@ -5,11 +5,13 @@
 //! - `verify`: ingests a whole workload and compares all values with the reference implementation (`--verify`).
 //! - `kills`: does the same while the node is killed repeatedly (`--kills`).
 //! - `nodes`: runs a cluster of processes (`--nodes`).
+//! - `showcase`: the console of `live` and `nodes`, and what it shows.
 
 mod kills;
 mod live;
 mod nodes;
 mod screen;
+mod showcase;
 mod verify;
 
 use std::path::PathBuf;
@@ -17,6 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
+use featuregrid_base::clock;
 use featuregrid_base::log::EventLog;
 use featuregrid_kafka::{KafkaLog, SourceTopics, create_topic};
 use featuregrid_object_store::object::ObjectStore;
@@ -24,6 +27,7 @@ use featuregrid_object_store::open::open as open_store;
 use featuregrid_object_store::settings::StoreSettings;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::mutations;
+use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_server::config::{FlagValue, RANGES};
 use featuregrid_server::disk::{DataDir, WorkFolder};
 use featuregrid_server::ingest::embedded::{EmbeddedLog, PARTITIONS};
@@ -56,11 +60,19 @@ pub struct DemoSettings {
     pub deadline: Option<Duration>,
     /// Whether the live demo prints JSON lines instead of a table.
     pub prints_lines: bool,
+    pub opens_browser: bool,
+    /// When the amounts of payments triple.
+    pub drift_after: Duration,
 }
 
 impl DemoSettings {
     fn topic(&self) -> &str {
         self.topic.as_deref().unwrap_or(self.workload.topic())
+    }
+
+    /// Counts from now.
+    fn drift_start(&self) -> Timestamp {
+        clock::wall() + Span(self.drift_after.as_micros().try_into().unwrap_or(i64::MAX))
     }
 
     fn definitions(&self) -> String {

@@ -20,7 +20,7 @@ use featuregrid_base::clock;
 use featuregrid_base::log::EventLog;
 use featuregrid_base::log::backoff::OutagePolicy;
 use featuregrid_protocol::client::ClientTimeouts;
-use featuregrid_protocol::time::Span;
+use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1::GetFeaturesRequest;
 use featuregrid_server::tls::NodeDialer;
 use serde::Serialize;
@@ -31,12 +31,15 @@ pub use self::clients::ReadStatistics;
 use self::lag::AppendTimes;
 use self::owners::OwnerWatcher;
 use crate::cpu::MachineCpuTimes;
+use crate::demo::drift::DriftingRecords;
 use crate::demo::producer::{ProducerPace, WorkloadProducer};
 use crate::demo::verify::{ValueComparison, read_log};
 use crate::demo::workload::{GeneratorSettings, SimulatedWorkload};
 
 #[derive(Clone)]
 pub struct LoadSettings {
+    /// From this time on, the amounts of payments are tripled.
+    pub drift_from: Timestamp,
     pub workload: SimulatedWorkload,
     /// `HOST:PORT` of some nodes.
     pub addresses: Vec<String>,
@@ -113,7 +116,7 @@ pub async fn run(
     let recorded = Arc::clone(&appends);
     let record = move |ends: &_| recorded.record(ends, Instant::now());
     let producer = WorkloadProducer::start_observed(
-        workload.records(generator),
+        Box::new(DriftingRecords { records: workload.records(generator), from: settings.drift_from }),
         ProducerPace::RealTime,
         Arc::clone(&log),
         record,

@@ -8,7 +8,7 @@ mod context;
 mod past;
 mod planner;
 mod reader;
-mod records;
+pub(crate) mod records;
 mod seam;
 mod sender;
 mod supervisor;

@@ -35,8 +35,10 @@ pub use self::values::SettingKind;
 use crate::cluster::gossip::{ClusterKeyring, GossipProfile};
 use crate::cluster::peers::ClusterSettings;
 use crate::disk::OBJECTS;
+use crate::health::{HealthSettings, SampleRate};
 use crate::history::HistorySettings;
 use crate::schemas::RegistrySettings;
+use crate::serve::ConsoleOptions;
 use crate::sinks::SinkSettings;
 use crate::tls::{ClientCertificates, TlsIdentity, TlsSettings};
 
@@ -106,6 +108,11 @@ pub struct NodeConfig {
     pub feast: Option<ListenAddress>,
     /// `serve.metrics`; `None` is off.
     pub metrics: Option<ListenAddress>,
+    /// `console.listen`; `None` is off. With TLS, that is the default.
+    pub console: Option<ListenAddress>,
+    /// The other settings of `console`.
+    pub console_options: ConsoleOptions,
+    pub health: HealthSettings,
     /// `None` without TLS.
     pub tls: Option<TlsSettings>,
     /// `tls.clients`
@@ -169,6 +176,12 @@ impl NodeConfig {
             listen: text("serve.listen").ok_or_else(|| missing("serve.listen"))?,
             feast: listen("serve.feast").filter(|listen| listen.is_explicit || !is_unprotected),
             metrics: listen("serve.metrics"),
+            console: listen("console.listen").filter(|listen| listen.is_explicit || text("tls.ca").is_none()),
+            console_options: ConsoleOptions {
+                roles: effective.get("console.roles").filter(|roles| *roles != "auto").map(list),
+                hosts: effective.get("console.hosts").map(list).unwrap_or_default(),
+            },
+            health: health(effective).ok_or_else(|| missing("health"))?,
             tls: tls(effective)?,
             client_certificates: match effective.get("tls.clients") {
                 Some("optional") => ClientCertificates::Optional,
@@ -192,6 +205,7 @@ impl NodeConfig {
             config.metrics.as_ref().map(|it| &it.address),
         ];
         config.access = access::access_settings(effective, ports)?;
+        access::check_console(effective, config.access.as_ref().zip(config.console.as_ref().map(|it| &it.address)))?;
         let needs_brokers = effective.kafka().map(|(_, layer)| ("kafka.settings", layer.origin.clone())).next();
         let dead_letters = || ("kafka.dead_letters", effective.origin("kafka.dead_letters"));
         let needs_brokers = needs_brokers.or_else(|| config.dead_letters.as_ref().map(|_| dead_letters()));
@@ -208,6 +222,21 @@ impl NodeConfig {
         let place = self.store.clone().unwrap_or_else(|| StoreLocation::Folder(data.join(OBJECTS)));
         StoreSettings { location: place, s3: self.bucket.clone(), prices: self.prices }
     }
+}
+
+/// The items between commas.
+fn list(text: &str) -> Vec<String> {
+    text.split(',').map(|item| item.trim().to_owned()).filter(|item| !item.is_empty()).collect()
+}
+
+fn health(effective: &EffectiveSettings) -> Option<HealthSettings> {
+    let span = |name: &str| Span::parse(effective.get(name)?).ok();
+    Some(HealthSettings {
+        rate: SampleRate::parse(effective.get("health.sample")?).ok()?,
+        interval: span("health.every")?,
+        retention: span("health.keep")?,
+        threshold: effective.get("health.drift")?.parse().ok()?,
+    })
 }
 
 /// `None` if the history is off.
@@ -237,7 +266,6 @@ fn grid(effective: &EffectiveSettings) -> Result<Option<ClusterSettings>, Config
             "anybody who reaches the gossip port could take part; set gossip.keys (FEATUREGRID_GOSSIP__KEYS), or use --insecure",
         );
     }
-    let seeds = text("gossip.seeds").unwrap_or_default();
     Ok(Some(ClusterSettings {
         name: text("node.name"),
         zone: text("node.zone").unwrap_or_default(),
@@ -245,7 +273,7 @@ fn grid(effective: &EffectiveSettings) -> Result<Option<ClusterSettings>, Config
         replicas: effective.get("gossip.copies").and_then(|text| text.parse().ok()).unwrap_or(2),
         listen,
         advertise: text("gossip.advertise"),
-        seeds: seeds.split(',').map(|seed| seed.trim().to_owned()).filter(|seed| !seed.is_empty()).collect(),
+        seeds: effective.get("gossip.seeds").map(list).unwrap_or_default(),
         keys,
         profile: if effective.get("gossip.profile") == Some("mid") { GossipProfile::Mid } else { GossipProfile::Fast },
     }))

@@ -7,9 +7,10 @@
 //! |---|---|
 //! | [`client`] | connections from commands to a running node |
 //! | [`config`] | settings from flags, environment and file |
-//! | [`serve`] | gRPC, Feast's HTTP API, metrics and probes |
+//! | [`serve`] | gRPC, Feast's HTTP API, the console, metrics and probes |
 //! | [`node`] | starts and stops the parts of a node; its status |
 //! | [`tables`] | the loaders of tables |
+//! | `explain` | reads the past records behind a value |
 //! | [`backfill`] | plans changes of definitions, and reads past events for them |
 //! | [`table_sources`] | the topics and the files of tables |
 //! | [`inference`] | writes first definitions from a sample of events |
@@ -17,6 +18,7 @@
 //! | [`import`], [`history`] | imported events; the event history |
 //! | `event_files` | the records in files of events |
 //! | [`sinks`] | sends records to Kafka, HTTP, Redis and Parquet, and asks models |
+//! | [`health`] | samples served values, and compares their distributions |
 //! | `joins` | reads of joined views, and of views with different keys |
 //! | [`cluster`] | gossip, peers, ownership, replicas, snapshots |
 //! | [`ingest`] | the embedded log, partition readers, dead letters, start offsets |
@@ -34,7 +36,9 @@ pub mod config;
 pub mod convert;
 pub mod disk;
 mod event_files;
+mod explain;
 pub mod files;
+pub mod health;
 pub mod history;
 pub mod import;
 pub mod inference;

@@ -35,6 +35,7 @@ use crate::cluster::snapshots::SnapshotTasks;
 use crate::cluster::snapshots::inventory::InventoryError;
 use crate::cluster::snapshots::offsets::durable;
 use crate::disk::{DataDir, DataDirError};
+use crate::health::{HealthMonitor, HealthSettings, HealthTask};
 use crate::history::{HistorySettings, HistoryWriter};
 use crate::ingest::dead_letters::file::DeadLetterFile;
 use crate::ingest::dead_letters::{DeadLetterError, DeadLetterStore};
@@ -98,6 +99,7 @@ pub struct NodeSettings {
     pub backfill_rate: Option<u32>,
     /// For the files of tables in buckets.
     pub s3: S3Options,
+    pub health: HealthSettings,
 }
 
 impl NodeSettings {
@@ -126,6 +128,7 @@ impl NodeSettings {
             sinks: SinkSettings::default(),
             backfill_rate: None,
             s3: S3Options::default(),
+            health: HealthSettings::default(),
         }
     }
 }
@@ -202,6 +205,9 @@ pub struct Node {
     pub sinks: Arc<NodeSinks>,
     sink_task: SinkTask,
     pub backfills: BackfillTask,
+    pub health: Arc<HealthMonitor>,
+    /// `None` for a command that only rebuilds state.
+    health_task: Option<HealthTask>,
     pub tables: Arc<NodeTables>,
     /// `None` for a command that only rebuilds state.
     table_task: Option<TableTask>,
@@ -388,6 +394,9 @@ impl Node {
             self.ownership.report_shard_lost(RangeId::split_evenly(self.router.ranges()).into_iter().collect()).await;
         }
         self.sink_task.flush().await;
+        if let Some(health_task) = self.health_task.take() {
+            health_task.flush().await;
+        }
         self.stop.store(true, Ordering::Relaxed);
         // Readers check the flag after each poll. Stopping the supervisor stops its children.
         wait_for_stop(|| self.running_readers.load(Ordering::Relaxed) == 0).await;

@@ -5,9 +5,10 @@
 //! of it that is recent enough.
 //!
 //! [`remote_reads`] forwards reads of ranges that other nodes serve, and `remote_request` has the messages for that.
-//! `answers` holds the result, and `tables` what only tables need.
+//! `answers` holds the result, `explain` routes explanations, and `tables` what only tables need.
 
 mod answers;
+mod explain;
 mod remote_reads;
 mod remote_request;
 mod tables;

@@ -1,7 +1,7 @@
 //! The client APIs of a node: gRPC (`featuregrid.v1`, health and reflection) and Feast's HTTP API.
 //!
 //! Parts: the feature service (name resolution, reads, pushes, response encoding), the admin service (entity
-//! inspection, definitions changes, backfills, imports, members and ranges), the Feast server, `monitoring` with metrics and probes,
+//! inspection, explanations, health, definitions changes, backfills, imports, members and ranges), the Feast server, the console, `monitoring` with metrics and probes,
 //! and the protection of their ports.
 
 mod actor;
@@ -9,7 +9,10 @@ mod admin;
 mod append;
 mod apply;
 mod backfill;
+mod console;
+mod explain;
 mod feast;
+mod health;
 
 mod import;
 
@@ -31,8 +34,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin::AdminService;
+pub use console::{ConsoleOptions, ConsoleServer};
 pub use feast::FeastServer;
 use featuregrid_access::{CallRefusal, ClientApi};
+pub use featuregrid_console::ConsoleChannel;
 use featuregrid_protocol::limits::GRPC_REQUEST_BYTES_MAX;
 use featuregrid_protocol::wire::DESCRIPTORS;
 use featuregrid_protocol::wire::v1::admin_server::AdminServer;
@@ -58,6 +63,9 @@ pub enum ServeError {
     /// The Feast address is in use or not local.
     #[error("listening for Feast clients on {0}: {1}; choose another --feast, or --feast off")]
     Feast(String, std::io::Error),
+    /// The console's address is in use or not local.
+    #[error("listening for the console on {0}: {1}; choose another address")]
+    Console(String, std::io::Error),
     /// The descriptors do not load.
     #[error("reflection: {0}")]
     Reflection(String),
@@ -68,6 +76,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub struct GrpcServer {
     health: HealthReporter,
+    routes: axum::Router,
     listening: RunningServer,
 }
 
@@ -99,9 +108,16 @@ impl GrpcServer {
             .add_service(
                 FeatureGridServer::new(FeatureGridService::new(node)).max_decoding_message_size(GRPC_REQUEST_BYTES_MAX),
             );
-        let listening = security.serve(ClientApi::Grpc, bound, routes.into_axum_router(), CallRefusal::as_grpc);
+        let routes = security.guard(ClientApi::Grpc, routes.into_axum_router(), CallRefusal::as_grpc);
+        let listening = security.serve(ClientApi::Grpc, bound, routes.clone());
         tracing::info!(address = %listening.address, tls = security.tls(ClientApi::Grpc).is_some(), "listening");
-        Ok(Self { health, listening })
+        Ok(Self { health, routes, listening })
+    }
+
+    /// Makes calls in memory. They pass access control as all others do.
+    #[must_use]
+    pub fn channel(&self) -> ConsoleChannel {
+        console::boxed(self.routes.clone())
     }
 
     #[must_use]

@@ -27,6 +27,7 @@ use self::connection::ConnectionSettings;
 pub use self::reads::ServedViews;
 pub use self::task::SinkTask;
 use crate::cluster::peers::{ClusterMembers, SinkQuery};
+use crate::health::HealthMonitor;
 use crate::ingest::context::IngestContext;
 use crate::routing::ReadRouter;
 use crate::schemas::RegistryClient;
@@ -53,6 +54,7 @@ pub struct SinkContext {
     pub cluster: Nonce,
     pub ingest: IngestContext,
     pub router: Arc<ReadRouter>,
+    pub health: Arc<HealthMonitor>,
     pub members: Option<Arc<ClusterMembers>>,
     pub objects: Arc<dyn ObjectStore>,
     /// That of the sources; `None` with the embedded log.

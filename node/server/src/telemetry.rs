@@ -16,6 +16,7 @@ pub(crate) mod access;
 mod clients;
 pub mod feature_status;
 pub mod freshness;
+mod health;
 mod histogram;
 mod ingested;
 pub mod logs;

@@ -7,10 +7,11 @@ use clap::{Arg, Command, CommandFactory as _};
 use featuregrid_base::say;
 
 /// Titles of the page, each with its commands in order.
-const GROUPS: [(&str, &[&str]); 6] = [
+const GROUPS: [(&str, &[&str]); 7] = [
     ("Define features", &["init", "validate", "plan", "eval", "schema", "ops", "feast"]),
     ("Run a node", &["serve", "doctor", "config", "demo"]),
     ("Write events and read features", &["produce", "push", "get", "training-set"]),
+    ("See what is served", &["console", "explain", "health"]),
     (
         "Operate a cluster",
         &[
@@ -80,14 +81,17 @@ These flags belong to every command:
     page
 }
 
-/// Writes the section of a command, or one for each of its subcommands.
+/// Writes the section of a command, and one for each of its subcommands.
 fn section(page: &mut String, name: &str, command: &Command, serve: Option<&Command>) {
-    if command.has_subcommands() {
-        for part in command.get_subcommands().filter(|part| !part.is_hide_set()) {
-            section(page, &format!("{name} {}", part.get_name()), part, serve);
-        }
-        return;
+    if !command.is_subcommand_required_set() {
+        flags(page, name, command, serve);
     }
+    for part in command.get_subcommands().filter(|part| !part.is_hide_set()) {
+        section(page, &format!("{name} {}", part.get_name()), part, serve);
+    }
+}
+
+fn flags(page: &mut String, name: &str, command: &Command, serve: Option<&Command>) {
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
     let _ = writeln!(page, "\n### {name}\n\n{about}.");
     let serve = serve.filter(|serve| serve.get_name() != name);

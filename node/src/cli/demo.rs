@@ -80,6 +80,12 @@ pub(super) struct DemoArguments {
     /// Deadline of a read [default: 5s, 10s with --verify, 1s with --kills, 250ms with --nodes].
     #[arg(long, value_name = "TIME", value_parser = millis)]
     deadline: Option<Duration>,
+    /// Triple the amounts of payments after this time, so that a feature drifts.
+    #[arg(long, value_name = "TIME", value_parser = duration, default_value = "1m")]
+    shift_after: Duration,
+    /// Do not open the console in a browser.
+    #[arg(long)]
+    no_open: bool,
     /// Enable a known bug, to test that it is detected; needs a build with `--features plants`.
     #[arg(long = "plant")]
     mutation: Option<String>,
@@ -118,6 +124,8 @@ pub(super) async fn run(arguments: DemoArguments) -> anyhow::Result<ExitCode> {
         store_flags: arguments.store.overrides(),
         lasts: arguments.lasts,
         deadline: arguments.deadline,
+        opens_browser: !arguments.no_open,
+        drift_after: arguments.shift_after,
     };
     Ok(match demo_modes::run(&settings, shutdown_signal()).await? {
         DemoEnd::Stopped => ExitCode::SUCCESS,

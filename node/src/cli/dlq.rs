@@ -192,7 +192,7 @@ async fn for_each_dead_letter(
     mut take: impl FnMut(DeadLetter),
 ) -> anyhow::Result<()> {
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
-    let request = ListDeadLettersRequest { filter: Some(arguments.filter()), limit };
+    let request = ListDeadLettersRequest { filter: Some(arguments.filter()), limit, newest_first: false };
     let mut dead_letters = match client.list_dead_letters(request).await {
         Ok(dead_letters) => dead_letters.into_inner(),
         Err(status) => bail!("{}: {}", arguments.address, status.message()),

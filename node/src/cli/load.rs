@@ -13,6 +13,7 @@ use featuregrid_lab::load;
 use featuregrid_lab::load::{LoadSettings, definitions};
 use featuregrid_protocol::client::ClientTimeouts;
 use featuregrid_protocol::limits::READ_ENTITIES_MAX;
+use featuregrid_protocol::time::Timestamp;
 use featuregrid_server::client;
 
 use super::output::{self, OutputFormat};
@@ -85,6 +86,7 @@ pub(super) async fn run(arguments: LoadArguments) -> anyhow::Result<ExitCode> {
     let log = KafkaLog::new(&KafkaCluster::new(&arguments.brokers, settings)?, SourceTopics::of(&plan))?;
     let is_interrupted = Arc::new(AtomicBool::new(false));
     let settings = LoadSettings {
+        drift_from: Timestamp::MAX,
         workload,
         addresses: arguments.addresses,
         events: arguments.events,

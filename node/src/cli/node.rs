@@ -162,6 +162,7 @@ impl<'c> PreparedNode<'c> {
             sinks: config.sinks.clone(),
             backfill_rate: config.backfill_rate,
             s3: store.s3,
+            health: config.health,
         };
         let node = Node::start(settings).await?;
         if config.has_explicit_ranges && config.ranges != node.router.ranges() {

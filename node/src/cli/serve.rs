@@ -12,7 +12,7 @@ use featuregrid_server::config::{EffectiveSettings, FlagGroup, ListenAddress, No
 use featuregrid_server::node::Node;
 use featuregrid_server::node::offset_commit::commit_durable_offsets;
 use featuregrid_server::serve::monitoring::MonitoringServer;
-use featuregrid_server::serve::{FeastServer, GrpcServer, PortSecurity};
+use featuregrid_server::serve::{ConsoleServer, FeastServer, GrpcServer, PortSecurity};
 use featuregrid_server::telemetry::traces::TraceExporter;
 
 use super::huge_pages::HugePages;
@@ -104,8 +104,18 @@ async fn serve(
         None => Ok(None),
         Some(listen) => optional_server(listen, FeastServer::start(Arc::clone(node), &listen.address, security).await),
     };
-    let feast = match feast {
-        Ok(feast) => feast,
+    let console = match &config.console {
+        None => Ok(None),
+        Some(listen) => {
+            let nodes = (server.channel(), security.dialer());
+            optional_server(
+                listen,
+                ConsoleServer::start(&listen.address, config.console_options.clone(), nodes, security).await,
+            )
+        }
+    };
+    let (feast, console) = match feast.and_then(|feast| Ok((feast, console?))) {
+        Ok(servers) => servers,
         Err(error) => {
             server.stop().await;
             return Err(error.into());
@@ -160,6 +170,9 @@ async fn serve(
         ended = serving => ended.map(|()| ExitCode::SUCCESS),
         () = commit_durable_offsets(node) => Ok(ExitCode::SUCCESS),
     };
+    if let Some(console) = console {
+        console.stop().await;
+    }
     if let Some(feast) = feast {
         feast.stop().await;
     }

@@ -10,10 +10,12 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
+const HEADER: &str = "authorization";
+
 /// Why a node gets no token.
 pub const TOKEN_WITHHELD: &str = "the token is not sent, because it goes only over TLS or to loopback";
 
-/// A channel that adds the token to each call.
+/// A channel that adds the token to each call that has none.
 pub type AuthorizedChannel = InterceptedService<Channel, ClientCredential>;
 
 /// The default has no token.
@@ -21,12 +23,14 @@ pub type AuthorizedChannel = InterceptedService<Channel, ClientCredential>;
 pub struct ClientCredential {
     token: Option<Arc<dyn Fn() -> String + Send + Sync>>,
     is_over_tls: bool,
+    /// Set for a channel on which others could read the header.
+    is_exposed: bool,
 }
 
 impl ClientCredential {
     /// `token` is asked for each call, so it may return a renewed JWT.
     pub fn new(token: impl Fn() -> String + Send + Sync + 'static) -> Self {
-        Self { token: Some(Arc::new(token)), is_over_tls: false }
+        Self { token: Some(Arc::new(token)), ..Self::default() }
     }
 
     /// The token in `FEATUREGRID_ACCESS__TOKEN` or `FEATUREGRID_TOKEN`, if there is one.
@@ -53,17 +57,23 @@ impl ClientCredential {
     /// `channel` must lead to `node`.
     #[must_use]
     pub fn authorize(&self, channel: Channel, node: &Uri) -> AuthorizedChannel {
-        InterceptedService::new(channel, if self.is_withheld_from(node) { Self::default() } else { self.clone() })
+        InterceptedService::new(channel, Self { is_exposed: !self.is_over_tls && !is_loopback(node), ..self.clone() })
     }
 }
 
 impl Interceptor for ClientCredential {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        let Some(token) = &self.token else { return Ok(request) };
+        if self.is_exposed {
+            request.metadata_mut().remove(HEADER);
+            return Ok(request);
+        }
+        let Some(token) = self.token.as_ref().filter(|_| !request.metadata().contains_key(HEADER)) else {
+            return Ok(request);
+        };
         let header = AsciiMetadataValue::try_from(format!("Bearer {}", token().trim()));
         let mut header = header.map_err(|_| Status::unauthenticated("the token has a control character"))?;
         header.set_sensitive(true);
-        request.metadata_mut().insert("authorization", header);
+        request.metadata_mut().insert(HEADER, header);
         Ok(request)
     }
 }

@@ -139,16 +139,10 @@ impl BackfillPlan {
     /// A plan of the prepared views alone, for records that were written under `in_force` (trace G10).
     #[must_use]
     pub fn decoding_plan(&self, in_force: &Plan) -> Plan {
-        let mut sources = self.target.sources.clone();
-        for (source, then) in sources.iter_mut().zip(&in_force.sources) {
-            source.format = then.format.clone();
-            source.topic.clone_from(&then.topic);
-            source.level = then.level;
-        }
         Plan {
             index: self.index,
             project: self.target.project.clone(),
-            sources,
+            sources: self.target.sources_as_under(in_force),
             views: self.views.clone(),
             services: Vec::new(),
             coverage: Vec::new(),
@@ -192,6 +186,18 @@ impl ViewPlan {
 }
 
 impl Plan {
+    /// Its sources, for records that were written under `in_force`.
+    #[must_use]
+    pub fn sources_as_under(&self, in_force: &Self) -> Vec<SourcePlan> {
+        let mut sources = self.sources.clone();
+        for (source, then) in sources.iter_mut().zip(&in_force.sources) {
+            source.format = then.format.clone();
+            source.topic.clone_from(&then.topic);
+            source.level = then.level;
+        }
+        sources
+    }
+
     #[must_use]
     pub fn backfill(&self) -> Option<&BackfillPlan> {
         self.backfills.running.as_deref()

@@ -252,13 +252,15 @@ impl SimStore {
         match key {
             ObjectKey::Control(_) => WriteClass::Entry,
             ObjectKey::SinkPositions(_) | ObjectKey::SinkDeadLetters(..) | ObjectKey::SinkFile(..) => WriteClass::Part,
-            // Start offsets, topics, log ends and the event history are written only by code that is not simulated.
+            // Start offsets, topics, log ends, profiles and the event history are written only by code that is not simulated.
             ObjectKey::Decision(_)
             | ObjectKey::StartOffset(_)
             | ObjectKey::Topic(_)
             | ObjectKey::NodeName(_)
             | ObjectKey::LogEnds
             | ObjectKey::HistoryCoverage
+            | ObjectKey::Health(..)
+            | ObjectKey::HealthReference
             | ObjectKey::Bookmark(_) => WriteClass::Decision,
             ObjectKey::Part(..) | ObjectKey::History(_) | ObjectKey::Import(..) | ObjectKey::Segment(..) => {
                 WriteClass::Part

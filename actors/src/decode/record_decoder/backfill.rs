@@ -31,6 +31,11 @@ impl RecordDecoder {
         self.prepared = backfill.reads(self.partition.source()).then(|| Box::new(decoder()));
     }
 
+    /// Lets another decoder make the rows of the records that this one accepts.
+    pub(crate) fn project_with(&mut self, decoder: Self) {
+        self.prepared = Some(Box::new(decoder));
+    }
+
     pub(super) fn prepare(&mut self, record: &RawRecord<'_>, outcome: RecordOutcome, max_before: Timestamp) {
         // The size of the rows depends on the views, so the prepared ones judge that for themselves.
         let is_event = outcome.is_accepted() || outcome == RecordOutcome::Dead(DeadReason::TooLarge);

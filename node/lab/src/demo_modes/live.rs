@@ -21,8 +21,10 @@ use featuregrid_server::routing::{EntityLookup, RoutedRead};
 use featuregrid_server::serve::GrpcServer;
 
 use super::screen::{DemoScreen, ScreenUpdate};
+use super::showcase::{self, DemoShowcase};
 use super::{CATCH_UP_TIMEOUT, DemoResources, DemoSettings, is_empty, start};
 use crate::demo::append;
+use crate::demo::drift::DriftingRecords;
 use crate::demo::producer::{ProducerPace, WorkloadProducer};
 use crate::demo::workload::{GeneratorSettings, SimulatedWorkload, UNLIMITED_RECORDS, WorkloadDisplay};
 
@@ -49,6 +51,7 @@ pub(super) async fn run(
         () = &mut stop => return Ok(()),
     };
     let (node, server) = begun;
+    let showcase = DemoShowcase::start(settings, server.channel()).await?;
     let shown = workload.display();
     let mut query = format!("featuregrid get {} {}={}1", shown.view, shown.key, shown.key_prefix);
     if server.address().to_string() != ADDRESS {
@@ -59,7 +62,8 @@ pub(super) async fn run(
         disorder: Span(0),
         ..GeneratorSettings::real_time(settings.seed + 1, UNLIMITED_RECORDS, PARTITIONS, clock::wall(), RATE)
     };
-    let producer = WorkloadProducer::start(workload.records_with_errors(present), ProducerPace::RealTime, log)?;
+    let records = DriftingRecords { records: workload.records_with_errors(present), from: settings.drift_start() };
+    let producer = WorkloadProducer::start(Box::new(records), ProducerPace::RealTime, log)?;
     let until = settings.lasts.map(|lasts| Instant::now() + lasts);
     let deadline = settings.deadline.unwrap_or(READ_TIMEOUT);
     let mut before = 0;
@@ -77,6 +81,7 @@ pub(super) async fn run(
         }
     }
     producer.stop().result?;
+    showcase.stop().await;
     server.stop().await;
     if let Ok(node) = Arc::try_unwrap(node) {
         node.stop().await;
@@ -104,7 +109,7 @@ async fn begin(
             .await
             .context("cannot fill the log")??;
     }
-    let node = start(settings.definitions(), resources).await?;
+    let node = start(showcase::definitions(settings), resources).await?;
     let ends = node.log_ends()?;
     node.catch_up(&ends, begin + CATCH_UP_TIMEOUT).await?;
     let read: u64 = status(&node).await.totals.records;

@@ -4,16 +4,22 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use featuregrid_base::say;
 use featuregrid_base::terminal::thousands;
 use featuregrid_protocol::client::ClientTimeouts;
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_server::serve::{ConsoleChannel, ConsoleServer};
 use featuregrid_server::tls::NodeDialer;
+use futures_util::future::OptionFuture;
 use serde_json::{Value, json};
+use tonic::Status;
+use tower::ServiceExt as _;
 
+use super::showcase::{self, DemoShowcase};
 use super::verify::percentile;
 use super::{DemoResources, DemoSettings};
 use crate::chaos::schedule::{ChaosFault, ChaosSchedule};
@@ -36,7 +42,7 @@ const FREEZE_DURATION: Duration = Duration::from_secs(8);
 pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, nodes: u16) -> anyhow::Result<CheckOutcome> {
     let common = LocalClusterSettings {
         folder: &resources.data.path("nodes"),
-        definitions: &settings.definitions(),
+        definitions: &if settings.verify { settings.definitions() } else { showcase::definitions(settings) },
         brokers: settings.brokers.as_deref().unwrap_or_default(),
         store: settings.store_flags.clone(),
         tls: None,
@@ -46,6 +52,9 @@ pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, nodes
         cluster.start(node)?;
     }
     let begun = cluster.settle().await?;
+    let showcase =
+        OptionFuture::from((!settings.verify).then(|| DemoShowcase::start(settings, any_node(cluster.addresses()))));
+    let showcase = showcase.await.transpose()?;
     let counts = Arc::new(ReadCounters::default());
     let timeouts = ClientTimeouts::default();
     let load = LoadSettings {
@@ -59,6 +68,7 @@ pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, nodes
         dial: NodeDialer::default(),
         timeouts: ClientTimeouts { deadline: settings.deadline.unwrap_or(timeouts.deadline), ..timeouts },
         seed: settings.seed,
+        drift_from: if settings.verify { Timestamp::MAX } else { settings.drift_start() },
         counts: Arc::clone(&counts),
         is_interrupted: Arc::default(),
     };
@@ -72,12 +82,27 @@ pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, nodes
         Ok(chaos)
     };
     let (loaded, chaos) = tokio::try_join!(load::run(load, resources.log, settings.verify), injecting)?;
+    OptionFuture::from(showcase.map(DemoShowcase::stop)).await;
     let (report, comparison) = loaded;
     for it in &comparison.mismatches {
         say!("{it}");
     }
     let has_passed = report.reads.failed == 0 && comparison.differing == 0;
     Ok(CheckOutcome { report: chaos.report(serde_json::to_value(report)?, nodes), has_passed })
+}
+
+/// Calls one node, and after a failure the next one.
+fn any_node(addresses: Vec<String>) -> ConsoleChannel {
+    let dial = NodeDialer::default();
+    let nodes: Arc<[_]> =
+        addresses.iter().filter_map(|address| ConsoleServer::channel_to(&dial, address).ok()).collect();
+    let current = Arc::new(AtomicUsize::new(0));
+    ConsoleChannel::new(tower::service_fn(move |request| {
+        let at = current.load(Ordering::Relaxed);
+        let call = nodes[at % nodes.len()].clone().oneshot(request);
+        let current = Arc::clone(&current);
+        async move { call.await.inspect_err(|_: &Status| current.store(at + 1, Ordering::Relaxed)) }
+    }))
 }
 
 /// Injects faults, and records their counts and recovery times.

@@ -87,6 +87,8 @@ impl LocalCluster {
             ("--history-every", "off".into()),
             ("--feast", "off".into()),
             ("--metrics", "off".into()),
+            ("--console", "off".into()),
+            ("--health-every", "5s".into()),
         ];
         let shared = if store.is_empty() { Some(LocalStore::open(&folder.join("store"))?) } else { None };
         flags.extend(shared.iter().map(|shared| ("--store", shared.location().into())));

@@ -17,16 +17,24 @@ use crate::input::{InputFile, TableNotation};
 
 const POLL_WAIT: Duration = Duration::from_millis(50);
 
-pub(super) type RecordFn<'a> = dyn FnMut(&RawRecord<'_>) -> anyhow::Result<()> + 'a;
+pub(crate) type RecordFn<'a> = dyn FnMut(&RawRecord<'_>) -> anyhow::Result<()> + 'a;
 
 /// Passes on the records of a file as admitted: it has only those that passed the time checks.
 pub(super) fn read_history_file(
     plan: &Plan,
     source: SourceId,
-    (location, content): (String, Bytes),
+    file: (String, Bytes),
     take: &mut RecordFn<'_>,
 ) -> anyhow::Result<()> {
-    let visitor = &mut HistoryVisitor { plan, take };
+    visit_history_file(plan, source, file, &mut HistoryVisitor { plan, take })
+}
+
+pub(crate) fn visit_history_file(
+    plan: &Plan,
+    source: SourceId,
+    (location, content): (String, Bytes),
+    visitor: &mut impl RecordVisitor,
+) -> anyhow::Result<()> {
     let feed = &mut EventFeed {
         plan,
         mode: TrainingMode::AsKnown,
@@ -65,7 +73,7 @@ impl RecordVisitor for HistoryVisitor<'_, '_> {
 }
 
 /// Passes on the records of an interval. An outage lasts until `check` fails.
-pub(super) fn read_log(
+pub(crate) fn read_log(
     consumer: &mut RetryingConsumer,
     (partition, offsets): (PartitionId, Range<Offset>),
     check: impl Fn() -> anyhow::Result<()>,

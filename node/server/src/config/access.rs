@@ -1,7 +1,7 @@
 //! Converts the section `access`.
 
 use anyhow::Context as _;
-use featuregrid_access::{AccessSettings, AuditTarget, ClientApi};
+use featuregrid_access::{AccessSettings, AuditTarget, ClientApi, is_loopback};
 use featuregrid_base::reload::Reloaded;
 use featuregrid_protocol::client::ClientCredential;
 
@@ -38,6 +38,19 @@ pub(super) fn access_settings(
         has_tls: effective.get("tls.ca").is_some(),
         ports: ports.filter_map(|(api, address)| Some((api, address?.clone()))).collect(),
     }))
+}
+
+/// The console receives credentials as the other ports do.
+pub(super) fn check_console(
+    effective: &EffectiveSettings,
+    console: Option<(&AccessSettings, &String)>,
+) -> Result<(), ConfigError> {
+    let exposed = console.filter(|(access, address)| !access.has_tls && !access.is_insecure && !is_loopback(address));
+    let Some((_, address)) = exposed else { return Ok(()) };
+    Err(ConfigError(vec![format!(
+        "{}: the console at {address} has no TLS, so others could read its credentials; set tls.ca (--tls-ca), or access.insecure",
+        effective.origin("console.listen")
+    )]))
 }
 
 /// What a command sends to nodes.

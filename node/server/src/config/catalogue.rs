@@ -9,6 +9,8 @@ mod backfill;
 mod serve;
 mod tls;
 mod access;
+mod console;
+mod health;
 mod schema_registry;
 mod kafka;
 pub(super) mod sinks;
@@ -64,6 +66,8 @@ pub fn settings() -> impl Iterator<Item = &'static SettingSpec> {
         serve::SETTINGS,
         tls::SETTINGS,
         access::SETTINGS,
+        console::SETTINGS,
+        health::SETTINGS,
         schema_registry::SETTINGS,
         kafka::SETTINGS,
         sinks::SETTINGS,

@@ -53,6 +53,11 @@ fn of(kind: SettingKind) -> Value {
             let meant = serde_json::from_str(word).ok();
             [Some(json!(word)), meant].into_iter().flatten()
         }).collect::<Vec<Value>>() }),
+        SettingKind::SomeOf(words) => {
+            json!({ "type": "string", "pattern": format!("^(({})(, ?|$))+$", words.join("|")) })
+        }
+        SettingKind::Number => json!({ "type": "number", "exclusiveMinimum": 0 }),
+        SettingKind::SampleRate => json!({ "type": "string", "pattern": "^(all|off|[1-9][0-9]*/s)$" }),
         SettingKind::Store => json!({ "type": "string", "pattern": "^(s3|file)://" }),
         SettingKind::Endpoint => json!({ "type": "string", "pattern": "^https?://" }),
     }

@@ -5,6 +5,8 @@ use featuregrid_kafka::{HIDDEN, KafkaSettings};
 use featuregrid_object_store::settings::StoreLocation;
 use featuregrid_protocol::time::Span;
 
+use crate::health::SampleRate;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SettingKind {
     /// Anything that is not empty.
@@ -36,6 +38,12 @@ pub enum SettingKind {
     Switch,
     /// One of these words.
     OneOf(&'static [&'static str]),
+    /// The first of these words, or some of the others, separated by commas.
+    SomeOf(&'static [&'static str]),
+    /// Above 0.
+    Number,
+    /// `ROWS/s`, `all` or `off`.
+    SampleRate,
     /// `s3://BUCKET/PREFIX` or `file:///FOLDER`.
     Store,
     /// `http://HOST:PORT` or `https://HOST:PORT`.
@@ -77,6 +85,11 @@ impl SettingKind {
             Self::Switch => Err(format!("`{text}` is not true or false")),
             Self::OneOf(words) if words.contains(&text) => Ok(()),
             Self::OneOf(words) => Err(format!("`{text}` is not one of {}", words.join(", "))),
+            Self::SomeOf(words) if text == words[0] => Ok(()),
+            Self::SomeOf(words) => text.split(',').try_for_each(|word| Self::OneOf(&words[1..]).check(word.trim())),
+            Self::Number if text.parse().is_ok_and(|number: f64| number.is_finite() && number > 0.0) => Ok(()),
+            Self::Number => Err(format!("`{text}` is not a number above 0; write, for example, 0.25")),
+            Self::SampleRate => SampleRate::parse(text).map(drop),
             Self::Store => StoreLocation::parse(text).map(drop).map_err(|error| error.to_string()),
             Self::Endpoint => endpoint(text),
         }

@@ -42,6 +42,7 @@ use crate::cluster::snapshots::SnapshotTasks;
 use crate::cluster::snapshots::inventory::{InventoryError, RangeInventory, inventory};
 use crate::cluster::{ownership, peers};
 use crate::disk::eviction::EvictionFolder;
+use crate::health::{HealthMonitor, HealthTask};
 use crate::history::{self, HistorySettings, HistoryWriter};
 use crate::ingest::barrier::ReaderBarrier;
 use crate::ingest::combined::CombinedLog;
@@ -120,7 +121,10 @@ impl Node {
         }
 
         let has_effects = settings.sinks.is_enabled;
+        let health =
+            Arc::new(HealthMonitor::new(settings.health, started.me, Arc::clone(&context.plans), Arc::clone(&objects)));
         let sinks = NodeSinks::new(SinkContext {
+            health: Arc::clone(&health),
             settings: settings.sinks,
             cluster: started.cluster,
             ingest: IngestContext { dead_letters: None, ..context.clone() },
@@ -149,6 +153,8 @@ impl Node {
         let record = settings.data.definitions_hash();
         let mut node = Self {
             backfills,
+            health_task: has_effects.then(|| HealthTask::start(Arc::clone(&health))),
+            health,
             table_task: has_effects.then(|| TableTask::start(Arc::clone(&tables))),
             tables,
             table_history: table_history.transpose()?,

@@ -29,7 +29,7 @@ const ENTITIES_MAX: usize = 256;
 /// The rows of tables in one reply (trace T16).
 const TABLE_BYTES_MAX: usize = OBJECT_BYTES_MAX / 2;
 /// Timeout of requests that have no deadline.
-const INSPECT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const INSPECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub type RemoteFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 

@@ -6,7 +6,9 @@ use std::time::Instant;
 
 use featuregrid_actors::host::{OwnedPage, RangePages};
 use featuregrid_actors::shard::StoredKey;
-use featuregrid_actors::shard::{ActorFacts, AnswerTable, HotKey, ResultSelection, ViewReading};
+use featuregrid_actors::shard::{
+    ActorFacts, AnswerTable, EntityExplanation, ExplainQuery, HotKey, ResultSelection, ViewReading,
+};
 use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::codec::StoredRecord;
 use featuregrid_protocol::ids::Offset;
@@ -67,6 +69,10 @@ pub enum RemoteRequest {
         skip: usize,
     },
     Table(TableRequest),
+    Explain {
+        index: ControlIndex,
+        query: ExplainQuery,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -82,6 +88,7 @@ pub enum RemoteReply {
     /// Some rows, and whether there are more.
     TableKeys(Vec<StoredKey>, bool),
     Table(TableReply),
+    Explanation(Box<EntityExplanation>),
 }
 
 impl StoredRecord for RemoteRequest {
@@ -172,6 +179,9 @@ impl ReadRouter {
             }
             RemoteRequest::Inspect { index, view, key } => {
                 self.inspect_local(index, view, key.into()).await.map(RemoteReply::Facts)
+            }
+            RemoteRequest::Explain { index, query } => {
+                self.explain_local(index, query).await.map(|it| RemoteReply::Explanation(Box::new(it)))
             }
             RemoteRequest::Pages { view, range, skip } => self.some_pages(view, range, skip).await,
             RemoteRequest::Busy => Ok(RemoteReply::Busy(self.busy_local().await)),

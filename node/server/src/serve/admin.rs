@@ -1,5 +1,6 @@
 //! The `featuregrid.v1.Admin` service, for operators.
 
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -14,13 +15,14 @@ use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::wire::v1;
 use featuregrid_protocol::wire::v1::admin_server::Admin;
+use tokio::sync::Semaphore;
 use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::reexamine::DeadLetterExaminer;
 use super::service::{deadline, event_micros, read_status};
-use super::{actor, apply, members, upgrade};
+use super::{actor, apply, explain, health, members, upgrade};
 use super::{backfill, import};
 use crate::cluster::snapshots::SnapshotStats;
 use crate::convert::encode;
@@ -37,16 +39,20 @@ use crate::telemetry::names::MEMORY_USES;
 
 /// The number of dead letters buffered for a slow client.
 const STREAM_BUFFER: usize = 16;
+/// The number of dead letters that are held in memory to be sorted.
+const NEWEST_MAX: u64 = 10_000;
 /// The number of dead letters replayed per batch.
 const REPLAY_RECORDS: usize = 256;
 
 pub(super) struct AdminService {
     node: Arc<Node>,
+    /// For the events of an explanation.
+    scans: Semaphore,
 }
 
 impl AdminService {
     pub(super) fn new(node: Arc<Node>) -> Self {
-        Self { node }
+        Self { node, scans: Semaphore::new(1) }
     }
 
     /// On another thread, because absent brokers would block one that serves reads.
@@ -189,7 +195,7 @@ impl Admin for AdminService {
                 Vec::new()
             },
             schema_conflicts: self.node.schemas.census().conflicts.iter().map(ToString::to_string).collect(),
-            obstacles: obstacles::active().into_iter().map(Into::into).collect(),
+            obstacles: obstacles::visible(may_see_records),
             accounting_holds: state.accounting_holds,
             freshness_micros_p50: micros(50),
             freshness_micros_p99: micros(99),
@@ -254,13 +260,33 @@ impl Admin for AdminService {
         actor::show(&self.node, &request.into_inner()).await.map(Response::new)
     }
 
+    async fn explain(&self, request: Request<v1::ExplainRequest>) -> Result<Response<v1::ExplainResponse>, Status> {
+        explain::explain(&self.node, &self.scans, request.get_ref(), deadline(&request)).await.map(Response::new)
+    }
+
+    async fn get_feature_health(
+        &self,
+        request: Request<v1::GetFeatureHealthRequest>,
+    ) -> Result<Response<v1::GetFeatureHealthResponse>, Status> {
+        health::get(&self.node, request.get_ref()).await.map(Response::new)
+    }
+
+    async fn set_health_reference(
+        &self,
+        request: Request<v1::SetHealthReferenceRequest>,
+    ) -> Result<Response<v1::SetHealthReferenceResponse>, Status> {
+        health::set_reference(&self.node, request.get_ref())
+            .await
+            .map(|()| Response::new(v1::SetHealthReferenceResponse {}))
+    }
+
     type ListDeadLettersStream = Pin<Box<dyn Stream<Item = Result<v1::DeadLetter, Status>> + Send>>;
 
     async fn list_dead_letters(
         &self,
         request: Request<v1::ListDeadLettersRequest>,
     ) -> Result<Response<Self::ListDeadLettersStream>, Status> {
-        let v1::ListDeadLettersRequest { filter, limit } = request.into_inner();
+        let v1::ListDeadLettersRequest { filter, limit, newest_first } = request.into_inner();
         let filter = filter.unwrap_or_default();
         let node = Arc::clone(&self.node);
         let (sender, receiver) = tokio::sync::mpsc::channel(STREAM_BUFFER);
@@ -268,15 +294,28 @@ impl Admin for AdminService {
             let mut shown = 0;
             let schemas = OfflineSchemas::new(Some(Arc::clone(&node.objects)), None);
             let mut examiner = DeadLetterExaminer::new(node.router.plan(), schemas);
-            let listed = node.dead_letters.for_each(&mut |dead_letter| {
-                if !matches(&node, &filter, &dead_letter) {
-                    return true;
-                }
+            let mut send = |dead_letter: DeadLetter| {
                 shown += 1;
                 let explanation = examiner.explain(&dead_letter);
                 let wire = wire(&node, DeadLetter { explanation, ..dead_letter }).map_err(dead_letter_status);
                 sender.blocking_send(wire).is_ok() && (limit == 0 || shown < limit)
+            };
+            let mut newest = BTreeMap::new();
+            let most = if limit == 0 { NEWEST_MAX } else { limit.min(NEWEST_MAX) };
+            let listed = node.dead_letters.for_each(&mut |dead_letter| {
+                if !matches(&node, &filter, &dead_letter) {
+                    return true;
+                }
+                if !newest_first {
+                    return send(dead_letter);
+                }
+                newest.insert((dead_letter.timestamp, dead_letter.partition, dead_letter.offset), dead_letter);
+                if newest.len() as u64 > most {
+                    newest.pop_first();
+                }
+                !sender.is_closed()
             });
+            let _ = listed.is_ok() && newest.into_values().rev().all(send);
             if let Err(error) = listed {
                 // The client may have disconnected.
                 let _ = sender.blocking_send(Err(dead_letter_status(error)));

@@ -34,7 +34,8 @@ impl FeastServer {
         let port = BoundPort::bind(listen).await.map_err(refused)?;
         let serving = Arc::new(AtomicBool::new(false));
         let router = http::router(node, Arc::clone(&serving));
-        let listening = security.serve(ClientApi::Feast, port, router, |it| FeastError::from(it).into_response());
+        let router = security.guard(ClientApi::Feast, router, |it| FeastError::from(it).into_response());
+        let listening = security.serve(ClientApi::Feast, port, router);
         tracing::info!(address = %listening.address, tls = security.tls(ClientApi::Feast).is_some(), "listening for Feast clients");
         Ok(Self { serving, listening })
     }

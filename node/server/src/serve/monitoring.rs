@@ -64,7 +64,8 @@ impl MonitoringServer {
             .route("/livez", get(live))
             .route("/readyz", get(ready))
             .with_state(Arc::clone(&state));
-        let listening = security.serve(ClientApi::Metrics, port, routes, CallRefusal::as_text);
+        let listening =
+            security.serve(ClientApi::Metrics, port, security.guard(ClientApi::Metrics, routes, CallRefusal::as_text));
         let tls = security.tls(ClientApi::Metrics).is_some();
         tracing::info!(address = %listening.address, tls, "metrics at /metrics, probes at /livez and /readyz");
         Ok(Self { listening, state })
@@ -116,7 +117,8 @@ async fn ready(State(state): State<Arc<MonitoringState>>) -> Response {
         Some(node) if is_leaving(node) => unready("the node is handing over its ranges"),
         Some(_) => (StatusCode::OK, "ready"),
     };
-    let lines: String = obstacles::active().into_iter().map(|it| obstacles::describe(&it.into()) + "\n").collect();
+    let lines: String =
+        obstacles::visible(state.access.is_none()).iter().map(|it| obstacles::describe(it) + "\n").collect();
     (code, format!("{summary}\n{lines}")).into_response()
 }
 

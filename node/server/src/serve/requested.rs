@@ -1,6 +1,7 @@
 //! Resolves the view, feature and service names of a request to results, in reply order.
 
 use featuregrid_actors::shard::ResultSelection;
+use featuregrid_protocol::diagnostics::suggest;
 use featuregrid_protocol::limits::REPLY_VECTOR_BYTES_MAX;
 use featuregrid_protocol::limits::SERVICE_ENTRIES_MAX;
 use featuregrid_protocol::plan::ReadableView;
@@ -143,4 +144,22 @@ fn find_readable(plan: &Plan, name: &str) -> Result<usize, UnknownName> {
 pub(super) fn find_view(plan: &Plan, name: &str) -> Result<usize, UnknownName> {
     let known = || plan.views.iter().map(|view| view.name.as_str()).collect::<Vec<_>>().join(", ");
     plan.view_index(name).ok_or_else(|| UnknownName::View { name: name.to_owned(), known: known() })
+}
+
+/// The read index of a view, and the index of its result unless `feature` is empty. A person has typed the names, so an
+/// error has the nearest one.
+pub(super) fn find_with_advice(plan: &Plan, view: &str, feature: &str) -> Result<(usize, Option<usize>), Status> {
+    let refuse = |unknown: UnknownName, near: Option<&str>| {
+        let message = unknown.to_string();
+        let advised = message
+            .split_once("; available")
+            .zip(near)
+            .map(|((what, _), near)| format!("{what}; did you mean `{near}`?"));
+        Status::not_found(advised.unwrap_or(message))
+    };
+    let views = plan.readable_views().map(ReadableView::name);
+    let at = find_readable(plan, view).map_err(|unknown| refuse(unknown, suggest::closest(view, views)))?;
+    let found = (!feature.is_empty()).then(|| RequestedResults::of_features(plan, &[(view, feature)])).transpose();
+    let found = found.map_err(|unknown| refuse(unknown, suggest::closest(feature, plan.readable(at).results())))?;
+    Ok((at, found.map(|found| found.results[0].result)))
 }

@@ -30,6 +30,7 @@ pub(super) fn response(
         let selection = selections.iter().position(|selection| selection.view == *view)?;
         Some((selection, selections[selection].index_of(*result)?, plan.readable(*view).results().nth(*result)?))
     });
+    node.health.sampler.sample_read((plan, &node.progress), &requested.results, selections, answers);
     let counters = node.metrics.feature_status(plan);
     // The contexts are scattered in memory, so the pointers to them are followed once and not for every feature.
     let edges: Vec<Vec<_>> = answers.iter().map(|all| all.iter().map(|it| it.context.edge).collect()).collect();

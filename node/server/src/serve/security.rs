@@ -6,10 +6,11 @@ use std::sync::Arc;
 use axum::Router;
 use axum::response::Response;
 use featuregrid_access::{AccessControl, AccessSettings, CallRefusal, ClientApi};
+use featuregrid_protocol::client::ClientCredential;
 use tonic::transport::Server;
 
 use crate::listening::{BoundPort, PENDING_RESETS_MAX, RunningServer};
-use crate::tls::{ClientCertificates, TlsContext};
+use crate::tls::{ClientCertificates, NodeDialer, TlsContext};
 
 /// The default is no protection.
 #[derive(Clone, Default)]
@@ -33,21 +34,30 @@ impl PortSecurity {
         Ok(Self { tls, certificates, access })
     }
 
+    /// Connects to other nodes, with the certificate of this one.
+    #[must_use]
+    pub fn dialer(&self) -> NodeDialer {
+        NodeDialer::new(self.tls.clone()).with_credential(ClientCredential::default())
+    }
+
     pub(super) fn tls(&self, api: ClientApi) -> Option<&Arc<TlsContext>> {
         self.tls.as_ref().filter(|_| self.access.as_ref().map_or(api == ClientApi::Grpc, |it| it.speaks_tls(api)))
     }
 
     /// `render` turns a refusal into the reply of that port.
-    pub(super) fn serve(
-        &self,
-        api: ClientApi,
-        port: BoundPort,
-        mut routes: Router,
-        render: fn(&CallRefusal) -> Response,
-    ) -> RunningServer {
-        if let Some(access) = &self.access {
-            routes = access.guard(api, routes, render);
-        }
+    pub(super) fn guard(&self, api: ClientApi, routes: Router, render: fn(&CallRefusal) -> Response) -> Router {
+        self.access.iter().fold(routes, |routes, access| access.guard(api, routes, render))
+    }
+
+    /// The console has no guard of its own: each page passes its credential on to the gRPC API.
+    pub(super) fn serve_console(&self, port: BoundPort, routes: Router) -> RunningServer {
+        let tls = self.tls(ClientApi::Feast).filter(|_| !port.address.ip().is_loopback());
+        let router = Server::builder().accept_http1(true).add_routes(routes.into());
+        port.serve_with("the console", router, tls, ClientCertificates::Optional)
+    }
+
+    /// `routes` must have passed [`Self::guard`].
+    pub(super) fn serve(&self, api: ClientApi, port: BoundPort, routes: Router) -> RunningServer {
         let (name, certificates) = match api {
             ClientApi::Grpc => ("the gRPC server", self.certificates),
             ClientApi::Feast => ("the Feast port", ClientCertificates::Optional),

@@ -43,7 +43,9 @@ impl ModelClient {
         let numbers = numbers.ok_or_else(|| {
             unavailable("the answer of the model has no output of numbers; check `protocol` and `output`")
         })?;
-        select(&numbers, batch.records.len(), model.index)
+        let predictions = select(&numbers, batch.records.len(), model.index)?;
+        context.health.sampler.sample_model_inputs(&context.router.plan(), batch);
+        Ok(predictions)
     }
 
     async fn post(

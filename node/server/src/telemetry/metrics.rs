@@ -25,6 +25,7 @@ use prometheus_client::registry::{Metric, Registry, Unit};
 
 use super::clients::ClientLibrary;
 use super::feature_status::FeatureStatusMeter;
+use super::health::HealthMeters;
 use super::histogram::{AtomicHistogram, FRESHNESS_EDGES, READ_EDGES, STAGE_EDGES};
 use super::ingested::{PartitionMeter, SourceMeters};
 use super::input_problems::InputProblems;
@@ -102,6 +103,7 @@ pub struct NodeMetrics {
     pub input_problems: InputProblems,
     pub sinks: SinkMeters,
     pub tables: TableMeters,
+    pub health: HealthMeters,
     partitions: Mutex<BTreeMap<PartitionId, Arc<PartitionMeter>>>,
     /// From event time until visible to reads, measured after the initial catch-up.
     pub event_to_feature: AtomicHistogram,
@@ -262,6 +264,7 @@ impl NodeMetrics {
             input_problems,
             sinks: SinkMeters::new(to),
             tables: TableMeters::new(to),
+            health: HealthMeters::new(to),
             partitions: Mutex::default(),
             event_to_feature,
             stages: STAGES.map(|stage| of(&stages, &names::STAGE, &[stage])),

@@ -460,6 +460,21 @@ pub const TABLE_LAG: MetricDescriptor = gauge(
     &["table"],
     "How long ago that loader was at the end of its source, without the `check` of files",
 );
+pub const FEATURE_DRIFT: MetricDescriptor = gauge(
+    "featuregrid_feature_drift",
+    &["view", "feature"],
+    "Population stability index of the values that all nodes have served in this hour and the previous one. Absent without a score",
+);
+pub const FEATURE_MISSING: MetricDescriptor = gauge(
+    "featuregrid_feature_missing_ratio",
+    &["view", "feature"],
+    "Share of these values that are null or a default. Absent if none was served",
+);
+pub const HEALTH_DROPPED: MetricDescriptor = counter(
+    "featuregrid_health_dropped_total",
+    &[],
+    "Sampled rows that feature health lacks, because its queue was full",
+);
 pub const ACCESS: MetricDescriptor = counter(
     "featuregrid_access_total",
     &["api", "role", "outcome"],
@@ -555,6 +570,9 @@ pub const ALL: &[&MetricDescriptor] = &[
     &MODEL,
     &TABLE_STATE,
     &TABLE_LAG,
+    &FEATURE_DRIFT,
+    &FEATURE_MISSING,
+    &HEALTH_DROPPED,
     &ACCESS,
     &ACCESS_LIMITED,
     &ACCESS_KEYS_AGE,

@@ -40,7 +40,7 @@ impl CrashingNode {
         let data = data.path("node");
         std::fs::write(&definitions, settings.definitions()).with_context(|| definitions.display().to_string())?;
         let port = ReservedPort::reserve()?;
-        let flags: [(&str, OsString); 8] = [
+        let flags: [(&str, OsString); 9] = [
             ("--definitions", definitions.into()),
             ("--data", data.clone().into()),
             ("--brokers", settings.brokers.clone().unwrap_or_default().into()),
@@ -49,6 +49,7 @@ impl CrashingNode {
             ("--listen", port.address.clone().into()),
             ("--feast", "off".into()),
             ("--metrics", "off".into()),
+            ("--console", "off".into()),
         ];
         let store = settings.store_flags.iter().map(|given| (given.flag, OsString::from(&given.value)));
         let flags = flags.into_iter().chain(store).collect();

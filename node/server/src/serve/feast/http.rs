@@ -147,6 +147,8 @@ async fn answer(state: &HandlerState, request: Request, deadline: Instant) -> Re
         };
         state.node.sinks.log_answers(&plan, &answers);
         let (selections, answers) = answers.columns();
+        let sampler = &state.node.health.sampler;
+        sampler.sample_read((&plan, &state.node.progress), &query.requested.results, &selections, &answers);
         count(&state.node.metrics.feature_status(&plan), &query, &selections, &answers);
         return Ok((evaluation_time, reply::encode(&query, &selections, &answers)));
     }

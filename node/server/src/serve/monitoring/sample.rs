@@ -34,6 +34,8 @@ pub(super) async fn sample(node: &Node) {
     let state = status(node).await;
     node.metrics.sampled.set(node, &state);
     node.metrics.sinks.set(&node.sinks.statuses());
+    let health = node.health.recent_report(&node.router.plan(), None, None);
+    node.metrics.health.set(&health.features, node.health.sampler.dropped());
     let loaders = node.tables.statuses();
     node.metrics.tables.set(LoaderStatus::STATES, loaders.iter().map(|it| (&*it.table, it.state().0, it.lag)));
 }

@@ -225,6 +225,7 @@ async fn running_node_exports_every_metric() {
     let mut unexpected = Vec::new();
     // tests/scenarios/sinks/test_destinations.py has a node with sinks, and the topic `tables` one with tables.
     let present = ALL.iter().filter(|name| !name.name.starts_with("featuregrid_access_")); // topic `access`
+    let present = present.filter(|name| **name != &names::FEATURE_DRIFT); // topic `console`
     for name in present.filter(|name| !name.labels.contains(&"sink") && !name.labels.contains(&"table")) {
         let family = match name.kind {
             MetricKind::Histogram => format!("{}_count", name.name),
@@ -243,6 +244,7 @@ async fn running_node_exports_every_metric() {
             ["featuregrid_partitions_halted", "featuregrid_consumption_paused", "featuregrid_snapshot_debt_bytes"];
         let quiet = quiet.contains(&name.name)
             || ["featuregrid_consumer_lag_records", "featuregrid_control_index"].contains(&name.name)
+            || [names::FEATURE_MISSING.name, names::HEALTH_DROPPED.name].contains(&name.name)
             || [names::HISTORY_LAG.name, names::HISTORY_MISSING.name].contains(&name.name)
             || [names::STORE_BILLED.name, names::PARTS_READ.name, names::PARTS_KEPT.name].contains(&name.name)
             || [names::BACKFILL_RUNNING.name, names::BACKFILL_RECORDS.name].contains(&name.name)

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use super::*;
 
 /// The allowed label names, all of bounded cardinality.
-const LABELS: [&str; 25] = [
+const LABELS: [&str; 26] = [
     "use",
     "sink",
     "table",
@@ -27,6 +27,7 @@ const LABELS: [&str; 25] = [
     "kind",
     "reader",
     "client",
+    "feature",
     "role",
     "grant",
     "issuer",

@@ -1,0 +1,112 @@
+//! Aggregates the rows and tiles of a page over intervals of time, for explanations.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use featuregrid_protocol::time::{Span, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::page::{EntityPage, PageMemory};
+use super::raw::{RawRow, RawRows};
+use crate::aggregate::{MeasureAccumulator, TileCollections, ValueCollection, merge};
+use crate::window::LadderBounds;
+
+/// What the state has for an interval.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PartKind {
+    Lifetime,
+    Tile,
+    /// Raw rows of one microsecond.
+    Event,
+}
+
+/// All rows of an interval.
+pub(crate) struct PagePart {
+    pub(crate) times: Range<Timestamp>,
+    pub(crate) kind: PartKind,
+    pub(crate) rows: MeasureAccumulator,
+    pub(crate) collections: TileCollections,
+}
+
+/// How a feature sees a page.
+#[derive(Clone, Copy)]
+pub(crate) struct PartView {
+    pub(crate) column: usize,
+    /// The lifetime aggregate replaces the tiles that have left level 0.
+    pub(crate) is_lifetime: bool,
+    /// A tile lies in the session of its first event, wherever it starts.
+    pub(crate) is_session: bool,
+}
+
+enum PagePiece<'p> {
+    Cells(&'p [u64], &'p [ValueCollection]),
+    Row(RawRow<'p>, &'p [Option<Box<str>>]),
+}
+
+impl<M: PageMemory> EntityPage<'_, M> {
+    /// Oldest first. `interval` gets the time of each row or tile and the interval of its tile, and returns the interval
+    /// in which it counts. The page must be folded.
+    pub(crate) fn parts(
+        &self,
+        bounds: &LadderBounds,
+        view: PartView,
+        interval: impl Fn(Timestamp, Range<Timestamp>) -> Option<Range<Timestamp>>,
+    ) -> Vec<PagePart> {
+        let shape = self.shape;
+        let form = self.form();
+        let heap = self.memory.heap();
+        let gathers = !shape.collection_specs.is_empty();
+        let mut sums = BTreeMap::new();
+        let mut add = |time, home, kind, piece: PagePiece<'_>| {
+            let Some(times) = interval(time, home) else { return };
+            let empty = || (times.clone(), kind, vec![0; shape.cells.words(form)], shape.empty_collections());
+            let (_, _, cells, collections) = sums.entry(times.start).or_insert_with(empty);
+            match piece {
+                PagePiece::Cells(more, gathered) => {
+                    shape.cells.merge(cells, form, more);
+                    merge(collections, gathered);
+                }
+                PagePiece::Row(row, texts) => {
+                    RawRows::new(shape, row.words(), 1).add_to(form, cells);
+                    row.gather(shape, texts, collections);
+                }
+            }
+        };
+        if view.is_lifetime && shape.cells.n(self.lifetime(), form, 0) > 0 {
+            let piece = PagePiece::Cells(self.lifetime(), if gathers { heap.lifetime() } else { &[] });
+            add(Timestamp::MIN, Timestamp::MIN..bounds.levels[0], PartKind::Lifetime, piece);
+        }
+        let mut newest_tile = Timestamp::MIN..Timestamp::MIN;
+        for level in (0..if view.is_lifetime { 1 } else { shape.levels.len() }).rev() {
+            let finer = level.checked_sub(1).map_or(Timestamp::MAX, |finer| bounds.levels[finer]);
+            for index in self.level_start(level)..self.level_start(level) + self.level_len(level) {
+                let (start, cells) = self.tile(index);
+                newest_tile = start..shape.tile_end(level, start).min(finer);
+                if let Some(rows) = shape.exact.then(|| heap.rows(index).stored(shape)).flatten() {
+                    rows.for_each(|(row, texts)| {
+                        add(row.ts(), newest_tile.clone(), PartKind::Tile, PagePiece::Row(row, texts))
+                    });
+                    continue;
+                }
+                let time = if view.is_session { shape.cells.load(cells, form, 0).first } else { start };
+                let piece = PagePiece::Cells(cells, if gathers { heap.tile(index) } else { &[] });
+                add(time, newest_tile.clone(), PartKind::Tile, piece);
+            }
+        }
+        for index in 0..self.raw_len() {
+            let row = self.raw(index);
+            let piece = PagePiece::Row(row, if gathers { heap.texts(index) } else { &[] });
+            match newest_tile.contains(&row.ts()) {
+                true => add(row.ts(), newest_tile.clone(), PartKind::Tile, piece),
+                false => add(row.ts(), row.ts()..row.ts() + Span::TICK, PartKind::Event, piece),
+            }
+        }
+        let part = |(times, kind, cells, collections): (_, _, Vec<u64>, _)| PagePart {
+            times,
+            kind,
+            rows: shape.cells.load(&cells, form, view.column),
+            collections,
+        };
+        sums.into_values().map(part).collect()
+    }
+}

@@ -1,0 +1,231 @@
+//! The distributions of served values, and their drift. Profiles are no state: they hold no key and no text, and merge
+//! by addition.
+//!
+//! `histogram` counts numbers in bounded memory, and `drift` compares two profiles.
+
+mod drift;
+mod histogram;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use featuregrid_protocol::codec::StoredRecord;
+use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::plan::ResultType;
+use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::value::{CompactValue, Value, ValueStatus};
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+pub use self::drift::{DistributionBar, SCORED_ROWS_MIN, bars, stability_index};
+pub use self::histogram::ValueHistogram;
+
+/// More buckets make the drift of texts too noisy.
+const TEXT_BUCKETS: u64 = 16;
+const HOUR: Span = Span::seconds(3600);
+
+/// Hours since 1970.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct HealthHour(pub u32);
+
+impl HealthHour {
+    #[must_use]
+    pub fn of(time: Timestamp) -> Self {
+        Self(time.0.div_euclid(HOUR.0).try_into().unwrap_or(0))
+    }
+
+    #[must_use]
+    pub fn start(self) -> Timestamp {
+        Timestamp(i64::from(self.0) * HOUR.0)
+    }
+
+    #[must_use]
+    pub fn earlier(self, hours: u32) -> Self {
+        Self(self.0.saturating_sub(hours))
+    }
+
+    /// The hours that count as now. Two, so that a new hour does not start without a score.
+    #[must_use]
+    pub fn current(self) -> [Self; 2] {
+        [self.earlier(1), self]
+    }
+
+    /// Their reference, unless one is stored.
+    #[must_use]
+    pub fn previous_day(self) -> [Self; 2] {
+        self.earlier(24).current()
+    }
+
+    #[must_use]
+    pub fn has_expired(self, now: Timestamp, retention: Span) -> bool {
+        self.start() + HOUR + retention <= now
+    }
+}
+
+/// What the histogram of a feature counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ProfileMeasure {
+    Number,
+    /// The bucket of its hash.
+    Text,
+    Bool,
+    Length,
+    /// Nothing: times would always drift.
+    Presence,
+}
+
+impl ProfileMeasure {
+    #[must_use]
+    pub fn of(result: ResultType) -> Self {
+        match result {
+            ResultType::Scalar(ValueType::Text) => Self::Text,
+            ResultType::Scalar(ValueType::Bool) => Self::Bool,
+            ResultType::Scalar(ValueType::Timestamp) => Self::Presence,
+            ResultType::Scalar(_) => Self::Number,
+            ResultType::List(_) | ResultType::Counts(_) | ResultType::Vector(_) => Self::Length,
+        }
+    }
+
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        ["number", "text", "bool", "length", "presence"][self as usize]
+    }
+}
+
+/// What a profile takes of a served value.
+#[derive(Clone, Copy, Debug)]
+pub struct SampledValue {
+    /// Not finite if there is none.
+    pub number: f64,
+    pub status: ValueStatus,
+    /// The bits of a reply's flags.
+    pub flags: u8,
+}
+
+impl SampledValue {
+    #[must_use]
+    pub fn number_of(value: CompactValue<'_>) -> f64 {
+        let decimal = |unscaled: f64, scale: u8| unscaled / 10u128.pow(scale.into()) as f64;
+        match value {
+            CompactValue::Bool(truth) => u8::from(truth).into(),
+            CompactValue::Int(int) => int as f64,
+            CompactValue::Decimal { unscaled, scale } => decimal(unscaled as f64, scale),
+            CompactValue::Float(float) => float,
+            CompactValue::Large(Value::Int(int)) => *int as f64,
+            CompactValue::Large(Value::Decimal { unscaled, scale }) => decimal(*unscaled as f64, *scale),
+            CompactValue::Large(Value::Text(text)) => Self::number_of_text(text),
+            CompactValue::Large(Value::List(items)) => items.len() as f64,
+            CompactValue::Large(Value::Vector(items)) => items.len() as f64,
+            CompactValue::Large(Value::Counts(counts)) => counts.values.len() as f64,
+            CompactValue::Large(Value::Timestamp(_)) => 0.0,
+            CompactValue::Null | CompactValue::Large(_) => f64::NAN,
+        }
+    }
+
+    #[must_use]
+    pub fn number_of_text(text: &str) -> f64 {
+        (xxh3_64(text.as_bytes()) % TEXT_BUCKETS) as f64
+    }
+}
+
+/// All counts but `sampled` are weighted.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FeatureProfile {
+    pub sampled: u64,
+    pub statuses: [u64; ValueStatus::ALL.len()],
+    /// By bit: rounded, inexact input, partial coverage.
+    pub flags: [u64; 3],
+    /// Of the rows that are not missing.
+    pub values: ValueHistogram,
+}
+
+impl FeatureProfile {
+    /// `weight` is the number of rows that the value stands for.
+    pub fn add(&mut self, value: SampledValue, weight: u64) {
+        self.sampled += 1;
+        self.statuses[value.status as usize] += weight;
+        self.flags.iter_mut().zip(0..).for_each(|(count, bit)| *count += weight * u64::from(value.flags >> bit & 1));
+        if value.number.is_finite() && value.status != ValueStatus::Defaulted {
+            self.values.add(value.number, weight);
+        }
+    }
+
+    pub fn merge(&mut self, other: &Self) {
+        self.sampled += other.sampled;
+        let counts = self.statuses.iter_mut().chain(&mut self.flags);
+        counts.zip(other.statuses.iter().chain(&other.flags)).for_each(|(count, more)| *count += more);
+        self.values.merge(&other.values);
+    }
+
+    #[must_use]
+    pub fn rows(&self) -> u64 {
+        self.statuses.iter().sum()
+    }
+
+    /// The share of rows without a value, or with a default. `None` without rows.
+    #[must_use]
+    pub fn missing_ratio(&self) -> Option<f64> {
+        let rows = self.rows();
+        (rows > 0).then(|| (rows - self.values.total()) as f64 / rows as f64)
+    }
+
+    /// Whether a profile that came from outside is safe to compute with.
+    #[must_use]
+    pub fn is_consistent(&self) -> bool {
+        let mut counts = self.statuses.iter().chain(&self.flags).chain([&self.sampled]);
+        counts.all(|count| *count < histogram::WEIGHT_MAX)
+            && self.values.is_consistent()
+            && self.values.total() <= self.rows()
+    }
+}
+
+/// A feature under one definition.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct HealthSeries {
+    pub view: String,
+    /// Empty for the staleness of the view, in microseconds.
+    pub feature: String,
+    /// A hash of the definition.
+    pub definition: u64,
+}
+
+/// What was served in an hour.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HourProfiles(pub BTreeMap<HealthSeries, FeatureProfile>);
+
+impl HourProfiles {
+    pub fn merge(&mut self, other: &Self) {
+        other.0.iter().for_each(|(series, profile)| self.0.entry(series.clone()).or_default().merge(profile));
+    }
+}
+
+impl StoredRecord for HourProfiles {
+    const KIND: u16 = 46;
+    const VERSION: u16 = 1;
+    const NAME: &'static str = "health profiles";
+}
+
+/// The profiles of a training set.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReferenceProfiles {
+    pub file: String,
+    pub rows: u64,
+    pub stored: Timestamp,
+    /// By view and feature. A changed definition stays compared with it: the model has not changed.
+    pub features: BTreeMap<(String, String), (ProfileMeasure, FeatureProfile)>,
+}
+
+impl ReferenceProfiles {
+    #[must_use]
+    pub fn of(&self, series: &HealthSeries, measure: ProfileMeasure) -> Option<&FeatureProfile> {
+        let (stored, profile) = self.features.get(&(series.view.clone(), series.feature.clone()))?;
+        (*stored == measure).then_some(profile)
+    }
+}
+
+impl StoredRecord for ReferenceProfiles {
+    const KIND: u16 = 47;
+    const VERSION: u16 = 1;
+    const NAME: &'static str = "health reference";
+}

@@ -1,0 +1,93 @@
+//! Counts numbers by sign, exponent and the first bits of their mantissa. Bits are dropped as more buckets fill, so the
+//! result does not depend on the order of additions and merges.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+const BUCKETS_MAX: usize = 256;
+/// Leaves 10 bits of the mantissa.
+const SHIFT_MIN: u8 = 42;
+/// Far beyond any real count, and low enough that sums do not overflow.
+pub(super) const WEIGHT_MAX: u64 = 1 << 48;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ValueHistogram {
+    /// The bits of a magnitude that are dropped.
+    pub(super) shift: u8,
+    /// In the order of their numbers. Bucket 0 has only zero.
+    pub(super) buckets: BTreeMap<i32, u64>,
+}
+
+impl Default for ValueHistogram {
+    fn default() -> Self {
+        Self { shift: SHIFT_MIN, buckets: BTreeMap::new() }
+    }
+}
+
+impl ValueHistogram {
+    pub(super) fn add(&mut self, number: f64, weight: u64) {
+        let magnitude = (number.abs().to_bits() >> self.shift) as i32 + i32::from(number != 0.0);
+        *self.buckets.entry(if number < 0.0 { -magnitude } else { magnitude }).or_default() += weight;
+        self.bound();
+    }
+
+    pub(super) fn merge(&mut self, other: &Self) {
+        if self.shift < other.shift {
+            *self = self.coarsened(other.shift);
+        }
+        other
+            .coarsened(self.shift)
+            .buckets
+            .into_iter()
+            .for_each(|(bucket, weight)| *self.buckets.entry(bucket).or_default() += weight);
+        self.bound();
+    }
+
+    fn bound(&mut self) {
+        while self.buckets.len() > BUCKETS_MAX {
+            *self = self.coarsened(self.shift + 1);
+        }
+    }
+
+    /// `shift` must be at least its own.
+    pub(super) fn coarsened(&self, shift: u8) -> Self {
+        let mut buckets = BTreeMap::new();
+        for (bucket, weight) in &self.buckets {
+            *buckets.entry(bucket.signum() * (((bucket.abs() - 1) >> (shift - self.shift)) + 1)).or_default() += weight;
+        }
+        Self { shift, buckets }
+    }
+
+    pub(super) fn total(&self) -> u64 {
+        self.buckets.values().sum()
+    }
+
+    /// The first bucket at which the weights reach this percentage.
+    pub(super) fn bucket_at(&self, percent: u64) -> Option<i32> {
+        let needed = (self.total() * percent).div_ceil(100);
+        let mut sum = 0;
+        let reached = self.buckets.iter().find(|(_, weight)| {
+            sum += *weight;
+            sum >= needed
+        });
+        reached.map(|(bucket, _)| *bucket)
+    }
+
+    /// The edge of a bucket that is nearest to zero, so that small whole numbers are exact.
+    pub(super) fn number(&self, bucket: i32) -> f64 {
+        f64::from(bucket.signum()) * f64::from_bits(u64::from(bucket.unsigned_abs().saturating_sub(1)) << self.shift)
+    }
+
+    #[must_use]
+    pub fn quantile(&self, percent: u64) -> Option<f64> {
+        self.bucket_at(percent).map(|bucket| self.number(bucket))
+    }
+
+    pub(super) fn is_consistent(&self) -> bool {
+        let fits = |(bucket, weight): (&i32, &u64)| {
+            u64::from(bucket.unsigned_abs()) <= (f64::MAX.to_bits() >> self.shift) + 1 && *weight < WEIGHT_MAX
+        };
+        (SHIFT_MIN..64).contains(&self.shift) && self.buckets.len() <= BUCKETS_MAX && self.buckets.iter().all(fits)
+    }
+}

@@ -1,0 +1,204 @@
+//! What a value is made of: its windows and their tiles, or the version of a table's row.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::limits::EVALUATION_TIME_STEP;
+use featuregrid_protocol::plan::{FeaturePlan, Window, WindowShift};
+use featuregrid_protocol::position::LogCursor;
+use featuregrid_protocol::request::TypedRequestColumns;
+use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::value::Value;
+use serde::{Deserialize, Serialize};
+
+use super::layout::{FeatureLayout, WindowAccess};
+use super::{Shard, ViewReading};
+use crate::aggregate::answer;
+use crate::entity::{EntityPage, PagePart, PartKind, PartView};
+use crate::window::{AsOf, LadderBounds, requested_time, resolve};
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ExplainQuery {
+    /// Index into the plan's views.
+    pub view: usize,
+    /// The result whose windows and tiles are wanted.
+    pub result: Option<usize>,
+    /// Canonical key bytes.
+    pub key: Vec<u8>,
+    pub as_of: AsOf,
+    /// One row.
+    pub sent: TypedRequestColumns,
+    /// Returns one tile for this interval, instead of all.
+    pub interval: Option<Range<Timestamp>>,
+}
+
+/// One view of one entity, from one state.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct EntityExplanation {
+    /// All results.
+    pub reading: ViewReading,
+    /// The evaluation time before it is rounded.
+    pub requested: Timestamp,
+    pub is_out_of_range: bool,
+    /// Of the view's source.
+    pub positions: BTreeMap<PartitionId, LogCursor>,
+    /// Those in which the entity has unexpired events.
+    pub partitions: BTreeSet<PartitionId>,
+    /// Of the features that the result depends on; of an aggregate, its own.
+    pub windows: Vec<FeatureWindows>,
+    /// Of an aggregate, oldest first.
+    pub tiles: Vec<TileFacts>,
+    pub version: Option<VersionFacts>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FeatureWindows {
+    pub own: Range<Timestamp>,
+    pub baseline: Option<Range<Timestamp>>,
+    /// No earlier event affects these bounds.
+    pub needed_from: Timestamp,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct TileFacts {
+    pub times: Range<Timestamp>,
+    pub kind: PartKind,
+    /// Those that count for the feature.
+    pub events: u64,
+    /// `None` if the operator has no meaning for a part of its window.
+    pub value: Option<Value>,
+    pub in_window: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VersionFacts {
+    pub since: Timestamp,
+    pub offset: Offset,
+    pub is_deletion: bool,
+    pub has_expired: bool,
+}
+
+impl Shard {
+    /// `None` if the range or the view is absent.
+    pub fn explain(&mut self, query: &ExplainQuery) -> Option<EntityExplanation> {
+        let reading = self.read_with(query.view, &query.key, query.as_of, query.sent.row(0))?;
+        let hash = KeyHash::of(&query.key);
+        let at = self.find(hash)?;
+        let layout = Arc::clone(&self.ranges[at].layout);
+        let view = &layout.views[query.view];
+        let plan = layout.plan.views.get(query.view)?;
+        let source = layout.plan.source_of(plan);
+        let t_max = view.t_max(self.frontiers.clocks(self.ranges[at].frontier));
+        let seen = self.fold_entity(at, &layout, view, t_max, hash, &query.key);
+        let requested = requested_time(query.as_of, seen, source.max_skew);
+        let is_in_range = |time| resolve(time, seen, t_max, source.slack).is_some();
+
+        // The read has left the bounds of all windows in the scratch buffers.
+        let windows_of = |result: &usize| {
+            let feature = view.features.get(*result)?;
+            let time = if feature.shift == WindowShift::Current { requested - Span::TICK } else { requested };
+            let shape = &layout.shapes[view.ladders.start + feature.ladder];
+            let bounds = |WindowAccess { group, target, .. }: &WindowAccess| {
+                self.scratch.window_results[*group].bounds(&shape.groups[target.group], target.window)
+            };
+            is_in_range(time).then(|| {
+                let own = bounds(&feature.own);
+                let needed_from = needed_from(&plan.features[*result], own.start, reading.evaluation_time);
+                let baseline = feature.baseline.as_ref().map(bounds);
+                FeatureWindows {
+                    needed_from: baseline.iter().map(|it| it.start).fold(needed_from, Ord::min),
+                    own,
+                    baseline,
+                }
+            })
+        };
+        let dependencies = query.result.and_then(|result| view.dependencies.get(result));
+        let windows: Vec<_> = dependencies.into_iter().flatten().filter_map(windows_of).collect();
+        let positions =
+            self.positions(reading.range)?.iter().filter(|(it, _)| it.source() == view.source && !it.is_import());
+        let mut explanation = EntityExplanation {
+            requested,
+            is_out_of_range: plan.table.is_none() && !is_in_range(requested),
+            positions: positions
+                .map(|(partition, at)| (*partition, LogCursor { next: at.next, max: at.max }))
+                .collect(),
+            partitions: BTreeSet::new(),
+            windows,
+            tiles: Vec::new(),
+            version: None,
+            reading,
+        };
+
+        let aggregate = query.result.and_then(|result| view.features.get(result).zip(plan.features.get(result)));
+        for (nth, (ladder, bucket)) in view.ladders.clone().zip(&self.scratch.buckets).enumerate() {
+            let shape = &layout.shapes[ladder];
+            let Some(entry) = bucket.and_then(|bucket| self.ranges[at].tables[ladder].get_bucket_mut(bucket)) else {
+                continue;
+            };
+            let mut memory = self.slab.lend(&mut entry.slot);
+            let page = EntityPage::open(shape, &mut memory);
+            if let Some(table) = &shape.table {
+                let time = explanation.reading.evaluation_time;
+                explanation.version = page.versions().take_while(|it| it.time <= time).last().map(|it| VersionFacts {
+                    since: it.time,
+                    offset: it.offset,
+                    is_deletion: it.words.is_empty(),
+                    has_expired: table.has_expired(it.time, time),
+                });
+                continue;
+            }
+            explanation.partitions.extend(page.inspect().positions.iter().map(|last| last.position.partition));
+            let Some((feature, written)) = aggregate.filter(|(feature, _)| feature.ladder == nth) else { continue };
+            let windows = explanation.windows.first();
+            let sees = PartView {
+                column: feature.column,
+                is_lifetime: written.window.tail().is_none(),
+                is_session: matches!(written.window, Window::Session { .. }),
+            };
+            let parts = page.parts(&LadderBounds::at(shape, t_max), sees, |time, home| match &query.interval {
+                Some(interval) => interval.contains(&time).then(|| interval.clone()),
+                None => Some(cut(home, time, windows)),
+            });
+            explanation.tiles = parts.into_iter().map(|part| tile(part, feature, written, windows)).collect();
+        }
+        Some(explanation)
+    }
+}
+
+/// The start of a session, and whether an exact edge is rounded, depend on events before the window.
+fn needed_from(feature: &FeaturePlan, start: Timestamp, time: Timestamp) -> Timestamp {
+    match feature.window {
+        Window::Session { session, .. } => session.lookback_start(time - EVALUATION_TIME_STEP),
+        Window::Exact { hop, .. } => start.floor(hop),
+        _ => start,
+    }
+}
+
+/// The part of `home` that has `time`, between the edges of the windows.
+fn cut(home: Range<Timestamp>, time: Timestamp, windows: Option<&FeatureWindows>) -> Range<Timestamp> {
+    let all = windows.into_iter().flat_map(|it| [&it.own].into_iter().chain(&it.baseline));
+    all.flat_map(|window| [window.start, window.end]).fold(home, |part, edge| match edge <= time {
+        true => part.start.max(edge)..part.end,
+        false => part.start..part.end.min(edge),
+    })
+}
+
+fn tile(part: PagePart, feature: &FeatureLayout, written: &FeaturePlan, windows: Option<&FeatureWindows>) -> TileFacts {
+    let is_whole = feature.baseline.is_some()
+        || feature.answer.decay.is_some()
+        || matches!(written.window, Window::Session { .. } | Window::LastN { .. });
+    let collected = feature.own.gather.and_then(|gather| part.collections.get(gather));
+    let in_window = windows.is_some_and(|it| it.own.contains(&part.times.start));
+    // Ages count from the end of the window, as in the feature itself.
+    let end = windows.map_or(part.times.end, |it| it.own.end.max(part.times.end));
+    TileFacts {
+        kind: part.kind,
+        events: part.rows.n,
+        value: (!is_whole).then(|| answer(&feature.answer, &part.rows, collected, end).value),
+        in_window,
+        times: part.times,
+    }
+}

@@ -1,0 +1,215 @@
+//! The gRPC calls of one request: with its credential, and only those that its roles allow.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::request::Parts;
+use axum::http::{self, HeaderValue, StatusCode, header::AUTHORIZATION};
+use featuregrid_protocol::wire::v1::{
+    self, admin_client::AdminClient, feature_grid_client::FeatureGridClient, sinks_client::SinksClient,
+    tables_client::TablesClient,
+};
+use parking_lot::Mutex;
+use tonic::transport::server::TcpConnectInfo;
+use tonic::{Code, Response, Status, Streaming, body::Body};
+use tower::ServiceExt as _;
+use tower::util::BoxCloneSyncService;
+
+use crate::error::PageError;
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// For parts of a page, so that one silent node or a failing store does not hide the others.
+const PART_TIMEOUT: Duration = Duration::from_secs(3);
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Below the longest deadline that a node accepts. A scan also ends when the browser leaves.
+const SCAN_TIMEOUT: Duration = Duration::from_secs(500);
+/// All versions of the definitions come in one reply.
+const REPLY_BYTES_MAX: usize = 256 << 20;
+
+/// Carries gRPC calls to one node.
+pub type ConsoleChannel = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Status>;
+/// Opens a lazy channel to the `address` of a member.
+pub type ConsoleDialer = Arc<dyn Fn(&str) -> Result<ConsoleChannel, Status> + Send + Sync>;
+
+/// What the console is connected to, and what it may show.
+pub struct ConsoleSettings {
+    pub node: ConsoleChannel,
+    /// Used only after `node` has listed the members for the same credential.
+    pub dial: ConsoleDialer,
+    /// Some of `read`, `define` and `operate`.
+    pub roles: Vec<String>,
+    /// The names in `Host` that are accepted besides IP addresses and `localhost`.
+    pub hosts: Vec<String>,
+}
+
+/// What all requests share.
+pub(crate) struct ConsoleBackend {
+    settings: ConsoleSettings,
+    /// By address; only those of current members.
+    channels: Mutex<HashMap<String, ConsoleChannel>>,
+}
+
+impl ConsoleBackend {
+    pub(crate) fn new(settings: ConsoleSettings) -> Self {
+        Self { settings, channels: Mutex::default() }
+    }
+
+    pub(crate) fn hosts(&self) -> &[String] {
+        &self.settings.hosts
+    }
+
+    fn channel(&self, address: &str) -> Result<ConsoleChannel, Status> {
+        let mut channels = self.channels.lock();
+        let channel = channels.get(address).cloned().map_or_else(|| (self.settings.dial)(address), Ok)?;
+        channels.insert(address.to_owned(), channel.clone());
+        Ok(channel)
+    }
+}
+
+pub(crate) struct NodeCalls {
+    backend: Arc<ConsoleBackend>,
+    authorization: Option<HeaderValue>,
+    node: ConsoleChannel,
+    /// `None` from a release without access control.
+    identity: Option<v1::GetIdentityResponse>,
+}
+
+impl NodeCalls {
+    pub(crate) async fn for_request(backend: Arc<ConsoleBackend>, request: &Parts) -> Result<Self, PageError> {
+        let authorization = request.headers.get(AUTHORIZATION).cloned();
+        let node = authorized(backend.settings.node.clone(), authorization.clone(), request.extensions.get().cloned());
+        let mut client = FeatureGridClient::new(node.clone());
+        let identity = match within(CALL_TIMEOUT, client.get_identity(v1::GetIdentityRequest {})).await {
+            Err(status) if status.code() == Code::Unimplemented => None,
+            reply => Some(reply?),
+        };
+        Ok(Self { backend, authorization, node, identity })
+    }
+
+    /// Both the console and the caller must have the role.
+    pub(crate) fn require(&self, role: &str) -> Result<(), PageError> {
+        let is_in = |roles: &[String]| roles.iter().any(|it| it == role);
+        let lacking = match &self.identity {
+            _ if !is_in(&self.backend.settings.roles) => "console.roles",
+            Some(caller) if !is_in(&caller.roles) => &caller.identity,
+            _ => return Ok(()),
+        };
+        Err(PageError::new(StatusCode::FORBIDDEN, format!("this needs the role `{role}`, which `{lacking}` lacks")))
+    }
+
+    fn channel(&self, role: &str) -> Result<ConsoleChannel, PageError> {
+        self.require(role).map(|()| self.node.clone())
+    }
+
+    fn admin(&self, role: &str) -> Result<AdminClient<ConsoleChannel>, PageError> {
+        Ok(AdminClient::new(self.channel(role)?).max_decoding_message_size(REPLY_BYTES_MAX))
+    }
+
+    pub(crate) async fn project(&self) -> Result<String, PageError> {
+        let mut client = FeatureGridClient::new(self.channel("read")?);
+        let reply = within(PART_TIMEOUT, client.describe(v1::DescribeRequest {})).await?;
+        Ok(reply.description.unwrap_or_default().project)
+    }
+
+    pub(crate) async fn status(&self) -> Result<v1::GetStatusResponse, PageError> {
+        Ok(within(CALL_TIMEOUT, self.admin("read")?.get_status(v1::GetStatusRequest {})).await?)
+    }
+
+    /// Empty for a single node.
+    pub(crate) async fn members(&self) -> Result<Vec<v1::Member>, PageError> {
+        Ok(within(CALL_TIMEOUT, self.admin("read")?.get_members(v1::GetMembersRequest {})).await?.members)
+    }
+
+    /// The other members, each with its status if it answers.
+    pub(crate) async fn other_statuses(&self) -> Result<ClusterStatuses, PageError> {
+        let members = self.members().await?;
+        self.backend.channels.lock().retain(|address, _| members.iter().any(|it| it.address == *address));
+        let (own, others): (Vec<_>, Vec<_>) = members.into_iter().partition(|member| member.is_self);
+        let others = futures_util::future::join_all(others.into_iter().map(|member| async move {
+            let status = self.member_status(&member).await;
+            (member, status)
+        }));
+        Ok(ClusterStatuses { own: own.into_iter().next(), others: others.await })
+    }
+
+    async fn member_status(&self, member: &v1::Member) -> Option<v1::GetStatusResponse> {
+        if member.state == "down" || member.address.is_empty() {
+            return None;
+        }
+        let channel = authorized(self.backend.channel(&member.address).ok()?, self.authorization.clone(), None);
+        within(MEMBER_TIMEOUT, AdminClient::new(channel).get_status(v1::GetStatusRequest {})).await.ok()
+    }
+
+    pub(crate) async fn ranges(&self, busy: bool) -> Result<Vec<v1::Range>, PageError> {
+        let mut client = self.admin(if busy { "operate" } else { "read" })?;
+        Ok(within(CALL_TIMEOUT, client.get_ranges(v1::GetRangesRequest { busy })).await?.ranges)
+    }
+
+    /// Oldest first.
+    pub(crate) async fn definitions(&self) -> Result<Vec<v1::Definitions>, PageError> {
+        Ok(within(CALL_TIMEOUT, self.admin("read")?.get_definitions(v1::GetDefinitionsRequest {})).await?.versions)
+    }
+
+    pub(crate) async fn health(&self, view: &str, feature: &str) -> Result<v1::GetFeatureHealthResponse, PageError> {
+        let request = v1::GetFeatureHealthRequest { view: view.to_owned(), feature: feature.to_owned() };
+        Ok(within(PART_TIMEOUT, self.admin("read")?.get_feature_health(request)).await?)
+    }
+
+    pub(crate) async fn tables(&self) -> Result<Vec<v1::TableSummary>, PageError> {
+        let mut client = TablesClient::new(self.channel("read")?);
+        Ok(within(PART_TIMEOUT, client.list_tables(v1::ListTablesRequest {})).await?.tables)
+    }
+
+    pub(crate) async fn sinks(&self) -> Result<v1::ListSinksResponse, PageError> {
+        let mut client = SinksClient::new(self.channel("read")?);
+        Ok(within(PART_TIMEOUT, client.list_sinks(v1::ListSinksRequest {})).await?)
+    }
+
+    pub(crate) async fn explain(&self, request: v1::ExplainRequest) -> Result<v1::ExplainResponse, PageError> {
+        let mut request = tonic::Request::new(request);
+        request.set_timeout(SCAN_TIMEOUT);
+        Ok(within(SCAN_TIMEOUT, self.admin("operate")?.explain(request)).await?)
+    }
+
+    pub(crate) async fn dead_letters(
+        &self,
+        request: v1::ListDeadLettersRequest,
+    ) -> Result<Streaming<v1::DeadLetter>, PageError> {
+        Ok(within(SCAN_TIMEOUT, self.admin("operate")?.list_dead_letters(request)).await?)
+    }
+
+    pub(crate) async fn sink_dead_letters(
+        &self,
+        filter: v1::SinkDeadLetterFilter,
+    ) -> Result<Streaming<v1::UndeliveredRecord>, PageError> {
+        let mut client = SinksClient::new(self.channel("operate")?).max_decoding_message_size(REPLY_BYTES_MAX);
+        Ok(within(SCAN_TIMEOUT, client.list_sink_dead_letters(filter)).await?)
+    }
+}
+
+pub(crate) struct ClusterStatuses {
+    /// `None` for a single node.
+    pub(crate) own: Option<v1::Member>,
+    pub(crate) others: Vec<(v1::Member, Option<v1::GetStatusResponse>)>,
+}
+
+/// Adds the browser's credential to each call, and its address for the audit log.
+fn authorized(
+    channel: ConsoleChannel,
+    credential: Option<HeaderValue>,
+    peer: Option<TcpConnectInfo>,
+) -> ConsoleChannel {
+    ConsoleChannel::new(channel.map_request(move |mut call: http::Request<Body>| {
+        call.headers_mut().extend(credential.clone().map(|credential| (AUTHORIZATION, credential)));
+        if let Some(peer) = &peer {
+            call.extensions_mut().insert(peer.clone());
+        }
+        call
+    }))
+}
+
+async fn within<T>(timeout: Duration, call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Status> {
+    let silent = |_| Status::deadline_exceeded(format!("the node has not answered within {} s", timeout.as_secs()));
+    tokio::time::timeout(timeout, call).await.map_err(silent)?.map(Response::into_inner)
+}

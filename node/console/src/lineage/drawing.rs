@@ -1,0 +1,120 @@
+//! Draws the lineage in columns. An edge that skips a column has a slot of its own there, so it crosses no box.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use maud::{Markup, html};
+
+use super::{LineageBox, LineageGraph, LineageKind};
+
+const BOX_WIDTH: usize = 156;
+const BOX_HEIGHT: usize = 46;
+const COLUMN_GAP: usize = 44;
+const ROW_GAP: usize = 14;
+/// What fits into a box.
+const NAME_CHARS_MAX: usize = 18;
+
+struct ColumnLayout<'p> {
+    columns: BTreeMap<LineageBox<'p>, usize>,
+    /// The vertical center of a box in its own column, and of its edges in those that they skip.
+    centers: BTreeMap<(usize, LineageBox<'p>), usize>,
+    height: usize,
+}
+
+impl<'p> LineageGraph<'p> {
+    pub(crate) fn draw(&self, selected: Option<LineageBox<'p>>) -> Markup {
+        let layout = self.layout();
+        let width = layout.columns.values().max().map_or(0, |last| left(*last) + BOX_WIDTH + 2);
+        html! {
+            svg #lineage width=(width) height=(layout.height) role="group" aria-label="Lineage" {
+                @for &(from, to) in &self.edges {
+                    path.edge d=(layout.path(from, to)) data-from=(from.name) data-to=(to.name) {}
+                }
+                @for (&it, &column) in &layout.columns {
+                    @let top = layout.centers[&(column, it)] - BOX_HEIGHT / 2;
+                    @let is_selected = selected == Some(it);
+                    a.box.(it.kind.section()).selected[is_selected]
+                        href=(if is_selected { "catalog".to_owned() } else { it.link() }) {
+                        title { (it.kind.name()) " " (it.name) }
+                        rect x=(left(column)) y=(top) width=(BOX_WIDTH) height=(BOX_HEIGHT) rx="7" {}
+                        circle cx=(left(column) + 15) cy=(top + 14) r="3.5" {}
+                        text.kind x=(left(column) + 24) y=(top + 18) { (it.kind.name()) }
+                        text x=(left(column) + 11) y=(top + 36) { (shortened(it.name)) }
+                    }
+                }
+            }
+        }
+    }
+
+    fn upstream(&self, of: LineageBox<'p>) -> impl Iterator<Item = LineageBox<'p>> {
+        self.edges.iter().filter(move |(_, to)| *to == of).map(|(from, _)| *from)
+    }
+
+    /// Greater than that of everything upstream.
+    fn rank(&self, of: LineageBox<'p>) -> usize {
+        match of.kind {
+            LineageKind::Source => 0,
+            LineageKind::View | LineageKind::Table => 1,
+            LineageKind::JoinedView => 2,
+            LineageKind::Service => 3,
+            LineageKind::Sink => self.upstream(of).map(|from| self.rank(from) + 1).fold(4, usize::max),
+        }
+    }
+
+    fn layout(&self) -> ColumnLayout<'p> {
+        let ranks: BTreeSet<_> = self.boxes.iter().map(|it| self.rank(*it)).collect();
+        let columns: BTreeMap<_, _> =
+            self.boxes.iter().map(|it| (*it, ranks.range(..self.rank(*it)).count())).collect();
+        let slots = |column: usize| -> BTreeSet<LineageBox<'p>> {
+            let skipping = self.edges.iter().filter(|(from, to)| columns[from] < column && column < columns[to]);
+            let own = self.boxes.iter().filter(|it| columns[*it] == column);
+            own.chain(skipping.map(|(from, _)| from)).copied().collect()
+        };
+        let size = |column: usize, it: &LineageBox<'p>| ROW_GAP + if columns[it] == column { BOX_HEIGHT } else { 0 };
+        let column_height = |column| slots(column).iter().map(|it| size(column, it)).sum::<usize>();
+        let height = (0..ranks.len()).map(column_height).max().unwrap_or_default();
+        let mut centers = BTreeMap::new();
+        for column in 0..ranks.len() {
+            // Near the mean of what feeds it, so that few edges cross.
+            let mut slots = Vec::from_iter(slots(column));
+            slots.sort_by_cached_key(|&it| {
+                let feeding = if columns[&it] == column { self.upstream(it).collect() } else { vec![it] };
+                let sum: usize = feeding.iter().map(|from| centers[&(column - 1, *from)]).sum();
+                sum.checked_div(feeding.len()).unwrap_or(usize::MAX)
+            });
+            let mut top = (height - column_height(column)) / 2;
+            for it in slots {
+                centers.insert((column, it), top + size(column, &it) / 2);
+                top += size(column, &it);
+            }
+        }
+        ColumnLayout { columns, centers, height }
+    }
+}
+
+impl<'p> ColumnLayout<'p> {
+    fn path(&self, from: LineageBox<'p>, to: LineageBox<'p>) -> String {
+        let first = self.columns[&from];
+        let last = self.columns[&to];
+        let mut y = self.centers[&(first, from)];
+        let mut path = format!("M{} {y}", left(first) + BOX_WIDTH);
+        for column in first + 1..=last {
+            let next = self.centers[&(column, if column == last { to } else { from })];
+            let x = left(column);
+            let middle = x - COLUMN_GAP / 2;
+            path += &format!("H{}C{middle} {y} {middle} {next} {} {next}", x - COLUMN_GAP, x - 6);
+            y = next;
+        }
+        path + "h5m-4 -4l4 4l-4 4"
+    }
+}
+
+fn left(column: usize) -> usize {
+    2 + column * (BOX_WIDTH + COLUMN_GAP)
+}
+
+fn shortened(name: &str) -> String {
+    match name.chars().count() > NAME_CHARS_MAX {
+        true => name.chars().take(NAME_CHARS_MAX - 1).chain(['…']).collect(),
+        false => name.to_owned(),
+    }
+}

@@ -1,0 +1,142 @@
+//! Cluster: the members, and one square per range with its owner and the node to which it moves.
+
+use std::collections::BTreeSet;
+
+use featuregrid_protocol::wire::v1::{Member, Range};
+use maud::{Markup, html};
+
+use super::PageResult;
+use crate::calls::NodeCalls;
+use crate::query::PageQuery;
+use crate::view::format;
+use crate::view::frame::ConsolePage;
+use crate::view::parts::{badge, card, code, command, count, heading, missing_part, or_dash, text};
+use crate::view::table::TableColumn::{Left, Right};
+use crate::view::table::table;
+
+/// With more ranges, a square stands for a group.
+const SQUARES_MAX: usize = 1024;
+/// In the style sheet. Further nodes repeat them, and differ by their marks.
+const COLORS: usize = 8;
+
+/// The names of the nodes in order. Each has a color and a mark: A to Z, then A1 and so on.
+struct NodeMarks<'n>(BTreeSet<&'n str>);
+
+impl NodeMarks<'_> {
+    fn index(&self, name: &str) -> Option<usize> {
+        self.0.iter().position(|it| *it == name)
+    }
+
+    fn mark(&self, name: &str) -> String {
+        let Some(index) = self.index(name) else { return "?".to_owned() };
+        let initial = char::from(b'A' + (index % 26) as u8);
+        if index < 26 { initial.to_string() } else { format!("{initial}{}", index / 26) }
+    }
+
+    fn class(&self, prefix: &str, name: &str) -> String {
+        self.index(name).map_or_else(String::new, |index| format!("{prefix}-{}", index % COLORS + 1))
+    }
+
+    fn label(&self, name: &str) -> Markup {
+        html! { span.square.(self.class("owner", name)) { (self.mark(name)) } " " (name) }
+    }
+}
+
+pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
+    let (members, ranges) = tokio::try_join!(calls.members(), calls.ranges(false))?;
+    let hot = if query.get("hot").is_some() { Some(calls.ranges(true).await) } else { None };
+    let names = members.iter().map(|it| &*it.name).chain(ranges.iter().map(|it| &*it.owner));
+    let marks = NodeMarks(names.filter(|name| !name.is_empty()).collect());
+    let moving: Vec<_> = ranges.iter().filter(|it| it.is_misplaced()).collect();
+    let moves =
+        table(query, "moves", [Left("Range"), Left("Owner"), Left("Moves to"), Right("Epoch")], &moving, |it| {
+            [
+                code(&it.range),
+                marks.label(&it.owner),
+                or_dash(it.placed.first().map(|it| marks.label(it))),
+                count(it.epoch),
+            ]
+        });
+    let progress = match moving.len() {
+        0 => "No range is moving.".to_owned(),
+        ranges => format!("{} still to move. An outline is the next owner.", format::count(ranges as u64)),
+    };
+    let content = html! {
+        div data-live {
+            (heading("Cluster", html! {
+                (format::count(ranges.len() as u64)) " ranges · " a href="cluster?hot=yes" { "Show hot keys" }
+            }))
+            @match &hot {
+                Some(Ok(ranges)) => (hot_keys(query, ranges)),
+                Some(Err(error)) => (missing_part("Hot keys", error)),
+                None => {}
+            }
+            @if members.is_empty() { p.card.empty { "This is a single node, without " (code("--gossip")) "." } }
+            @else { (member_table(query, &members, &marks)) }
+            (card("Ranges", progress, squares(&ranges, &marks)))
+            @if !moving.is_empty() { (card("Moving ranges", "", moves)) }
+        }
+        (command("Move all ranges off a node", "featuregrid drain NODE --wait 10m"))
+    };
+    Ok(ConsolePage::new("Cluster", content).refreshed_every(1))
+}
+
+fn member_table(query: &PageQuery, members: &[Member], marks: &NodeMarks<'_>) -> Markup {
+    let mut members = Vec::from_iter(members);
+    members.sort_by_key(|it| &it.name);
+    let columns = [
+        Left("Node"),
+        Left("State"),
+        Left("Zone"),
+        Left("Address"),
+        Right("Weight"),
+        Right("Owns"),
+        Right("Holds"),
+        Right("Control index"),
+    ];
+    let rows = table(query, "members", columns, &members, |it| {
+        [
+            marks.label(&it.name),
+            badge(&it.state),
+            or_dash(Some(&it.zone).filter(|zone| !zone.is_empty())),
+            code(&it.address),
+            count(it.weight),
+            count(it.ranges),
+            count(it.held),
+            text(it.control_index),
+        ]
+    });
+    let own = members.iter().find(|it| it.is_self);
+    card("Nodes", html! { @if let Some(own) = own { "As " (own.name) " sees them" } }, rows)
+}
+
+fn squares(ranges: &[Range], marks: &NodeMarks<'_>) -> Markup {
+    let group_size = ranges.len().div_ceil(SQUARES_MAX).max(1);
+    html! {
+        #ranges.padded {
+            @for group in ranges.chunks(group_size) {
+                @let range = group.iter().find(|it| it.is_misplaced()).unwrap_or(&group[0]);
+                @let next = range.placed.first().filter(|_| range.is_misplaced());
+                @let owner = if range.owner.is_empty() { "no node" } else { &range.owner };
+                span class={ "square " (marks.class("owner", owner))
+                    @if let Some(next) = next { " moving " (marks.class("next", next)) } }
+                    title={ (range.range) " on " (owner) @if let Some(next) = next { ", moves to " (next) } } {
+                    (marks.mark(owner))
+                }
+            }
+        }
+        @if group_size > 1 {
+            p.empty { "A square stands for " (group_size) " ranges. It shows one that moves, or else the first." }
+        }
+    }
+}
+
+fn hot_keys(query: &PageQuery, ranges: &[Range]) -> Markup {
+    let keys: Vec<_> = ranges.iter().flat_map(|range| range.busy.iter().map(move |key| (range, key))).collect();
+    let columns = [Left("Key"), Left("Range"), Left("Owner"), Right("Share of the range's events")];
+    let rows = table(query, "hot-keys", columns, &keys, |(range, key)| {
+        let share = format::percent(f64::from(key.per_mille) / 1000.0);
+        [code(key.parts.join(",")), code(&range.range), text(&range.owner), text(share)]
+    });
+    card("Hot keys", "", rows)
+}

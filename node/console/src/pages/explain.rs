@@ -1,0 +1,189 @@
+//! Explain: one value with its window, tiles, inputs and events. It shows one moment, and never refreshes itself.
+
+use std::collections::{BTreeMap, HashMap};
+
+use featuregrid_protocol::wire::v1::{self, ExplainCheck, ExplainRequest, ExplainResponse, ExplainedWindow};
+use maud::{Markup, html};
+
+use super::{PageResult, tiles};
+use crate::calls::NodeCalls;
+use crate::error::PageError;
+use crate::query::{PageQuery, link};
+use crate::view::format;
+use crate::view::frame::ConsolePage;
+use crate::view::parts::{
+    StatusTone, badge, card, code, command, count, fact, feature_link, heading, notice, or_dash, sentence, separated,
+    text,
+};
+use crate::view::table::TableColumn::{Left, Right};
+use crate::view::table::table;
+
+pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
+    let view = query.require("view")?;
+    let feature = query.require("feature")?;
+    let reply = calls.explain(request(query)?).await?;
+    let value = reply.value.clone().unwrap_or_default();
+    let title = html! { span.name { (feature) } span.quiet { " = " } span #value { (format::value(&value.value)) } };
+    let remarks = html! { (badge(value.status().as_str_name())) @for flag in &value.flags { " " (badge(flag)) } };
+    let content = html! {
+        (heading(title, remarks))
+        (facts(query, view, feature, &reply))
+        @if let Some(it) = &reply.check { (check(query, it)) }
+        @if !reply.inputs.is_empty() { (inputs(query, &reply.inputs)) }
+        @if reply.kind == "aggregate" { (tile_card(query, feature, &reply)) }
+        @if reply.check.is_some() { (events(query, &reply)) }
+        (command("In a terminal", &command_line(query, view, feature)))
+    };
+    Ok(ConsolePage::new(format!("Explain {feature}"), content))
+}
+
+pub(super) fn request(query: &PageQuery) -> Result<ExplainRequest, PageError> {
+    let request = query.prefixed("request.").into_iter().map(|(name, value)| v1::RequestColumn::texts(name, [value]));
+    Ok(ExplainRequest {
+        view: query.require("view")?.to_owned(),
+        feature: query.require("feature")?.to_owned(),
+        keys: query.prefixed("key."),
+        as_of_micros: query.time_micros("as_of")?,
+        request: request.collect(),
+        events: query.get("events").is_some(),
+        tile_micros: query.time_micros("tile")?,
+        scan: if query.get("scan") == Some("all") { Some(0) } else { query.number("scan")? },
+        served: None,
+    })
+}
+
+/// The parameters for another feature or entity at the same time.
+pub(super) fn target(query: &PageQuery, view: &str, feature: &str, keys: &HashMap<String, String>) -> PageQuery {
+    let target = PageQuery::default().with("view", view).with("feature", feature);
+    let target = sorted(keys).into_iter().fold(target, |it, (name, value)| it.with(&format!("key.{name}"), value));
+    target.with("as_of", query.get("as_of").unwrap_or_default())
+}
+
+pub(super) fn entity_name(query: &PageQuery) -> Markup {
+    key_list(&query.prefixed("key."))
+}
+
+fn key_list(keys: &HashMap<String, String>) -> Markup {
+    separated(sorted(keys).into_iter().map(|(name, value)| code(format!("{name}={value}"))))
+}
+
+fn sorted<K: Ord, V>(map: &HashMap<K, V>) -> BTreeMap<&K, &V> {
+    map.iter().collect()
+}
+
+fn facts(query: &PageQuery, view: &str, feature: &str, reply: &ExplainResponse) -> Markup {
+    let window = |it: &ExplainedWindow| {
+        html! {
+            (format::interval(it.start_micros, it.end_micros))
+            @if !it.note.is_empty() { span.quiet { " · " (sentence(&it.note)) } }
+        }
+    };
+    let offsets = sorted(&reply.offsets).into_iter().map(|(partition, next)| code(format!("{partition}:{next}")));
+    let index = reply.control_index.to_string();
+    let entity = query.with("events", "").with("tile", "").with("scan", "").link("entity");
+    html! {
+        dl.facts.card {
+            (fact("Feature", html! { (feature_link(view, feature)) " " (code(&reply.definition)) }))
+            (fact("Entity", html! {
+                a href=(entity) { (entity_name(query)) }
+                @if !reply.range.is_empty() { span.quiet { " · range " (reply.range) } }
+            }))
+            (fact("Evaluated", html! {
+                (format::time(reply.as_of_micros))
+                span.quiet {
+                    @if reply.is_replayed { " · replayed from past events" }
+                    " · under " a href=(link("definitions", &[("version", &index)])) { "control index " (index) }
+                }
+            }))
+            @if let Some(it) = &reply.window { (fact("Window", window(it))) }
+            @if let Some(it) = &reply.baseline { (fact("Baseline", window(it))) }
+            @if let Some(it) = &reply.version {
+                (fact("Version", html! {
+                    (badge(&it.state)) " since " (format::time(it.since_micros)) ", offset " (it.offset)
+                }))
+            }
+            @if let Some(newest) = reply.newest_event_micros { (fact("Newest event", format::time(newest))) }
+            @if !reply.offsets.is_empty() { (fact("Next offsets", html! { (reply.source) " " (separated(offsets)) })) }
+        }
+    }
+}
+
+fn check(query: &PageQuery, check: &ExplainCheck) -> Markup {
+    let tone = match check.verdict.as_str() {
+        "equal" => StatusTone::Good,
+        "incomplete" => StatusTone::Warning,
+        "different" => StatusTone::Bad,
+        _ => StatusTone::Neutral,
+    };
+    let content = html! {
+        "The check is " b #verdict { (check.verdict) } ": "
+        (format::count(check.events)) " events in " (format::count(check.records_read)) " records"
+        @if !check.value.is_empty() { " give " (format::value(&check.value)) } ". "
+        (sentence(&check.reason))
+        @if tone == StatusTone::Warning && query.get("scan") != Some("all") {
+            " " a href=(query.with("scan", "all").link("")) { "Scan all records" }
+        }
+    };
+    notice(tone, content)
+}
+
+fn events(query: &PageQuery, reply: &ExplainResponse) -> Markup {
+    let columns = [Left("Time"), Right("Partition"), Right("Offset"), Right("Value"), Left("Outcome")];
+    let rows = table(query, "listed-events", columns, &Vec::from_iter(reply.events.iter().rev()), |it| {
+        let partition = it.partition.map_or_else(|| text("import"), text);
+        [text(format::time(it.event_micros)), partition, text(it.offset), value(&it.value), badge(&it.outcome)]
+    });
+    let is_cut = reply.check.as_ref().is_some_and(|it| it.events > reply.events.len() as u64);
+    let title = if query.get("tile").is_some() { "Events of the tile" } else { "Events" };
+    card(title, if is_cut { "Only the newest are listed; all are checked." } else { "Newest first" }, rows)
+}
+
+fn value(json: &str) -> Markup {
+    or_dash((!json.is_empty()).then(|| html! { span.value { (format::value(json)) } }))
+}
+
+fn inputs(query: &PageQuery, inputs: &[v1::ExplainedInput]) -> Markup {
+    let rows = table(query, "inputs", [Left("Input"), Right("Value"), Left("Status"), Left("From")], inputs, |it| {
+        if it.view.is_empty() {
+            let status = (it.status() != v1::Status::Unspecified).then(|| badge(it.status().as_str_name()));
+            return [code(&it.name), value(&it.value), or_dash(status), text("")];
+        }
+        // Another view may not declare the request values of this one.
+        let next = match query.get("view") == Some(&it.view) {
+            true => query.with("feature", &it.feature),
+            false => target(query, &it.view, &it.feature, &it.keys),
+        };
+        let name = html! { a.name href=(next.link("explain")) { (it.name) } };
+        [name, value(&it.value), badge(it.status().as_str_name()), html! { (it.view) " " (key_list(&it.keys)) }]
+    });
+    card("Inputs", "Select an input to explain it.", rows)
+}
+
+fn tile_card(query: &PageQuery, feature: &str, reply: &ExplainResponse) -> Markup {
+    let windows = [(feature, &reply.window), ("baseline", &reply.baseline)];
+    let windows: Vec<_> = windows.into_iter().filter_map(|(name, it)| Some((name, it.clone()?))).collect();
+    let counted: Vec<_> = reply.tiles.iter().rev().filter(|it| it.in_window).collect();
+    let rows = table(query, "tiles", [Left("Tile"), Right("Events"), Right("Value")], &counted, |it| {
+        let name = html! { a href=(tiles::link(query, it)) { (tiles::interval(it)) } };
+        [name, count(it.events), value(&it.value)]
+    });
+    let all_events = query.with("tile", "").with("listed-events", "").with("events", "yes").link("");
+    let content = html! {
+        @if !reply.tiles.is_empty() { (tiles::chart(query, &reply.tiles, &windows)) }
+        details open[reply.check.is_none() || query.get("tiles").is_some()] { summary { "Tiles in the window" } (rows) }
+    };
+    card("Tiles", html! { a.button.primary href=(all_events) { "List and check the events" } }, content)
+}
+
+fn command_line(query: &PageQuery, view: &str, feature: &str) -> String {
+    let mut words = vec!["featuregrid explain".to_owned(), format::shell_word(&format!("{view}:{feature}"))];
+    for (prefix, flag) in [("key.", ""), ("request.", "--request ")] {
+        let pair = |(name, value)| format!("{flag}{}", format::shell_word(&format!("{name}={value}")));
+        words.extend(BTreeMap::from_iter(query.prefixed(prefix)).into_iter().map(pair));
+    }
+    for (name, flag) in [("as_of", "--as-of"), ("tile", "--tile"), ("scan", "--scan")] {
+        words.extend(query.get(name).map(|value| format!("{flag} {}", format::shell_word(value))));
+    }
+    words.extend(query.get("events").map(|_| "--events".to_owned()));
+    words.join(" ")
+}

@@ -1,0 +1,208 @@
+//! Overview: the `problems` of all nodes, and then what `status` and `tables` print.
+
+mod problems;
+
+use std::collections::BTreeSet;
+
+use featuregrid_protocol::wire::v1::{BackfillStatus, GetStatusResponse, PartitionStatus, TableSummary};
+use maud::{Markup, html};
+
+use self::problems::ProblemList;
+use super::PageResult;
+use crate::calls::NodeCalls;
+use crate::query::{PageQuery, link};
+use crate::view::format;
+use crate::view::frame::ConsolePage;
+use crate::view::parts::{
+    badge, card, code, count, feature_link, figure, heading, missing_part, or_dash, rate, sentence, text,
+};
+use crate::view::table::TableColumn::{Left, Right};
+use crate::view::table::table;
+
+/// The name of a node, and its status if it has answered.
+type NamedStatus<'s> = (&'s str, Option<&'s GetStatusResponse>);
+
+pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
+    let (status, cluster, tables, sinks, health) =
+        tokio::join!(calls.status(), calls.other_statuses(), calls.tables(), calls.sinks(), calls.health("", ""));
+    let status = status?;
+    let cluster = cluster?;
+    let name = cluster.own.as_ref().map_or("this node", |own| &own.name);
+    let mut nodes: Vec<NamedStatus<'_>> =
+        cluster.others.iter().map(|(it, status)| (&*it.name, status.as_ref())).collect();
+    nodes.push((name, Some(&status)));
+    nodes.sort_by_key(|(name, _)| *name);
+
+    let mut problems = ProblemList::default();
+    problems.add_nodes(&nodes, calls.require("operate").is_ok());
+    tables.iter().for_each(|tables| problems.add_tables(tables));
+    sinks.iter().for_each(|sinks| problems.add_sinks(&sinks.sinks));
+    health.iter().for_each(|health| problems.add_drift(&health.features));
+
+    let versions = format!("control index {} · format level {}", status.control_index, status.format_level.max(1));
+    let content = html! {
+        div data-live {
+            (heading("Overview", html! { "As " (name) " sees it · " (versions) }))
+            #problems {
+                (problems.into_markup())
+                @if let Err(error) = &tables { (missing_part("Tables", error)) }
+                @if let Err(error) = &sinks { (missing_part("The state of sinks", error)) }
+                @if let Err(error) = &health { (missing_part("Drift", error)) }
+            }
+            (figures(&status))
+            @if let Some(running) = status.backfill.as_ref().filter(|it| it.state == "running") {
+                (backfill(query, running))
+            }
+            (partitions(query, &status.partitions))
+            (input_problems(calls, query, &nodes))
+            .columns { (views(query, name, &status)) (node_table(query, &nodes)) }
+            @if let Some(tables) = tables.as_ref().ok().filter(|it| !it.is_empty()) { (table_states(query, tables)) }
+            @if !status.partial_features.is_empty() { (partial_coverage(query, &status)) }
+        }
+    };
+    Ok(ConsolePage::new("Overview", content).refreshed_every(1))
+}
+
+fn lag(partition: &PartitionStatus) -> u64 {
+    partition.log_end.saturating_sub(partition.next)
+}
+
+fn budget_used(status: &GetStatusResponse) -> String {
+    format::percent(status.state_bytes as f64 / status.memory_budget_bytes.max(1) as f64)
+}
+
+fn freshness(micros: Option<u64>) -> Markup {
+    or_dash(micros.map(|micros| format::duration(micros as i64)))
+}
+
+fn figures(status: &GetStatusResponse) -> Markup {
+    let records = status.partitions.iter().map(|it| it.records).sum();
+    let snapshots = status.durability.unwrap_or_default();
+    html! {
+        dl.figures {
+            (figure("Records", format::count(records), rate("records", records)))
+            (figure("Lag", format::count(status.partitions.iter().map(lag).sum()), "records still to apply"))
+            (figure("Freshness p99", freshness(status.freshness_micros_p99),
+                html! { "p50 " (freshness(status.freshness_micros_p50)) }))
+            (figure("Oldest snapshot", format::duration(snapshots.oldest_micros),
+                format!("{} written", format::bytes(snapshots.bytes))))
+            (figure("Keys", format::count(status.keys),
+                format!("in {} of {} ranges", status.held_ranges, status.ranges)))
+            (figure("Memory", budget_used(status),
+                format!("{} of {}", format::bytes(status.state_bytes), format::bytes(status.memory_budget_bytes))))
+        }
+    }
+}
+
+fn backfill(query: &PageQuery, backfill: &BackfillStatus) -> Markup {
+    let columns =
+        [Left("Node"), Left("Progress"), Right("Records done"), Right("Left"), Right("Time left"), Left("Waiting for")];
+    let nodes = table(query, "backfill", columns, &backfill.nodes, |it| {
+        let all = (it.records_done + it.records_left).max(1);
+        let left = it.seconds_left.map(|seconds| format::duration((seconds as i64).saturating_mul(1_000_000)));
+        let progress = html! { progress value=(it.records_done) max=(all) aria-label="Records done" {} };
+        [
+            text(&it.name),
+            progress,
+            count(it.records_done),
+            count(it.records_left),
+            or_dash(left),
+            sentence(&it.waiting_for),
+        ]
+    });
+    let title = format!("Backfill {}", backfill.control_index);
+    card(&title, sentence("Past events are being read. `featuregrid apply --cancel` stops it."), nodes)
+}
+
+fn partitions(query: &PageQuery, partitions: &[PartitionStatus]) -> Markup {
+    let columns = [
+        Left("Partition"),
+        Right("Next"),
+        Right("Lag"),
+        Right("Records"),
+        Right("Routed"),
+        Right("Unmatched"),
+        Right("Tombstones"),
+        Right("Late"),
+        Right("Dead"),
+        Right("Newest event"),
+    ];
+    let rows = table(query, "partitions", columns, partitions, |it| {
+        [
+            html! { (code(&it.source)) " " (it.partition) @if !it.halted.is_empty() { " " (badge("halted")) } },
+            count(it.next),
+            count(lag(it)),
+            count(it.records),
+            count(it.routed),
+            count(it.unmatched),
+            count(it.tombstones),
+            count(it.late),
+            count(it.dead_lettered),
+            or_dash(it.max_event_micros.map(format::ago)),
+        ]
+    });
+    card("Partitions", "", rows)
+}
+
+/// They quote records, so they need the role `operate`.
+fn input_problems(calls: &NodeCalls, query: &PageQuery, nodes: &[NamedStatus<'_>]) -> Markup {
+    let problems =
+        BTreeSet::from_iter(nodes.iter().filter_map(|(_, status)| *status).flat_map(|it| &it.input_problems));
+    match calls.require("operate") {
+        _ if problems.is_empty() => Markup::default(),
+        Err(error) => missing_part("Problems with records", &error),
+        Ok(()) => {
+            let columns = [Left("A recent example of each kind")];
+            let rows = table(query, "input-problems", columns, &Vec::from_iter(problems), |it| [sentence(it)]);
+            card("Problems with records", html! { a href="dead-letters" { "Dead letters" } }, rows)
+        }
+    }
+}
+
+fn views(query: &PageQuery, node: &str, status: &GetStatusResponse) -> Markup {
+    let columns = [Left("View"), Right("Rows"), Right("Applied"), Right("Duplicate"), Right("Rejected")];
+    let rows = table(query, "views", columns, &status.views, |it| {
+        let name = html! { a.name href=(link("catalog", &[("view", &it.name)])) { (it.name) } };
+        [name, count(it.rows), count(it.applied), count(it.duplicate), count(it.rejected)]
+    });
+    let is_partial = status.held_ranges < status.ranges;
+    card("Views", html! { @if is_partial { "Applied and duplicate rows are those of " (node) "." } }, rows)
+}
+
+fn node_table(query: &PageQuery, nodes: &[NamedStatus<'_>]) -> Markup {
+    let columns = [Left("Node"), Right("Lag"), Right("Freshness p99"), Right("Keys"), Right("Memory")];
+    let rows = table(query, "nodes", columns, nodes, |&(name, status)| {
+        [
+            html! { (name) @if status.is_none() { " " (badge("no answer")) } },
+            or_dash(status.map(|it| count(it.partitions.iter().map(lag).sum::<u64>()))),
+            freshness(status.and_then(|it| it.freshness_micros_p99)),
+            or_dash(status.map(|it| count(it.keys))),
+            or_dash(status.map(budget_used)),
+        ]
+    });
+    card("Nodes", "", rows)
+}
+
+fn table_states(query: &PageQuery, tables: &[TableSummary]) -> Markup {
+    let columns =
+        [Left("Table"), Left("State"), Left("Source"), Left("Loader"), Right("Lag"), Right("Files came after")];
+    let rows = table(query, "tables", columns, tables, |it| {
+        [
+            html! { a.name href=(link("catalog", &[("view", &it.name)])) { (it.name) } },
+            badge(&it.state),
+            text(&it.source),
+            text(&it.loader),
+            text(format::duration(it.lag_micros)),
+            or_dash(it.arrival_delay_micros.map(format::duration)),
+        ]
+    });
+    card("Tables", "", rows)
+}
+
+fn partial_coverage(query: &PageQuery, status: &GetStatusResponse) -> Markup {
+    let rows = table(query, "partial", [Left("Feature"), Left("Whole from")], &status.partial_features, |it| {
+        let whole = it.whole_from_micros.map_or_else(|| "the flag stays".to_owned(), format::time);
+        [feature_link(&it.view, &it.feature), text(whole)]
+    });
+    card("Partial coverage", "These features lack the events from before they began.", rows)
+}

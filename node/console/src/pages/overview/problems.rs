@@ -1,0 +1,131 @@
+//! What is wrong in the cluster, each with its remedy.
+
+use std::collections::BTreeSet;
+
+use featuregrid_protocol::wire::v1::{FeatureHealth, GetStatusResponse, SinkSummary, TableSummary};
+use maud::{Markup, html};
+
+use super::NamedStatus;
+use crate::view::format;
+use crate::view::parts::StatusTone::{self, Bad, Good, Neutral, Warning};
+use crate::view::parts::{feature_link, notice, sentence, separated};
+
+/// One change of a producer can make all features of a view drift.
+const DRIFTED_NAMED_MAX: usize = 3;
+const PROBLEMS_MAX: usize = 100;
+
+#[derive(Default)]
+pub(super) struct ProblemList {
+    /// The worst first. What several nodes report is listed a single time.
+    messages: BTreeSet<(StatusTone, String)>,
+    drift: Option<Markup>,
+}
+
+impl ProblemList {
+    fn add(&mut self, tone: StatusTone, message: impl Into<String>) {
+        self.messages.insert((tone, message.into()));
+    }
+
+    pub(super) fn add_nodes(&mut self, nodes: &[NamedStatus<'_>], may_quote_records: bool) {
+        for (name, status) in nodes {
+            match status {
+                Some(status) => self.add_node(name, status, may_quote_records),
+                None => self.add(Warning, format!("{name} does not answer; check its process and its log")),
+            }
+        }
+    }
+
+    fn add_node(&mut self, name: &str, status: &GetStatusResponse, may_quote_records: bool) {
+        for it in &status.obstacles {
+            let time = format::duration(format::now_micros().saturating_sub(it.since_micros));
+            // After the name of a sink comes the error of its model or destination, which may quote a record.
+            let sink = it.waiting_for.split(": ").next().filter(|_| it.cause == "sink" && !may_quote_records);
+            self.add(Bad, format!("{name} has waited {time} for {}; {}", sink.unwrap_or(&it.waiting_for), it.help));
+        }
+        for it in &status.partitions {
+            let partition = format!("`{}` {}", it.source, it.partition);
+            if !it.halted.is_empty() {
+                self.add(Bad, format!("{partition} is halted: {}", it.halted));
+            }
+            if it.behind_transaction > 0 {
+                self.add(Warning, format!("{partition} has records behind an open transaction; check its producer"));
+            }
+        }
+        if !status.accounting_holds {
+            self.add(Bad, format!("The counters of {name} do not add up; report this as a bug"));
+        }
+        if status.paused {
+            self.add(Bad, format!("{name} has paused consumption; `featuregrid status` shows its memory"));
+        }
+        if status.durability.is_some_and(|it| it.alarm) {
+            self.add(Bad, format!("The snapshots of {name} fail; check the object store"));
+        }
+        if let Some(history) = status.history.filter(|it| it.missing > 0) {
+            let offsets = format::count(history.missing);
+            self.add(Warning, format!("The event history lacks {offsets} offsets; raise the retention of the topic"));
+        }
+        if let Some(it) = status.backfill.as_ref().filter(|it| it.state == "failed") {
+            self.add(Bad, format!("Backfill {} has failed: {}", it.control_index, it.failure));
+        }
+        for id in &status.schema_conflicts {
+            self.add(
+                Warning,
+                format!("The registry now has another schema for id {id}; the stored one stays in force"),
+            );
+        }
+        for source in &status.truncated_sources {
+            let remedy = format!("`featuregrid import {source} FILES --until TIME` adds their events");
+            self.add(Neutral, format!("The topic of `{source}` had already deleted records; {remedy}"));
+        }
+        if (1..status.newest_format_level).contains(&status.format_level) {
+            self.add(Neutral, "When all nodes run this release, `featuregrid upgrade` raises the format level");
+        }
+    }
+
+    pub(super) fn add_tables(&mut self, tables: &[TableSummary]) {
+        for it in tables {
+            for line in [&it.reason].into_iter().chain(&it.warnings).filter(|line| !line.is_empty()) {
+                self.add(if it.state == "refused" { Bad } else { Warning }, format!("Table `{}`: {line}", it.name));
+            }
+        }
+    }
+
+    pub(super) fn add_sinks(&mut self, sinks: &[SinkSummary]) {
+        for it in sinks {
+            let state = match it.state.as_str() {
+                "stopped" => "has stopped",
+                "holding_ingest" => "holds up ingest",
+                _ => continue,
+            };
+            self.add(Bad, format!("Sink `{}` {state}; `featuregrid sinks` shows its last error", it.name));
+        }
+    }
+
+    pub(super) fn add_drift(&mut self, features: &[FeatureHealth]) {
+        let mut drifted: Vec<_> = features.iter().filter(|it| it.has_drifted).collect();
+        drifted.sort_by(|a, b| b.psi().total_cmp(&a.psi()));
+        let named = drifted.iter().take(DRIFTED_NAMED_MAX);
+        let named = named.map(|it| html! { (feature_link(&it.view, &it.feature)) (format!(" (PSI {:.2})", it.psi())) });
+        self.drift = (!drifted.is_empty()).then(|| {
+            html! {
+                "Drift in " (separated(named))
+                @if drifted.len() > DRIFTED_NAMED_MAX {
+                    " and " a href="catalog?drifted=yes" { (drifted.len() - DRIFTED_NAMED_MAX) " more" }
+                }
+                ". Check whether the producers have changed."
+            }
+        });
+    }
+
+    pub(super) fn into_markup(self) -> Markup {
+        let (serious, notes): (Vec<_>, Vec<_>) = self.messages.iter().take(PROBLEMS_MAX).partition(|it| it.0 < Neutral);
+        html! {
+            @if serious.is_empty() && self.drift.is_none() {
+                (notice(Good, "All nodes answer, and none waits for anything."))
+            }
+            @for (tone, message) in serious { (notice(*tone, sentence(message))) }
+            @if let Some(drift) = &self.drift { (notice(Warning, drift)) }
+            @for (tone, message) in notes { (notice(*tone, sentence(message))) }
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! The tiles of an entity as bars from old to new, with the windows that cover them.
+//!
+//! The axis is not linear in time: old tiles cover hours, and the newest ones a single event.
+
+use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::wire::v1::{ExplainedTile, ExplainedWindow};
+use maud::{Markup, html};
+
+use crate::query::PageQuery;
+use crate::view::charts::{BASELINE, ChartBar, LINE_HEIGHT, bar_chart, percent, tick};
+use crate::view::format;
+
+/// Adjacent tiles of one length get the room of this many bars, so that a label fits and no length fills the chart.
+const RUN_BARS_MIN: usize = 8;
+const RUN_BARS_MAX: usize = 60;
+/// A few tiles do not become blocks.
+const CHART_BARS_MIN: usize = 40;
+
+pub(super) fn chart(query: &PageQuery, tiles: &[ExplainedTile], windows: &[(&str, ExplainedWindow)]) -> Markup {
+    let numbers: Option<Vec<f64>> = tiles.iter().map(number).collect();
+    let runs: Vec<_> = tiles.chunk_by(|a, b| kind(a) == kind(b)).collect();
+    // A tile of a length of its own is the rest of a longer one, which an edge has cut.
+    let has_label = |run: &[ExplainedTile]| run.len() > 1 || run[0].kind != "tile";
+    let room = |run: &[ExplainedTile]| if has_label(run) { run.len().clamp(RUN_BARS_MIN, RUN_BARS_MAX) } else { 1 };
+    let all_room = runs.iter().map(|run| room(run)).sum::<usize>().max(CHART_BARS_MIN) as f64;
+    let mut bars: Vec<ChartBar> = Vec::new();
+    let mut labels = Vec::new();
+    let mut start = 0.0;
+    for run in &runs {
+        labels.extend(has_label(run).then(|| tick(start, &kind(&run[0]))));
+        let width = 1.0 / all_room * (RUN_BARS_MAX as f64 / run.len() as f64).min(1.0);
+        for (index, tile) in run.iter().enumerate() {
+            bars.push(ChartBar {
+                left: start + index as f64 * width,
+                width,
+                value: numbers.as_ref().map_or(tile.events as f64, |numbers| numbers[bars.len()]),
+                class: if tile.in_window { "" } else { "muted" },
+                title: format!("{}\nevents {}\n{}", interval(tile), tile.events, format::value(&tile.value)),
+                link: Some(link(query, tile)),
+            });
+        }
+        start += room(run) as f64 / all_room;
+    }
+    let below = html! {
+        @for label in labels { (label) }
+        @for (line, (name, window)) in windows.iter().enumerate() {
+            @let first = tiles.iter().position(|it| window.start_micros.is_none_or(|start| it.end_micros > start));
+            @let last = tiles.iter().rposition(|it| it.start_micros.is_none_or(|start| start < window.end_micros));
+            @let y = BASELINE + (line + 1) as f64 * LINE_HEIGHT + 2.0;
+            @let covered = first.zip(last).filter(|(first, last)| first <= last);
+            @let (left, right) = covered
+                .map_or((start, start), |(first, last)| (bars[first].left, bars[last].left + bars[last].width));
+            g.window.chosen[query.get("feature") == Some(*name)] {
+                rect x=(percent(left)) width=(percent(right - left)) y=(y) height=(LINE_HEIGHT - 3.0) rx="4" {}
+                @let is_at_end = left > 0.8;
+                text x=(percent(if is_at_end { right } else { left })) dx=(if is_at_end { -7 } else { 7 }) y=(y + 13.5)
+                    text-anchor=[is_at_end.then_some("end")] { (name) @if covered.is_none() { " has no tile" } }
+            }
+        }
+    };
+    let measure = if numbers.is_some() { "Value" } else { "Events" };
+    let scale = |highest| format!("{measure} per tile, up to {}", format::estimate(highest));
+    bar_chart(&bars, scale, 1 + windows.len(), below)
+}
+
+/// `None` if the value of the tile is no number.
+fn number(tile: &ExplainedTile) -> Option<f64> {
+    if tile.value == "null" { Some(0.0) } else { tile.value.parse().ok() }
+}
+
+fn kind(tile: &ExplainedTile) -> String {
+    match tile.start_micros {
+        Some(_) if tile.kind == "event" => "single events".to_owned(),
+        Some(start) => format!("{} tiles", Span(tile.end_micros.saturating_sub(start))),
+        None => "lifetime".to_owned(),
+    }
+}
+
+pub(super) fn interval(tile: &ExplainedTile) -> String {
+    match tile.start_micros {
+        Some(start) if tile.kind == "event" => format::time(start),
+        start => format::interval(start, tile.end_micros),
+    }
+}
+
+/// To the events of the tile.
+pub(super) fn link(query: &PageQuery, tile: &ExplainedTile) -> String {
+    let time = Timestamp(tile.start_micros.unwrap_or(tile.end_micros.saturating_sub(1)));
+    query.with("events", "").with("listed-events", "").with("tile", &time.to_string()).link("explain")
+}

@@ -1,0 +1,69 @@
+//! Tables, and the division of long lists into pages.
+
+use maud::{Markup, html};
+
+use super::format;
+use crate::query::PageQuery;
+
+const ROWS_PER_PAGE: usize = 100;
+
+/// The heading and the alignment of a column.
+#[derive(Clone, Copy)]
+pub(crate) enum TableColumn {
+    Left(&'static str),
+    Right(&'static str),
+}
+
+/// `id` is also the parameter that selects a page of it.
+pub(crate) fn table<T, const COLUMNS: usize>(
+    query: &PageQuery,
+    id: &str,
+    columns: [TableColumn; COLUMNS],
+    items: &[T],
+    cells: impl Fn(&T) -> [Markup; COLUMNS],
+) -> Markup {
+    let (items, pager) = paged(query, id, items);
+    let is_right = |column| matches!(column, TableColumn::Right(_));
+    html! {
+        .scrolls tabindex="0" role="group" aria-label=(id.replace('-', " ")) {
+            table id=(id) {
+                thead { tr {
+                    @for column in columns {
+                        @let (TableColumn::Left(heading) | TableColumn::Right(heading)) = column;
+                        th class=[is_right(column).then_some("right")] { (heading) }
+                    }
+                } }
+                tbody {
+                    @for item in items { tr {
+                        @for (column, cell) in columns.into_iter().zip(cells(item)) {
+                            td class=[is_right(column).then_some("right")] { (cell) }
+                        }
+                    } }
+                }
+            }
+        }
+        @if items.is_empty() { p.empty { "None." } }
+        (pager)
+    }
+}
+
+/// The items of the page that the parameter selects, and the links to the adjacent pages.
+pub(crate) fn paged<'i, T>(query: &PageQuery, parameter: &str, items: &'i [T]) -> (&'i [T], Markup) {
+    let pages = items.len().div_ceil(ROWS_PER_PAGE).max(1);
+    // A list may have become shorter since the link was made.
+    let page = query.number(parameter).ok().flatten().unwrap_or(1).clamp(1, pages);
+    let start = (page - 1) * ROWS_PER_PAGE;
+    let end = items.len().min(start + ROWS_PER_PAGE);
+    let link = |page: usize| query.with(parameter, &page.to_string()).link("");
+    let [first, last, all] = [start + 1, end, items.len()].map(|number| format::count(number as u64));
+    let pager = html! {
+        @if pages > 1 {
+            p.pager {
+                span { (first) " to " (last) " of " (all) }
+                @if page > 1 { a.button href=(link(page - 1)) { "Previous" } }
+                @if page < pages { a.button href=(link(page + 1)) { "Next" } }
+            }
+        }
+    };
+    (&items[start..end], pager)
+}

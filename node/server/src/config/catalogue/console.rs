@@ -1,0 +1,47 @@
+//! The settings of the section `console`.
+
+use super::{FlagGroup, SettingFlag, SettingKind, SettingSpec};
+
+pub(super) const SETTINGS: &[SettingSpec] = &[
+    SettingSpec {
+        name: "console.listen",
+        kind: SettingKind::AddressOrOff,
+        default: Some("127.0.0.1:7480"),
+        meaning: "Address of the web console. With tls.ca it is off, unless you set it. An address in use is handled \
+            as for serve.feast.",
+        range: "HOST:PORT, or off",
+        flag: Some(SettingFlag {
+            name: "--console",
+            value_name: "CONSOLE",
+            group: FlagGroup::Serve,
+            help: "Address for the web console, or off",
+        }),
+    },
+    SettingSpec {
+        name: "console.roles",
+        kind: SettingKind::SomeOf(&["auto", "read", "define", "operate"]),
+        default: Some("auto"),
+        meaning: "Roles whose calls the console makes. Without operate, it shows no key of an entity and no record. \
+            auto is all three on loopback, and otherwise read.",
+        range: "auto, or some of read, define and operate, separated by commas",
+        flag: Some(SettingFlag {
+            name: "--console-roles",
+            value_name: "ROLES",
+            group: FlagGroup::Serve,
+            help: "Roles whose calls the console makes",
+        }),
+    },
+    SettingSpec {
+        name: "console.hosts",
+        kind: SettingKind::Text,
+        default: None,
+        meaning: "Host names under which browsers may open the console, besides localhost and IP addresses.",
+        range: "host names, separated by commas",
+        flag: Some(SettingFlag {
+            name: "--console-hosts",
+            value_name: "HOSTS",
+            group: FlagGroup::Serve,
+            help: "Host names under which the console may be opened",
+        }),
+    },
+];

@@ -1,0 +1,61 @@
+//! The settings of the section `health`.
+
+use featuregrid_protocol::limits;
+use featuregrid_protocol::time::Span;
+
+use super::{FlagGroup, SettingFlag, SettingKind, SettingSpec};
+
+pub(super) const SETTINGS: &[SettingSpec] = &[
+    SettingSpec {
+        name: "health.sample",
+        kind: SettingKind::SampleRate,
+        default: Some("100/s"),
+        meaning: "Served rows of each view that a node samples for feature health.",
+        range: "ROWS/s, all or off",
+        flag: Some(SettingFlag {
+            name: "--health-sample",
+            value_name: "RATE",
+            group: FlagGroup::Serve,
+            help: "Served rows of each view that are sampled: ROWS/s, all or off",
+        }),
+    },
+    SettingSpec {
+        name: "health.every",
+        kind: SettingKind::Duration(Span::seconds(1), Span::seconds(3600)),
+        default: Some("5m"),
+        meaning: "Interval at which a node stores the profiles of what it has served, and reads those of the others.",
+        range: "1s to 1h",
+        flag: Some(SettingFlag {
+            name: "--health-every",
+            value_name: "INTERVAL",
+            group: FlagGroup::Serve,
+            help: "Interval at which nodes exchange their health profiles",
+        }),
+    },
+    SettingSpec {
+        name: "health.keep",
+        kind: SettingKind::Duration(Span::seconds(86_400), limits::DURATION_MAX),
+        default: Some("14d"),
+        meaning: "Retention of these profiles.",
+        range: "1d to 36500d",
+        flag: Some(SettingFlag {
+            name: "--health-keep",
+            value_name: "TIME",
+            group: FlagGroup::Serve,
+            help: "Retention of the health profiles",
+        }),
+    },
+    SettingSpec {
+        name: "health.drift",
+        kind: SettingKind::Number,
+        default: Some("0.25"),
+        meaning: "Population stability index above which a feature has drifted.",
+        range: "a number above 0",
+        flag: Some(SettingFlag {
+            name: "--health-drift",
+            value_name: "PSI",
+            group: FlagGroup::Serve,
+            help: "Population stability index above which a feature has drifted",
+        }),
+    },
+];

@@ -1,0 +1,91 @@
+//! Reads the past records that can affect a value: from the import, the event history and the log.
+//!
+//! `stretches` decides what is read, and `scan` reads it.
+
+mod scan;
+mod stretches;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use featuregrid_actors::explain::EntityReplay;
+use featuregrid_base::background;
+use featuregrid_protocol::ids::{PartitionId, SourceId};
+use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::position::LogCursor;
+use featuregrid_protocol::time::Timestamp;
+
+use crate::backfill::BackfillContext;
+
+/// Which records are needed.
+pub(crate) struct ScanBounds {
+    pub(crate) plan: Arc<Plan>,
+    pub(crate) source: SourceId,
+    /// The partitions to read, and where they end.
+    pub(crate) ends: BTreeMap<PartitionId, LogCursor>,
+    /// No earlier event counts.
+    pub(crate) from: Timestamp,
+    /// No event from this time on counts.
+    pub(crate) to: Timestamp,
+    /// A partition ends at its first record that became visible after this time.
+    pub(crate) known_at: Timestamp,
+    pub(crate) records_max: u64,
+}
+
+impl ScanBounds {
+    fn source(&self) -> &SourcePlan {
+        &self.plan.sources[usize::from(self.source.0)]
+    }
+
+    /// Records of the log may be skipped while all their events lie before this time. By then, their ids have expired.
+    fn skip_before(&self) -> Timestamp {
+        let source = self.source();
+        source.past.import.map_or(self.from, |import| self.from.max(import.until)) - source.id_retention()
+    }
+
+    /// After a partition has reached this event time, all events that could count are late.
+    fn stop_after(&self) -> Timestamp {
+        let source = self.source();
+        let earlier = source.past.earlier_rules.iter().map(|rules| rules.lateness_horizon);
+        self.to + earlier.fold(source.lateness_horizon(), Ord::max)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct ScanReport {
+    pub(crate) records: u64,
+    /// Why records that can matter were not read.
+    pub(crate) gap: Option<String>,
+    /// Whether some records were written under other definitions.
+    pub(crate) has_other_plans: bool,
+}
+
+/// Passes the records to `replay`, at low priority. Dropping the future stops that.
+///
+/// # Errors
+/// The object store or the log does not answer.
+pub(crate) async fn scan(
+    context: &Arc<BackfillContext>,
+    bounds: ScanBounds,
+    mut replay: EntityReplay,
+) -> anyhow::Result<(EntityReplay, ScanReport)> {
+    let mut report = ScanReport::default();
+    let stretches = stretches::select(context, &bounds, &mut report).await?;
+    let caller = WaitingCaller(Arc::default());
+    let has_left = Arc::clone(&caller.0);
+    let context = Arc::clone(context);
+    background::run(move || {
+        scan::read(&context, &bounds, stretches, &has_left, (&mut replay, &mut report))?;
+        Ok((replay, report))
+    })
+    .await?
+}
+
+struct WaitingCaller(Arc<AtomicBool>);
+
+impl Drop for WaitingCaller {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}

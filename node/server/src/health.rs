@@ -1,0 +1,186 @@
+//! Feature health: the distributions of the values that models receive. A read only copies a sample into a bounded
+//! queue; everything else happens in the background.
+//!
+//! `sampler` takes that sample, and `store` exchanges profiles through the object store. `report` compares them, and
+//! [`reference`] profiles a training set.
+
+pub mod reference;
+mod report;
+mod sampler;
+mod store;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use featuregrid_actors::health::{HealthHour, HealthSeries, HourProfiles};
+use featuregrid_base::{background, clock};
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_protocol::definition::WrittenDefinitions;
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::ids::{ControlIndex, Incarnation};
+use featuregrid_protocol::time::Span;
+use parking_lot::Mutex;
+use tokio::task::JoinHandle;
+use xxhash_rust::xxh3::xxh3_64;
+
+pub use self::sampler::{ReadSampler, SampleRate};
+use self::store::{StoreExchange, StoredProfiles};
+use crate::state::plans::PlanRegistry;
+
+/// The queue is emptied, and the sampling is adjusted every fifth time.
+const DRAIN_INTERVAL: Duration = Duration::from_millis(200);
+/// A node that stops does not wait longer for the object store.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct HealthSettings {
+    /// `health.sample`
+    pub rate: SampleRate,
+    /// `health.every`
+    pub interval: Span,
+    /// `health.keep`
+    pub retention: Span,
+    /// `health.drift`
+    pub threshold: f64,
+}
+
+/// The threshold is never NaN.
+impl Eq for HealthSettings {}
+
+impl Default for HealthSettings {
+    fn default() -> Self {
+        Self {
+            rate: SampleRate::PerSecond(100),
+            interval: Span::seconds(300),
+            retention: Span::seconds(14 * 86_400),
+            threshold: 0.25,
+        }
+    }
+}
+
+/// By read index: the series of each result, and last that of the view's staleness.
+type PlanSeries = Vec<Vec<HealthSeries>>;
+
+pub struct HealthMonitor {
+    pub sampler: ReadSampler,
+    settings: HealthSettings,
+    me: Incarnation,
+    plans: Arc<PlanRegistry>,
+    objects: Arc<dyn ObjectStore>,
+    series: Mutex<Option<(ControlIndex, Arc<PlanSeries>)>>,
+    /// What this incarnation has served, and whether the object store lacks some of it.
+    own: Mutex<BTreeMap<HealthHour, (HourProfiles, bool)>>,
+    stored: Mutex<Arc<StoredProfiles>>,
+    exchange: tokio::sync::Mutex<StoreExchange>,
+    timeline: tokio::sync::Mutex<report::PastHours>,
+}
+
+impl HealthMonitor {
+    #[must_use]
+    pub fn new(
+        settings: HealthSettings,
+        me: Incarnation,
+        plans: Arc<PlanRegistry>,
+        objects: Arc<dyn ObjectStore>,
+    ) -> Self {
+        Self {
+            sampler: ReadSampler::new(settings.rate),
+            settings,
+            me,
+            plans,
+            objects,
+            series: Mutex::default(),
+            own: Mutex::default(),
+            stored: Mutex::default(),
+            exchange: tokio::sync::Mutex::default(),
+            timeline: tokio::sync::Mutex::default(),
+        }
+    }
+
+    fn is_stored(&self) -> bool {
+        self.plans.format_level() >= FormatLevel::THREE
+    }
+
+    /// `None` for an index that was never in force.
+    fn series(&self, index: ControlIndex) -> Option<Arc<PlanSeries>> {
+        let mut cached = self.series.lock();
+        if let Some((_, series)) = cached.as_ref().filter(|(known, _)| *known == index) {
+            return Some(Arc::clone(series));
+        }
+        let plan = Arc::clone(self.plans.history().plan(index)?);
+        let written = WrittenDefinitions::parse(&self.plans.text(index));
+        let views = plan.readable_views().map(|view| {
+            let scope = written.scope(view.name());
+            let series = |feature: &str| HealthSeries {
+                view: view.name().to_owned(),
+                feature: feature.to_owned(),
+                definition: xxh3_64(format!("{scope}; {}", written.result(view.name(), feature)).as_bytes()),
+            };
+            view.results().chain([""]).map(series).collect()
+        });
+        Some(Arc::clone(&cached.insert((index, Arc::new(views.collect()))).1))
+    }
+
+    /// Adds the queued samples to the profiles of this hour.
+    fn drain(&self) {
+        // Locked first, so that a report waits for the samples that another thread has taken.
+        let mut own = self.own.lock();
+        for batch in self.sampler.take() {
+            let Some(series) = self.series(batch.index) else { continue };
+            let (profiles, is_changed) = own.entry(HealthHour::of(clock::wall())).or_default();
+            *is_changed = true;
+            for (result, values) in batch.columns {
+                let all = &series[batch.view];
+                let profile = profiles.0.entry(all[result.unwrap_or(all.len() - 1)].clone()).or_default();
+                values.into_iter().for_each(|value| profile.add(value, batch.weight));
+            }
+        }
+    }
+}
+
+/// Runs until it is dropped.
+pub struct HealthTask {
+    monitor: Arc<HealthMonitor>,
+    task: JoinHandle<()>,
+}
+
+impl HealthTask {
+    /// Must be called within a tokio runtime.
+    #[must_use]
+    pub fn start(monitor: Arc<HealthMonitor>) -> Self {
+        let shared = Arc::clone(&monitor);
+        let task = background::handle().spawn(async move {
+            let draining = async {
+                for round in 0u64.. {
+                    tokio::time::sleep(DRAIN_INTERVAL).await;
+                    shared.drain();
+                    if round % 5 == 4 {
+                        shared.sampler.next_second();
+                    }
+                }
+            };
+            let exchanging = async {
+                loop {
+                    shared.write().await;
+                    shared.read(Duration::ZERO).await;
+                    tokio::time::sleep(Duration::from_micros(shared.settings.interval.0.unsigned_abs())).await;
+                }
+            };
+            tokio::join!(draining, exchanging);
+        });
+        Self { monitor, task }
+    }
+
+    /// Stores what has been served since the last time.
+    pub async fn flush(&self) {
+        self.task.abort();
+        let _ = tokio::time::timeout(FLUSH_TIMEOUT, self.monitor.write()).await; // profiles are no state
+    }
+}
+
+impl Drop for HealthTask {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}

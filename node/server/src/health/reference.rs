@@ -1,0 +1,235 @@
+//! Profiles a training set, as the reference for served values.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::{Context as _, bail, ensure};
+use featuregrid_actors::health::{FeatureProfile, ProfileMeasure, ReferenceProfiles, SCORED_ROWS_MIN, SampledValue};
+use featuregrid_base::clock;
+use featuregrid_base::terminal::escaped;
+use featuregrid_protocol::diagnostics::suggest;
+use featuregrid_protocol::value::{ValueCounts, ValueStatus};
+use featuregrid_protocol::wire::v1::data_type::{Kind, Shape};
+use featuregrid_protocol::wire::v1::{DataType, Description};
+use serde_json::Value as Json;
+
+use crate::input::cell::TableCell;
+use crate::input::{
+    self, ColumnKind, ExpectedRows, FileRows, JsonRows, ParquetTypes, RowLocation, TableBatch, TableNotation, names,
+};
+
+struct KnownFeature<'d> {
+    view: &'d str,
+    name: &'d str,
+    measure: ProfileMeasure,
+    profile: FeatureProfile,
+}
+
+/// The places of a feature's value and status among the columns.
+struct FeatureColumns {
+    feature: usize,
+    value: usize,
+    status: Option<usize>,
+}
+
+struct ReferenceBuilder<'d> {
+    features: Vec<KnownFeature<'d>>,
+    rows: u64,
+}
+
+/// Reads a file or a folder. `views` restricts the features, unless it is empty.
+///
+/// # Errors
+/// It cannot be read, has too few rows, or has no column of a feature.
+pub fn profile(
+    description: &Description,
+    path: &Path,
+    views: &[String],
+    notation: &TableNotation,
+) -> anyhow::Result<ReferenceProfiles> {
+    let stored = description.views.iter().map(|view| (&view.name, &view.features));
+    let all: Vec<_> = stored.chain(description.joined_views.iter().map(|view| (&view.name, &view.features))).collect();
+    if let Some(unknown) = views.iter().find(|name| all.iter().all(|(known, _)| known != name)) {
+        let known = || all.iter().map(|(name, _)| *name);
+        match suggest::closest(unknown, known().map(String::as_str)) {
+            Some(near) => bail!("there is no view `{unknown}`; did you mean `{near}`?"),
+            None => bail!("there is no view `{unknown}`; available: {}", names::listed(known())),
+        }
+    }
+    let features =
+        all.iter().filter(|(view, _)| views.is_empty() || views.contains(view)).flat_map(|(view, features)| {
+            features.iter().map(|it| KnownFeature {
+                view,
+                name: &it.name,
+                measure: measure(it.r#type.unwrap_or_default()),
+                profile: FeatureProfile::default(),
+            })
+        });
+    let mut builder = ReferenceBuilder { features: features.collect(), rows: 0 };
+    let known: Vec<String> = builder.features.iter().flat_map(|it| [it.name.to_owned(), it.full_name()]).collect();
+    let expected = ExpectedRows { columns: &known, types: ParquetTypes::Original, plain_lines: false };
+    for file in input::list_files(path)? {
+        let path = &file.path;
+        match input::open(path, &expected)? {
+            FileRows::Json(rows) => builder.add_json(path, rows)?,
+            FileRows::Csv(mut table) => {
+                let columns = builder.columns(&table.names).with_context(|| path.display().to_string())?;
+                let numbers =
+                    columns.iter().filter(|it| builder.features[it.feature].measure == ProfileMeasure::Number);
+                table.rewrite(numbers.map(|it| (it.value, ColumnKind::Number)), notation);
+                table
+                    .try_for_each(|batch| builder.add_batch(&columns, &batch?, |line| RowLocation::Line(path, line)))?;
+            }
+            FileRows::Parquet(table) => {
+                let names: Vec<String> = table.schema().fields().iter().map(|field| field.name().clone()).collect();
+                let columns = builder.columns(&names).with_context(|| path.display().to_string())?;
+                let mut batches = table.batches(path, (0..names.len()).collect())?;
+                batches
+                    .try_for_each(|batch| builder.add_batch(&columns, &batch?, |row| RowLocation::Row(path, row)))?;
+            }
+        }
+    }
+    let file = path.display();
+    let ReferenceBuilder { features, rows } = builder;
+    ensure!(rows >= SCORED_ROWS_MIN, "{file} has {rows} rows; a reference needs at least 1,000");
+    let found = features.into_iter().filter(|it| it.profile.sampled > 0);
+    let features: BTreeMap<_, _> =
+        found.map(|it| ((it.view.to_owned(), it.name.to_owned()), (it.measure, it.profile))).collect();
+    ensure!(!features.is_empty(), "{file} has no column of a feature; use the output of `featuregrid training-set`");
+    let file = path.file_name().unwrap_or(path.as_os_str()).to_string_lossy().into_owned();
+    Ok(ReferenceProfiles { file, rows, stored: clock::wall(), features })
+}
+
+fn measure(of: DataType) -> ProfileMeasure {
+    match (of.shape(), of.kind()) {
+        (Shape::List | Shape::Counts, _) => ProfileMeasure::Length,
+        (_, Kind::Text) => ProfileMeasure::Text,
+        (_, Kind::Bool) => ProfileMeasure::Bool,
+        (_, Kind::Timestamp) => ProfileMeasure::Presence,
+        _ => ProfileMeasure::Number,
+    }
+}
+
+impl ReferenceBuilder<'_> {
+    fn columns(&self, columns: &[String]) -> anyhow::Result<Vec<FeatureColumns>> {
+        let mut found: Vec<FeatureColumns> = Vec::new();
+        for (feature, known) in self.features.iter().enumerate() {
+            let find = |name: &str| names::find(columns.iter(), name);
+            let Some(value) = find(&known.full_name()).or_else(|| find(known.name)) else { continue };
+            if let Some(other) = found.iter().find(|other| other.value == value) {
+                let other = self.features[other.feature].view;
+                bail!(
+                    "column `{}` may be of `{other}` or of `{}`; select the views with --view",
+                    columns[value],
+                    known.view
+                );
+            }
+            found.push(FeatureColumns { feature, value, status: find(&format!("{}__status", columns[value])) });
+        }
+        Ok(found)
+    }
+
+    fn add_batch<'p>(
+        &mut self,
+        columns: &[FeatureColumns],
+        batch: &TableBatch,
+        place: impl Fn(usize) -> RowLocation<'p>,
+    ) -> anyhow::Result<()> {
+        self.rows += batch.numbers.len() as u64;
+        for column in columns {
+            for (row, number) in batch.numbers.iter().enumerate() {
+                let cell = |column: usize| TableCell::of(&batch.columns[column], row);
+                self.features[column.feature]
+                    .add(cell(column.value), column.status.map(cell))
+                    .with_context(|| place(*number).to_string())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Values and statuses are in the objects `features` and `status`, or are members of the row itself.
+    fn add_json(&mut self, path: &Path, rows: JsonRows) -> anyhow::Result<()> {
+        let mut layout: (Vec<String>, Vec<FeatureColumns>) = Default::default();
+        for row in rows {
+            let (line, text) = row?;
+            let mut add = || {
+                let mut members = input::members(text.trim_start_matches('\u{feff}'))?;
+                if let Some(values) = members.get("features") {
+                    let statuses = members.get("status").map(|it| input::members(it.get())).transpose()?;
+                    members = input::members(values.get())?;
+                    members.extend(
+                        statuses.into_iter().flatten().map(|(name, status)| (format!("{name}__status"), status)),
+                    );
+                }
+                let (names, cells): (Vec<_>, Vec<_>) =
+                    members.into_iter().map(|(name, it)| (name, TableCell::of_json(it.get()))).unzip();
+                if names != layout.0 {
+                    layout = (names.clone(), self.columns(&names)?);
+                }
+                self.rows += 1;
+                layout.1.iter().try_for_each(|it| {
+                    self.features[it.feature].add(cells[it.value].clone(), it.status.map(|at| cells[at].clone()))
+                })
+            };
+            add().with_context(|| RowLocation::Line(path, line).to_string())?;
+        }
+        Ok(())
+    }
+}
+
+impl KnownFeature<'_> {
+    fn full_name(&self) -> String {
+        format!("{}__{}", self.view, self.name)
+    }
+
+    fn add(&mut self, value: TableCell<'_>, status: Option<TableCell<'_>>) -> anyhow::Result<()> {
+        let number = self.number(value.clone()).with_context(|| {
+            let found: String = value.into_text().chars().take(40).collect();
+            let wanted = if self.measure == ProfileMeasure::Length { "list" } else { self.measure.name() };
+            format!(
+                "`{}` is no {wanted}, as `{}:{}` needs; correct the cell, or leave it empty",
+                escaped(&found),
+                self.view,
+                self.name
+            )
+        })?;
+        let status = match status.map(TableCell::into_text) {
+            None if number.is_finite() => ValueStatus::Present,
+            None => ValueStatus::NullValue,
+            // The row did not ask for this view.
+            Some(name) if name.is_empty() => return Ok(()),
+            Some(name) => {
+                let status = ValueStatus::ALL.into_iter().find(|it| it.name().eq_ignore_ascii_case(name.trim()));
+                status.with_context(|| format!("`{name}` is not a status of `{}`", self.name))?
+            }
+        };
+        // In CSV, an empty text looks like null.
+        let is_empty_text = self.measure == ProfileMeasure::Text && status == ValueStatus::Present && number.is_nan();
+        let number = if is_empty_text { SampledValue::number_of_text("") } else { number };
+        self.profile.add(SampledValue { number, status, flags: 0 }, 1);
+        Ok(())
+    }
+
+    fn number(&self, value: TableCell<'_>) -> Option<f64> {
+        if value == TableCell::Null {
+            return Some(f64::NAN);
+        }
+        let text = value.into_text();
+        match self.measure {
+            ProfileMeasure::Text => Some(SampledValue::number_of_text(&text)),
+            _ if text.trim().is_empty() => Some(f64::NAN),
+            ProfileMeasure::Number => text.trim().parse().ok(),
+            ProfileMeasure::Bool => match text.trim().to_lowercase().as_str() {
+                "true" | "1" => Some(1.0),
+                "false" | "0" => Some(0.0),
+                _ => None,
+            },
+            ProfileMeasure::Presence => Some(0.0),
+            ProfileMeasure::Length => match serde_json::from_str(&text).ok()? {
+                Json::Array(items) => Some(items.len() as f64),
+                Json::Object(counts) => Some(counts.keys().filter(|key| *key != ValueCounts::OTHER).count() as f64),
+                _ => None,
+            },
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! Compares what the cluster has served with its reference.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use featuregrid_actors::health::{
+    FeatureProfile, HealthHour, HealthSeries, HourProfiles, ProfileMeasure, bars, stability_index,
+};
+use featuregrid_actors::ports::ObjectKey;
+use featuregrid_base::clock;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::value::ValueStatus;
+use featuregrid_protocol::wire::v1;
+
+use super::HealthMonitor;
+use super::store::StoredProfiles;
+
+const QUANTILES: [u32; 7] = [1, 5, 25, 50, 75, 95, 99];
+const TIMELINE_HOURS: u32 = 48;
+/// A page that refreshes itself does not read the store each time.
+const STORED_AGE_MAX: Duration = Duration::from_secs(2);
+const STORE_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// What a summary was computed from: the time of the reference, and the bytes of the hour's objects.
+type SummaryBasis = (Option<Timestamp>, u64);
+
+/// The summaries of the hours that are no longer current.
+#[derive(Default)]
+pub(super) struct PastHours(BTreeMap<HealthHour, (SummaryBasis, BTreeMap<HealthSeries, v1::HealthHour>)>);
+
+impl HealthMonitor {
+    /// Of one view or of all. With a result too, it has the details of that one.
+    pub async fn report(
+        &self,
+        plan: &Plan,
+        view: Option<usize>,
+        result: Option<usize>,
+    ) -> v1::GetFeatureHealthResponse {
+        let mut is_recent = tokio::time::timeout(STORE_TIMEOUT, self.read(STORED_AGE_MAX)).await == Ok(true);
+        let mut report = self.recent_report(plan, view, result);
+        if let Some((view, result)) = view.zip(result) {
+            let (hours, is_whole) = self.timeline(plan, view, result).await;
+            is_recent &= is_whole;
+            report.features.first_mut().into_iter().for_each(|feature| feature.hours.clone_from(&hours));
+        }
+        if !self.is_stored() {
+            report.warnings.push(
+                "this is only what one node has served since its start; for all nodes, run `featuregrid upgrade`"
+                    .to_owned(),
+            );
+        } else if !is_recent {
+            report.warnings.push(
+                "the object store does not answer in time, so recent reads of other nodes may be missing".to_owned(),
+            );
+        }
+        report
+    }
+
+    /// Like [`Self::report`], from what was last read of the object store, and without hours.
+    #[must_use]
+    pub fn recent_report(
+        &self,
+        plan: &Plan,
+        view: Option<usize>,
+        result: Option<usize>,
+    ) -> v1::GetFeatureHealthResponse {
+        self.drain();
+        let now = HealthHour::of(clock::wall());
+        let stored = Arc::clone(&self.stored.lock());
+        let all = self.series(plan.index).unwrap_or_default();
+        let mut features = Vec::new();
+        for (at, series) in all.iter().enumerate().filter(|(at, _)| view.is_none_or(|view| view == *at)) {
+            let Some((staleness, results)) = series.split_last() else { continue };
+            let staleness = self.profile(&stored, &now.current(), staleness).values;
+            for (nth, series) in
+                results.iter().enumerate().filter(|(nth, _)| result.is_none_or(|result| result == *nth))
+            {
+                let measure = ProfileMeasure::of(plan.readable(at).result_type(nth));
+                let served = self.profile(&stored, &now.current(), series);
+                let (kind, reference) = match stored.reference.as_ref().and_then(|it| it.of(series, measure)) {
+                    Some(reference) => ("stored", reference.clone()),
+                    None => ("previous_day", self.profile(&stored, &now.previous_day(), series)),
+                };
+                let psi = stability_index(&served, &reference, measure);
+                let bars = result.iter().flat_map(|_| bars(&served, &reference));
+                features.push(v1::FeatureHealth {
+                    view: series.view.clone(),
+                    feature: series.feature.clone(),
+                    measure: measure.name().to_owned(),
+                    served: Some(summary(&served, measure)),
+                    reference: (reference.sampled > 0).then(|| summary(&reference, measure)),
+                    reference_kind: if reference.sampled > 0 { kind } else { "" }.to_owned(),
+                    psi,
+                    has_drifted: psi.is_some_and(|psi| psi > self.settings.threshold),
+                    staleness_micros_p50: staleness.quantile(50).map(|micros| micros as i64),
+                    staleness_micros_p99: staleness.quantile(99).map(|micros| micros as i64),
+                    bars: bars
+                        .map(|it| v1::HealthBar {
+                            from: it.from,
+                            to: it.to,
+                            share: it.share,
+                            reference_share: it.reference_share,
+                        })
+                        .collect(),
+                    hours: Vec::new(),
+                });
+            }
+        }
+        v1::GetFeatureHealthResponse {
+            features,
+            since_micros: now.earlier(1).start().0,
+            drift_threshold: self.settings.threshold,
+            reference: stored.reference.as_ref().map(|it| v1::HealthReference {
+                file: it.file.clone(),
+                rows: it.rows,
+                stored_micros: it.stored.0,
+            }),
+            warnings: Vec::new(),
+        }
+    }
+
+    /// Over all nodes.
+    fn profile(&self, stored: &StoredProfiles, hours: &[HealthHour], series: &HealthSeries) -> FeatureProfile {
+        let own = self.own.lock();
+        let parts = hours.iter().flat_map(|hour| [stored.hours.get(hour), own.get(hour).map(|(own, _)| own)]);
+        let mut sum = FeatureProfile::default();
+        parts.filter_map(|profiles| profiles?.0.get(series)).for_each(|part| sum.merge(part));
+        sum
+    }
+
+    /// Also returns whether the store has supplied all hours in time. Those that it has are remembered for the next call.
+    async fn timeline(&self, plan: &Plan, view: usize, result: usize) -> (Vec<v1::HealthHour>, bool) {
+        let now = HealthHour::of(clock::wall());
+        let stored = Arc::clone(&self.stored.lock());
+        let all = self.series(plan.index).unwrap_or_default();
+        let Some(series) = all.get(view).and_then(|series| series.get(result)) else { return (Vec::new(), true) };
+        let measures: BTreeMap<&HealthSeries, ProfileMeasure> = (all.iter().zip(plan.readable_views()))
+            .flat_map(|(series, view)| {
+                series[..series.len() - 1]
+                    .iter()
+                    .zip(0..)
+                    .map(move |(it, nth)| (it, ProfileMeasure::of(view.result_type(nth))))
+            })
+            .collect();
+        let summarize =
+            |hour: HealthHour, series: &HealthSeries, served: &FeatureProfile, day_before: Option<&FeatureProfile>| {
+                let measure = *measures.get(series)?;
+                let reference = stored.reference.as_ref().and_then(|it| it.of(series, measure)).or(day_before);
+                let psi = reference.and_then(|reference| stability_index(served, reference, measure));
+                Some(v1::HealthHour {
+                    start_micros: hour.start().0,
+                    rows: served.rows(),
+                    missing_ratio: served.missing_ratio()?,
+                    psi,
+                })
+            };
+        let mut past = self.timeline.lock().await;
+        past.0.retain(|hour, _| *hour > now.earlier(TIMELINE_HOURS));
+        let loading = async {
+            for hour in (2..TIMELINE_HOURS).map(|ago| now.earlier(ago)) {
+                let objects =
+                    stored.listing.iter().filter(|it| matches!(it.key, ObjectKey::Health(of, _) if of == hour.0));
+                let version = (stored.reference.as_ref().map(|it| it.stored), objects.map(|it| it.bytes).sum());
+                if past.0.get(&hour).is_none_or(|(known, _)| *known != version) {
+                    let served = self.whole_hour(&stored, hour).await?;
+                    let before = self.whole_hour(&stored, hour.earlier(24)).await?;
+                    let summaries = served.0.iter().filter_map(|(series, it)| {
+                        Some((series.clone(), summarize(hour, series, it, before.0.get(series))?))
+                    });
+                    past.0.insert(hour, (version, summaries.collect()));
+                }
+            }
+            Some(())
+        };
+        let is_whole = matches!(tokio::time::timeout(STORE_TIMEOUT, loading).await, Ok(Some(())));
+        let current = now.current().into_iter().filter_map(|hour| {
+            let [served, before] = [hour, hour.earlier(24)].map(|hour| self.profile(&stored, &[hour], series));
+            summarize(hour, series, &served, Some(&before))
+        });
+        (past.0.values().filter_map(|(_, summaries)| summaries.get(series).copied()).chain(current).collect(), is_whole)
+    }
+
+    async fn whole_hour(&self, stored: &StoredProfiles, hour: HealthHour) -> Option<HourProfiles> {
+        let mut profiles = self.load_hour(&stored.listing, hour).await?;
+        self.own.lock().get(&hour).into_iter().for_each(|(own, _)| profiles.merge(own));
+        Some(profiles)
+    }
+}
+
+fn summary(profile: &FeatureProfile, measure: ProfileMeasure) -> v1::ValueSummary {
+    let named = |(name, count): (&str, u64)| (count > 0).then(|| (name.to_owned(), count));
+    let quantiles =
+        QUANTILES.into_iter().filter(|_| !matches!(measure, ProfileMeasure::Text | ProfileMeasure::Presence));
+    v1::ValueSummary {
+        rows: profile.rows(),
+        sampled_rows: profile.sampled,
+        missing_ratio: profile.missing_ratio(),
+        statuses: ValueStatus::ALL.map(ValueStatus::name).into_iter().zip(profile.statuses).filter_map(named).collect(),
+        flags: v1::FeatureColumn::flag_names(u32::MAX).zip(profile.flags).filter_map(named).collect(),
+        quantiles: quantiles.filter_map(|percent| Some((percent, profile.values.quantile(percent.into())?))).collect(),
+    }
+}

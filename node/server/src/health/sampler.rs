@@ -1,0 +1,210 @@
+//! Takes every n-th served row of each view, with the weight n.
+
+use std::iter::StepBy;
+use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use featuregrid_actors::health::SampledValue;
+use featuregrid_actors::shard::{ResultSelection, ViewAnswer};
+use featuregrid_actors::sinks::SinkBatch;
+use featuregrid_base::{entropy, memory};
+use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::plan::{Plan, ServiceResult};
+use featuregrid_protocol::value::{Value, ValueStatus};
+use parking_lot::Mutex;
+
+use crate::convert::encode;
+use crate::state::progress::IngestProgress;
+
+/// Views beyond this number share a counter.
+const COUNTERS: usize = 256;
+const QUEUE_BYTES_MAX: usize = 16 << 20;
+/// What a column takes besides its values.
+const COLUMN_BYTES: usize = 64;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SampleRate {
+    Off,
+    /// Rows of each view.
+    PerSecond(u32),
+    All,
+}
+
+impl SampleRate {
+    /// # Errors
+    /// What to write instead.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        match (text, text.strip_suffix("/s").and_then(|rows| rows.trim().parse().ok())) {
+            ("off", _) => Ok(Self::Off),
+            ("all", _) => Ok(Self::All),
+            (_, Some(rows @ 1..)) => Ok(Self::PerSecond(rows)),
+            _ => Err(format!("`{text}` is not a rate; write, for example, 100/s, or all, or off")),
+        }
+    }
+}
+
+/// Sampled rows of one view.
+pub(super) struct SampleBatch {
+    pub(super) index: ControlIndex,
+    pub(super) view: usize,
+    pub(super) weight: u64,
+    /// By result; `None` is the staleness of the view.
+    pub(super) columns: Vec<(Option<usize>, Vec<SampledValue>)>,
+}
+
+#[derive(Default)]
+struct ViewCounter {
+    /// In this second.
+    rows: AtomicU64,
+    /// In the previous one.
+    rows_before: AtomicU64,
+}
+
+pub struct ReadSampler {
+    rate: SampleRate,
+    counters: Box<[ViewCounter]>,
+    /// Random for each second, so that requests of equal size do not always supply the same row.
+    phase: AtomicU64,
+    /// With its bytes.
+    queue: Mutex<(Vec<SampleBatch>, usize)>,
+    dropped: AtomicU64,
+}
+
+impl ReadSampler {
+    pub(super) fn new(rate: SampleRate) -> Self {
+        let counters = (0..COUNTERS).map(|_| ViewCounter::default()).collect();
+        Self { rate, counters, phase: AtomicU64::default(), queue: Mutex::default(), dropped: AtomicU64::default() }
+    }
+
+    /// Sampled rows for which the queue had no room.
+    #[must_use]
+    pub fn dropped(&self) -> u64 {
+        self.dropped.load(Relaxed)
+    }
+
+    pub(super) fn take(&self) -> Vec<SampleBatch> {
+        std::mem::take(&mut *self.queue.lock()).0
+    }
+
+    pub(super) fn next_second(&self) {
+        self.counters.iter().for_each(|it| it.rows_before.store(it.rows.swap(0, Relaxed), Relaxed));
+        self.phase.store(entropy::number() >> 1, Relaxed);
+    }
+
+    /// The sampled ones of `rows`, and their weight.
+    fn pick(&self, view: usize, rows: usize) -> Option<(StepBy<Range<usize>>, u64)> {
+        let (first, every) = match self.rate {
+            SampleRate::Off => return None,
+            SampleRate::All => (0, 1),
+            SampleRate::PerSecond(rate) => {
+                let counter = &self.counters[view % COUNTERS];
+                let seen = counter.rows.fetch_add(rows as u64, Relaxed);
+                // A burst is thinned out before its second ends.
+                let every = counter.rows_before.load(Relaxed).max(seen + rows as u64).div_ceil(rate.into()).max(1);
+                ((every - (seen + self.phase.load(Relaxed)) % every) % every, every)
+            }
+        };
+        (first < rows as u64).then(|| ((first as usize..rows).step_by(every as usize), every))
+    }
+
+    fn push(&self, batch: SampleBatch, rows: usize) {
+        let bytes = batch.columns.len() * (COLUMN_BYTES + rows * size_of::<SampledValue>());
+        let mut queue = self.queue.lock();
+        if queue.1 + bytes > memory::share(64, QUEUE_BYTES_MAX) {
+            self.dropped.fetch_add(rows as u64, Relaxed);
+            return;
+        }
+        queue.1 += bytes;
+        queue.0.push(batch);
+    }
+
+    /// `answers` has a list for each of the `selections`. Of these, the caller receives only the `requested` results.
+    pub(crate) fn sample_read(
+        &self,
+        (plan, progress): (&Plan, &IngestProgress),
+        requested: &[ServiceResult],
+        selections: &[ResultSelection],
+        answers: &[Vec<ViewAnswer<'_>>],
+    ) {
+        for (selection, answers) in selections.iter().zip(answers) {
+            let view = selection.view;
+            let is_requested = |result: Option<usize>| {
+                requested.iter().any(|it| it.view == view && result.is_none_or(|result| it.result == result))
+            };
+            let Some((rows, weight)) = is_requested(None).then(|| self.pick(view, answers.len())).flatten() else {
+                continue;
+            };
+            let sampled = || rows.clone().map(|row| &answers[row]);
+            let column = |(place, result): (usize, &usize)| {
+                let values = sampled().map(|answer| {
+                    let reading = answer.readings.at(place);
+                    let flags = encode::flags(reading, answer.context.edge) as u8;
+                    SampledValue { number: SampledValue::number_of(reading.value), status: reading.status, flags }
+                });
+                (Some(*result), values.collect())
+            };
+            let results = selection.results.iter().enumerate().filter(|(_, result)| is_requested(Some(**result)));
+            let mut columns: Vec<_> = results.map(column).collect();
+            // The rows of a read share a few tokens, so the first stands for all.
+            let staleness =
+                plan.views.get(view).and_then(|view| progress.staleness(view.source, sampled().next()?.token));
+            let staleness =
+                staleness.map(|age| SampledValue { number: age.0 as f64, status: ValueStatus::Present, flags: 0 });
+            columns.extend(staleness.map(|staleness| (None, vec![staleness; rows.len()])));
+            self.push(SampleBatch { index: plan.index, view, weight, columns }, rows.len());
+        }
+    }
+
+    /// The features among the inputs of a sink's model. A record does not tell whether a value is a default.
+    pub(crate) fn sample_model_inputs(&self, plan: &Plan, batch: &SinkBatch) {
+        let Some(model) = batch.sink.model.as_ref().filter(|_| plan.sinks.contains(&batch.sink)) else { return };
+        for view in &batch.sink.views {
+            let inputs =
+                || view.current.results.iter().zip(&view.current.slots).filter(|(_, slot)| model.inputs.contains(slot));
+            let Some((rows, weight)) = inputs().next().and_then(|_| self.pick(view.view, batch.records.len())) else {
+                continue;
+            };
+            let sample = |value: &Value| SampledValue {
+                number: SampledValue::number_of(value.compact()),
+                status: if *value == Value::Null { ValueStatus::NullValue } else { ValueStatus::Present },
+                flags: 0,
+            };
+            let columns = inputs().map(|(result, slot)| {
+                (Some(*result), rows.clone().map(|row| sample(&batch.records[row].values[*slot])).collect())
+            });
+            self.push(
+                SampleBatch { index: plan.index, view: view.view, weight, columns: columns.collect() },
+                rows.len(),
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn steady_load_is_sampled_at_the_rate_with_its_weight() {
+        let sampler = ReadSampler::new(SampleRate::PerSecond(100));
+        let second = || {
+            let picks = (0..500).filter_map(|_| sampler.pick(3, 20));
+            let sums = picks.fold((0, 0), |(rows, weights), (picked, weight)| {
+                (rows + picked.len(), weights + picked.len() as u64 * weight)
+            });
+            sampler.next_second();
+            sums
+        };
+        assert!(second().0 < 700, "a burst is thinned out");
+        assert_eq!(second(), (100, 10_000));
+    }
+
+    #[test]
+    fn full_queue_drops_samples() {
+        let sampler = ReadSampler::new(SampleRate::All);
+        let batch = || SampleBatch { index: ControlIndex(0), view: 0, weight: 1, columns: vec![(None, Vec::new())] };
+        sampler.push(batch(), 10);
+        sampler.push(batch(), QUEUE_BYTES_MAX);
+        assert_eq!((sampler.take().len(), sampler.dropped()), (1, QUEUE_BYTES_MAX as u64));
+    }
+}

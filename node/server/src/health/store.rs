@@ -1,0 +1,171 @@
+//! Exchanges profiles through the object store, at format level 3. Each incarnation rewrites its own object of an hour.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, ensure};
+use featuregrid_actors::health::{HealthHour, HourProfiles, ReferenceProfiles};
+use featuregrid_actors::ports::write::{ConditionalWrite, WriteVerdict};
+use featuregrid_actors::ports::{
+    DeleteOutcome, ListedObject, ObjectEtag, ObjectKey, ObjectPrefix, PutCondition, RequestIdAllocator, StoreReply,
+    StoreRequest,
+};
+use featuregrid_base::{clock, entropy};
+use featuregrid_object_store::drive_write::drive_write;
+use featuregrid_object_store::read::{try_get, try_list};
+use featuregrid_protocol::codec::{self, StoredRecord};
+use futures_util::future::try_join_all;
+
+use super::HealthMonitor;
+
+const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Without the object store, a node remembers the hours of the default reference.
+const HOURS_IN_MEMORY: u32 = 25;
+
+/// What the object store had when it was last read.
+#[derive(Debug, Default)]
+pub(super) struct StoredProfiles {
+    pub(super) listing: Vec<ListedObject>,
+    /// The current hours and those of the previous day, without what this node has in memory.
+    pub(super) hours: BTreeMap<HealthHour, HourProfiles>,
+    pub(super) reference: Option<ReferenceProfiles>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct StoreExchange {
+    versions: BTreeMap<ObjectKey, ObjectEtag>,
+    last_read: Option<Instant>,
+}
+
+impl HealthMonitor {
+    /// Stores the hours that have changed, and forgets the old ones.
+    pub(super) async fn write(&self) {
+        self.drain();
+        let now = HealthHour::of(clock::wall());
+        let is_stored = self.is_stored();
+        self.own.lock().retain(|hour, (_, is_changed)| {
+            *hour >= now.earlier(if is_stored && !*is_changed { 1 } else { HOURS_IN_MEMORY })
+        });
+        let changed: Vec<_> = self
+            .own
+            .lock()
+            .iter()
+            .filter(|(_, it)| it.1 && is_stored)
+            .map(|(hour, it)| (*hour, it.0.clone()))
+            .collect();
+        for (hour, profiles) in changed {
+            match self.replace(ObjectKey::Health(hour.0, self.me), &profiles).await {
+                Ok(()) => self
+                    .own
+                    .lock()
+                    .get_mut(&hour)
+                    .into_iter()
+                    .for_each(|(own, is_changed)| *is_changed = *own != profiles),
+                Err(error) => tracing::debug!(error = format!("{error:#}"), "the health profiles are stored later"),
+            }
+        }
+    }
+
+    async fn replace(&self, key: ObjectKey, record: &impl StoredRecord) -> anyhow::Result<()> {
+        let body: Arc<[u8]> = codec::encode(record)?.into();
+        let requests = &mut RequestIdAllocator::new(entropy::number(), 0);
+        let deadline = Instant::now() + WRITE_TIMEOUT;
+        let mut version = self.exchange.lock().await.versions.remove(&key);
+        loop {
+            let write = ConditionalWrite::new(
+                key.clone(),
+                Arc::clone(&body),
+                version.map_or(PutCondition::Absent, PutCondition::Matches),
+            );
+            let verdict =
+                drive_write(&*self.objects, requests, write, deadline).await.filter(|_| Instant::now() < deadline);
+            match verdict.with_context(|| self.outage())? {
+                WriteVerdict::Lost { found } => version = found.map(|object| object.etag),
+                WriteVerdict::Done { etag, .. } => {
+                    self.exchange.lock().await.versions = [(key, etag)].into();
+                    return Ok(());
+                }
+            }
+        }
+    }
+
+    fn outage(&self) -> String {
+        format!("{} does not answer", self.objects.location())
+    }
+
+    /// Reads the profiles of the other nodes, unless that was done within `max_age`. Returns whether they are that recent.
+    pub(super) async fn read(&self, max_age: Duration) -> bool {
+        let mut exchange = self.exchange.lock().await;
+        if !self.is_stored() || exchange.last_read.is_some_and(|last| last.elapsed() < max_age) {
+            return true;
+        }
+        let begin = Instant::now();
+        let Some(stored) = self.load().await else { return false };
+        *self.stored.lock() = Arc::new(stored);
+        exchange.last_read = Some(begin);
+        true
+    }
+
+    /// Also deletes what has expired.
+    async fn load(&self) -> Option<StoredProfiles> {
+        let now = clock::wall();
+        let mut listing = try_list(&*self.objects, ObjectPrefix::Health).await?;
+        let has_expired = |it: &mut ListedObject| matches!(it.key, ObjectKey::Health(hour, _) if HealthHour(hour).has_expired(now, self.settings.retention));
+        for expired in listing.extract_if(.., has_expired).collect::<Vec<_>>() {
+            self.delete(expired.key).await.ok()?;
+        }
+        let mut stored = StoredProfiles { listing, ..StoredProfiles::default() };
+        for hour in HealthHour::of(now).current().into_iter().chain(HealthHour::of(now).previous_day()) {
+            stored.hours.insert(hour, self.load_hour(&stored.listing, hour).await?);
+        }
+        if stored.listing.iter().any(|it| it.key == ObjectKey::HealthReference) {
+            stored.reference = self.get(&ObjectKey::HealthReference).await?;
+        }
+        Some(stored)
+    }
+
+    /// Without what this node has in memory. `None` if the store does not answer.
+    pub(super) async fn load_hour(&self, listing: &[ListedObject], hour: HealthHour) -> Option<HourProfiles> {
+        let in_memory = self.own.lock().contains_key(&hour);
+        let keys = listing.iter().map(|it| &it.key);
+        let keys = keys.filter(
+            |key| matches!(key, ObjectKey::Health(of, node) if *of == hour.0 && !(in_memory && *node == self.me)),
+        );
+        let requests: Vec<_> = keys.map(|key| async move { self.get::<HourProfiles>(key).await.ok_or(()) }).collect();
+        let mut merged = HourProfiles::default();
+        try_join_all(requests).await.ok()?.iter().flatten().for_each(|profiles| merged.merge(profiles));
+        Some(merged)
+    }
+
+    /// The inner `None` is for an object that is gone or damaged.
+    async fn get<T: StoredRecord>(&self, key: &ObjectKey) -> Option<Option<T>> {
+        let decoded = try_get(&*self.objects, key, None).await?.map(|object| codec::decode(&object.bytes));
+        Some(decoded.and_then(|it| {
+            it.inspect_err(|error| tracing::warn!(%key, %error, "feature health ignores an object")).ok()
+        }))
+    }
+
+    async fn delete(&self, key: ObjectKey) -> anyhow::Result<()> {
+        let id = RequestIdAllocator::new(entropy::number(), 0).next_id();
+        let reply = self.objects.perform(StoreRequest::Delete { id, key }).await;
+        ensure!(!matches!(reply, StoreReply::Delete { outcome: DeleteOutcome::Unknown, .. }), self.outage());
+        Ok(())
+    }
+
+    /// `None` removes the reference. The cluster must be at format level 3.
+    ///
+    /// # Errors
+    /// The object store does not answer.
+    pub async fn set_reference(&self, reference: Option<ReferenceProfiles>) -> anyhow::Result<()> {
+        match reference {
+            Some(reference) => {
+                self.replace(ObjectKey::HealthReference, &ReferenceProfiles { stored: clock::wall(), ..reference })
+                    .await?
+            }
+            None => self.delete(ObjectKey::HealthReference).await?,
+        }
+        self.read(Duration::ZERO).await;
+        Ok(())
+    }
+}

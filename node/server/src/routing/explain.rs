@@ -1,0 +1,62 @@
+//! Asks the shard or the node that holds an entity for an explanation. Asking another node needs format level 3.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use featuregrid_actors::shard::{EntityExplanation, ExplainQuery, ResultSelection};
+use featuregrid_protocol::ids::{ControlIndex, NodeId};
+use featuregrid_protocol::position::OffsetVector;
+
+use super::remote_reads::{INSPECT_TIMEOUT, holders, send_request};
+use super::{EntityLookup, ReadError, ReadRouter, RemoteReply, RemoteRequest, RoutedRead};
+
+impl ReadRouter {
+    /// The node that an explanation of this key would be asked of; `None` if it is this one.
+    #[must_use]
+    pub fn remote_holder(&self, key: &[u8]) -> Option<NodeId> {
+        holders(&self.replicas.view(), self.remote_reads.as_ref()?, self.range_of(key)).first().copied()
+    }
+
+    /// # Errors
+    /// Those of a read.
+    pub async fn explain(
+        &self,
+        index: ControlIndex,
+        query: ExplainQuery,
+        deadline: Instant,
+    ) -> Result<EntityExplanation, ReadError> {
+        // A read of no result waits as any other does: for a replica, and for the first load of a table.
+        let read = RoutedRead {
+            index,
+            selections: [ResultSelection { view: query.view, results: Arc::default() }].into(),
+            sent: Arc::default(),
+            entities: [EntityLookup { key: query.key.as_slice().into(), as_of: query.as_of }].into(),
+            at_least: OffsetVector::default(),
+            deadline: deadline.min(Instant::now() + INSPECT_TIMEOUT),
+        };
+        self.read(read).await?;
+        let remote =
+            self.remote_reads.as_ref().map(|it| (it, holders(&self.replicas.view(), it, self.range_of(&query.key))));
+        let Some((remote_reads, holders)) = remote.filter(|(_, holders)| !holders.is_empty()) else {
+            return self.explain_local(index, query).await;
+        };
+        let request = Arc::new(RemoteRequest::Explain { index, query });
+        match send_request(Arc::clone(remote_reads), holders, request, deadline).await? {
+            RemoteReply::Explanation(explanation) => Ok(*explanation),
+            _ => Err(ReadError::NoReplica),
+        }
+    }
+
+    pub(super) async fn explain_local(
+        &self,
+        index: ControlIndex,
+        query: ExplainQuery,
+    ) -> Result<EntityExplanation, ReadError> {
+        let range = self.range_of(&query.key);
+        let handle = self.shard_of(range);
+        if self.awaits(&self.replicas.view(), range)? {
+            return Err(ReadError::Rebuilding);
+        }
+        handle.explain(index, query).await.map_err(|_| ReadError::Rebuilding)?.ok_or(ReadError::Redefined)
+    }
+}

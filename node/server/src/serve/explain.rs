@@ -1,0 +1,354 @@
+//! The `Explain` call: takes a value from the state or from a replay, and checks it against its events.
+//!
+//! `joined` explains the results of joined views, and `reply` encodes the answer.
+
+mod joined;
+mod reply;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Instant;
+
+use featuregrid_actors::backfill::needed_from;
+use featuregrid_actors::explain::{EntityReplay, EventListing};
+use featuregrid_actors::shard::{EntityExplanation, ExplainQuery, TileFacts};
+use featuregrid_actors::window::AsOf;
+use featuregrid_base::clock;
+use featuregrid_protocol::definition::WrittenDefinitions;
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::ids::{ControlIndex, PartitionId};
+use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
+use featuregrid_protocol::plan::{Plan, ReadableView};
+use featuregrid_protocol::position::LogCursor;
+use featuregrid_protocol::request::TypedRequestColumns;
+use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::value::{EdgePrecision, FeatureReading, ValueStatus};
+use featuregrid_protocol::wire::v1;
+use tokio::sync::Semaphore;
+use tonic::{Code, Status};
+
+use super::requested::find_with_advice;
+use super::service::{read_status, sent};
+use crate::explain::{ScanBounds, ScanReport, scan};
+use crate::node::Node;
+use crate::routing::RETRY_INTERVAL;
+
+const SCAN_RECORDS: u64 = 5_000_000;
+
+/// `scans` lets one scan run at a time.
+pub(super) async fn explain(
+    node: &Node,
+    scans: &Semaphore,
+    request: &v1::ExplainRequest,
+    deadline: Instant,
+) -> Result<v1::ExplainResponse, Status> {
+    loop {
+        let plan = match &request.served {
+            None => node.router.plan(),
+            Some(v1::ServedRead { control_index, .. }) => {
+                let unknown = || Status::invalid_argument(format!("this cluster has no control index {control_index}"));
+                node.plans.history().plan(ControlIndex(*control_index)).cloned().ok_or_else(unknown)?
+            }
+        };
+        let (view, result) = find_with_advice(&plan, &request.view, &request.feature)?;
+        let mut explainer =
+            Explainer { node, scans, request, plan, result, deadline, clock: clock::wall(), report: None };
+        match explainer.explain(view).await {
+            Err(status) if status.code() == Code::Aborted && Instant::now() + RETRY_INTERVAL < deadline => {
+                tokio::time::sleep(RETRY_INTERVAL).await;
+            }
+            answer => return answer,
+        }
+    }
+}
+
+struct Explainer<'a> {
+    node: &'a Node,
+    scans: &'a Semaphore,
+    request: &'a v1::ExplainRequest,
+    plan: Arc<Plan>,
+    result: Option<usize>,
+    deadline: Instant,
+    clock: Timestamp,
+    /// Of all scans so far.
+    report: Option<ScanReport>,
+}
+
+impl Explainer<'_> {
+    async fn explain(&mut self, view: usize) -> Result<v1::ExplainResponse, Status> {
+        let plan = Arc::clone(&self.plan);
+        let request = self.request;
+        let names = plan.readable(view).join_keys();
+        if names.len() != request.keys.len() || !names.iter().all(|name| request.keys.contains_key(*name)) {
+            return Err(Status::invalid_argument(format!(
+                "the join keys of `{}` are: {}",
+                request.view,
+                names.join(", ")
+            )));
+        }
+        if request.keys.values().any(|value| value.len() > KEY_PART_BYTES_MAX) {
+            return Err(Status::invalid_argument(format!("a key has at most {KEY_PART_BYTES_MAX} bytes")));
+        }
+        let wants_events = request.events || request.tile_micros.is_some();
+        let has_events = matches!(plan.readable(view), ReadableView::Stored(view) if view.table.is_none());
+        if wants_events && (self.result.is_none() || !has_events && request.served.is_none()) {
+            let why = "only the features of feature views have events; for a joined view, explain its inputs";
+            return Err(Status::invalid_argument(why));
+        }
+        let mut reply = match plan.readable(view) {
+            ReadableView::Joined(_) => joined::explain(self, view).await?,
+            ReadableView::Stored(_) => {
+                let sent = sent(&plan, &[view], 1, &request.request)?.remove(0);
+                let query = ExplainQuery { result: self.result, ..self.query(view, self.key_of(view), sent) };
+                let explanation = self.entity(view, &query).await?;
+                let mut reply = reply::of_entity(self, view, &explanation);
+                if wants_events && has_events {
+                    self.check_events(&query, &explanation, &mut reply).await?;
+                }
+                reply
+            }
+        };
+        reply.control_index = plan.index.0;
+        reply.value = self.result.and_then(|result| reply.values.get(result).cloned());
+        reply.definition =
+            WrittenDefinitions::parse(&self.node.plans.text(plan.index)).result(&request.view, &request.feature);
+        self.check_served(&mut reply);
+        if request.tile_micros.is_some() {
+            reply.values.clear();
+        }
+        Ok(reply)
+    }
+
+    fn key_of(&self, view: usize) -> Vec<u8> {
+        let view = &self.plan.views[view];
+        let parts = view.keys.iter().filter_map(|(name, _)| self.request.keys.get(name));
+        self.plan.encode_read_key(view, parts.map(String::as_str))
+    }
+
+    fn query(&self, view: usize, key: Vec<u8>, sent: TypedRequestColumns) -> ExplainQuery {
+        let as_of = self.request.as_of_micros.map_or(AsOf::Now { clock: self.clock }, |at| AsOf::At(Timestamp(at)));
+        ExplainQuery { view, result: None, key, as_of, sent, interval: None }
+    }
+
+    /// Where the earlier reply has made this read.
+    fn served(&self, read: usize) -> Result<Option<&v1::ServedPosition>, Status> {
+        let name = self.plan.read_name(read);
+        let lacks = || Status::invalid_argument(format!("the reply has no offsets of `{name}`; it is of another view"));
+        self.request.served.as_ref().map(|served| served.views.get(&name).ok_or_else(lacks)).transpose()
+    }
+
+    /// From the state; or from a replay, if the state has moved on.
+    async fn entity(&mut self, read: usize, query: &ExplainQuery) -> Result<EntityExplanation, Status> {
+        let view = &self.plan.views[query.view];
+        let own = self.node.partitions().into_iter().filter(|partition| partition.source() == view.source);
+        let (as_of, ends, known_at) = match self.served(read)? {
+            Some(served) if view.table.is_some() => {
+                return self
+                    .state(&ExplainQuery { as_of: AsOf::At(Timestamp(served.as_of_micros)), ..query.clone() })
+                    .await;
+            }
+            Some(served) => {
+                let end = |partition: PartitionId| {
+                    Some((partition, LogCursor::start(*served.offsets.get(&partition.number())?)))
+                };
+                let ends: BTreeMap<_, _> = own.filter_map(end).collect();
+                if ends.len() < served.offsets.len() {
+                    return Err(Status::invalid_argument(
+                        "the reply has offsets of partitions that this cluster lacks",
+                    ));
+                }
+                (Timestamp(served.as_of_micros), ends, Timestamp::MAX)
+            }
+            None => match self.state(query).await? {
+                state if state.is_out_of_range && self.request.as_of_micros.is_some() => {
+                    let ends = state.positions.iter().map(|(partition, at)| (*partition, LogCursor::start(at.next)));
+                    (state.requested, ends.collect(), state.requested)
+                }
+                state => return Ok(state),
+            },
+        };
+        let from = needed_from(self.plan.source_of(view), view.ladders.iter(), as_of);
+        let bounds = ScanBounds { known_at, ..self.bounds(query, ends.clone(), from, Timestamp::MAX) };
+        let query = ExplainQuery { as_of: AsOf::At(as_of), ..query.clone() };
+        let replay = self.scan(bounds, EntityReplay::new(&self.plan, &query, as_of..as_of, false)).await?;
+        Ok(replay.finish(&if known_at == Timestamp::MAX { ends } else { BTreeMap::new() }).0)
+    }
+
+    async fn state(&self, query: &ExplainQuery) -> Result<EntityExplanation, Status> {
+        // The table of an earlier reply may have another number now.
+        let view = &self.plan.views[query.view];
+        let latest = self.node.router.plan();
+        let at = latest.view_index(&view.name).filter(|at| latest.views[*at].table == view.table);
+        let at = match self.request.served {
+            Some(_) => at.ok_or_else(|| {
+                Status::failed_precondition(format!("table `{}` has changed since the reply", view.name))
+            })?,
+            None if latest.index == self.plan.index => query.view,
+            None => return Err(Status::aborted("the definitions have changed; try again")),
+        };
+        let holder =
+            self.node.router.remote_holder(&query.key).filter(|_| self.node.plans.format_level() < FormatLevel::THREE);
+        if let Some((holder, members)) = holder.zip(self.node.cluster_members.as_ref()) {
+            let name =
+                members.all().into_iter().find(|it| it.member.node() == holder).map(|it| it.name).unwrap_or_default();
+            return Err(Status::failed_precondition(format!(
+                "this node does not hold the key, and can ask another only at format level 3; ask {name} (`featuregrid members` has its address), or run `featuregrid upgrade`"
+            )));
+        }
+        self.node
+            .router
+            .explain(latest.index, ExplainQuery { view: at, ..query.clone() }, self.deadline)
+            .await
+            .map_err(read_status)
+    }
+
+    fn bounds(
+        &self,
+        query: &ExplainQuery,
+        ends: BTreeMap<PartitionId, LogCursor>,
+        from: Timestamp,
+        to: Timestamp,
+    ) -> ScanBounds {
+        let is_all = self.request.scan == Some(0);
+        ScanBounds {
+            plan: Arc::clone(&self.plan),
+            source: self.plan.views[query.view].source,
+            ends,
+            from,
+            // A replayed dead letter is far behind its partition.
+            to: if is_all { Timestamp::MAX } else { to },
+            known_at: Timestamp::MAX,
+            records_max: if is_all { u64::MAX } else { self.request.scan.unwrap_or(SCAN_RECORDS) },
+        }
+    }
+
+    async fn scan(&mut self, bounds: ScanBounds, replay: EntityReplay) -> Result<EntityReplay, Status> {
+        let scanning = async {
+            let _permit = self.scans.acquire().await;
+            scan(&self.node.backfills.context, bounds, replay).await
+        };
+        let late = |_| Status::deadline_exceeded("the scan did not end in time; lower --scan, or list one tile");
+        let scanned = tokio::time::timeout_at(self.deadline.into(), scanning).await.map_err(late)?;
+        let (replay, report) = scanned.map_err(|error| Status::unavailable(format!("{error:#}")))?;
+        let sum = self.report.get_or_insert_default();
+        sum.records += report.records;
+        sum.has_other_plans |= report.has_other_plans;
+        sum.gap = sum.gap.take().or(report.gap);
+        Ok(replay)
+    }
+
+    /// Replays the events of the windows or of one tile, and compares the result with `served`.
+    async fn check_events(
+        &mut self,
+        query: &ExplainQuery,
+        served: &EntityExplanation,
+        reply: &mut v1::ExplainResponse,
+    ) -> Result<(), Status> {
+        let tile = self.request.tile_micros.map(|time| {
+            let tile = served.tiles.iter().find(|tile| tile.times.contains(&Timestamp(time)));
+            tile.ok_or_else(|| Status::invalid_argument(format!("the entity has no tile at {}", Timestamp(time))))
+        });
+        let tile = tile.transpose()?;
+        let windows = || served.windows.iter().flat_map(|it| [&it.own].into_iter().chain(&it.baseline));
+        let time = served.reading.evaluation_time;
+        let hull = windows().map(|it| it.start).min().unwrap_or(time)..windows().map(|it| it.end).max().unwrap_or(time);
+        let listed = tile.map_or(hull, |tile| tile.times.clone());
+        let (from, to) = match tile {
+            Some(_) => (listed.start, listed.end),
+            None => {
+                let from = served.windows.iter().map(|it| it.needed_from).min().unwrap_or(time);
+                // Later events decide whether the time is rounded.
+                let is_rounded = served.reading.edge == EdgePrecision::Rounded || served.windows.is_empty();
+                (from, if is_rounded { Timestamp::MAX } else { served.requested + Span::TICK })
+            }
+        };
+        // An entity whose events are all filtered has no partitions.
+        let mut ends = served.positions.clone();
+        ends.retain(|partition, _| served.partitions.is_empty() || served.partitions.contains(partition));
+        let features = &served.reading.readings[..self.plan.views[query.view].features.len()];
+        let is_found = features.iter().any(|it| ![ValueStatus::NotFound, ValueStatus::OutOfRange].contains(&it.status));
+        let query =
+            ExplainQuery { as_of: AsOf::At(served.requested), interval: tile.map(|_| listed.clone()), ..query.clone() };
+        let replay = EntityReplay::new(&self.plan, &query, listed, is_found);
+        let (replayed, listing) =
+            self.scan(self.bounds(&query, ends, from, to), replay).await?.finish(&served.positions);
+        reply.check = Some(self.compare(served, tile, &replayed, &listing));
+        reply.events = reply::events(listing);
+        Ok(())
+    }
+
+    fn compare(
+        &self,
+        served: &EntityExplanation,
+        tile: Option<&TileFacts>,
+        replayed: &EntityExplanation,
+        listing: &EventListing,
+    ) -> v1::ExplainCheck {
+        let reading = |it: &EntityExplanation| it.reading.readings[self.result.unwrap_or_default()].clone();
+        let in_window = |it: &EntityExplanation| it.tiles.iter().filter(|it| it.in_window).map(|it| it.events).sum();
+        let FeatureReading { value, partial_coverage, .. } = reading(served);
+        let (is_equal, value, counts): (_, _, [u64; 2]) = match (tile, replayed.tiles.first()) {
+            (None, _) => {
+                (value == reading(replayed).value, Some(reading(replayed).value), [served, replayed].map(in_window))
+            }
+            (Some(tile), Some(again)) => (tile.value == again.value, again.value.clone(), [tile.events, again.events]),
+            (Some(tile), None) => (tile.events == 0, None, [tile.events, 0]),
+        };
+        let [tiled, found] = counts;
+        let fewer = (found < tiled).then(|| {
+            let advice =
+                if self.request.scan == Some(0) { "" } else { "; after `dlq replay`, --scan all finds the others" };
+            format!("the tiles count {tiled} events, but only {found} were found{advice}")
+        });
+        let difference =
+            (!is_equal || found != tiled).then(|| format!("the tiles count {tiled} events, and the replay {found}"));
+        let value = value.map(|value| value.to_string()).unwrap_or_default();
+        v1::ExplainCheck { value, events: listing.count, ..self.verdict(partial_coverage, fewer, difference) }
+    }
+
+    fn verdict(&self, is_partial: bool, lack: Option<String>, difference: Option<String>) -> v1::ExplainCheck {
+        let report = self.report.as_ref();
+        let partial =
+            is_partial.then(|| "the feature has partial_coverage: it lacks the events before it was added".to_owned());
+        let redefined = difference.as_ref().filter(|_| report.is_some_and(|it| it.has_other_plans));
+        let redefined = redefined.map(|why| format!("{why}; some events were counted under earlier definitions"));
+        let (verdict, reason) = match report.and_then(|it| it.gap.clone()).or(partial).or(lack).or(redefined) {
+            Some(reason) => ("incomplete", reason),
+            None => difference.map_or(("equal", String::new()), |why| ("different", why)),
+        };
+        v1::ExplainCheck {
+            verdict: verdict.to_owned(),
+            reason,
+            records_read: report.map_or(0, |it| it.records),
+            ..Default::default()
+        }
+    }
+
+    /// Compares the value with that of an earlier reply. Without one, a replay has nothing to be equal to.
+    fn check_served(&self, reply: &mut v1::ExplainResponse) {
+        if self.request.served.is_none() && !reply.is_replayed
+            || reply.check.as_ref().is_some_and(|it| it.verdict != "equal")
+        {
+            return;
+        }
+        let own = reply.value.clone().unwrap_or_default();
+        let json = |text: &str| serde_json::from_str::<serde_json::Value>(text).ok();
+        let served = self.request.served.as_ref().filter(|_| reply.value.is_some());
+        let difference = served.filter(|served| served.value != own.value && json(&served.value) != json(&own.value));
+        let difference = difference.map(|served| format!("the reply has the value {}", served.value));
+        let has_table = self
+            .plan
+            .readable_index(&self.request.view)
+            .is_some_and(|view| self.plan.stored_views(view).any(|it| it.table.is_some()));
+        let lack = difference
+            .as_ref()
+            .filter(|_| has_table)
+            .map(|why| format!("{why}; a table has its old rows only for `keep`"));
+        let mut check = self.verdict(own.flags.iter().any(|flag| flag == "partial_coverage"), lack, difference);
+        if served.is_none() && check.verdict == "equal" {
+            "replayed".clone_into(&mut check.verdict);
+        }
+        let (value, events) = reply.check.take().map_or((own.value, 0), |events| (events.value, events.events));
+        reply.check = Some(v1::ExplainCheck { value, events, ..check });
+    }
+}

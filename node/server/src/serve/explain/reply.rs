@@ -1,0 +1,202 @@
+//! Encodes explanations.
+
+use std::ops::Range;
+
+use featuregrid_actors::entity::PartKind;
+use featuregrid_actors::explain::EventListing;
+use featuregrid_actors::shard::{EntityExplanation, TileFacts};
+use featuregrid_protocol::key;
+use featuregrid_protocol::plan::{FieldKind, FormulaInput, ReadableView, RequestValue, ViewPlan, Window};
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value};
+use featuregrid_protocol::wire::v1;
+use featuregrid_protocol::wire::v1::request_column::Values;
+use serde_json::Value as Json;
+
+use super::Explainer;
+use crate::convert::encode;
+use crate::serve::service::event_micros;
+
+pub(super) fn of_entity(
+    explainer: &Explainer<'_>,
+    view: usize,
+    explanation: &EntityExplanation,
+) -> v1::ExplainResponse {
+    let Explainer { plan, request, result, .. } = explainer;
+    let EntityExplanation { reading, positions, windows, tiles, version, .. } = explanation;
+    let view = &plan.views[view];
+    let values = values(ReadableView::Stored(view), &reading.readings, reading.edge);
+    let aggregate = result.and_then(|result| Some((view.features.get(result)?, &reading.readings[result])));
+    let derived = result.and_then(|result| view.derived.get(result.checked_sub(view.features.len())?));
+    let input = |(input, _)| match view.formula_input(input) {
+        FormulaInput::Request(at) => request_input(request, &view.request[at]),
+        FormulaInput::Result(at) => own_input(request, &values[at]),
+    };
+    let bounds = aggregate.zip(windows.first());
+    let kind = match (aggregate, derived) {
+        (Some(_), _) => "aggregate",
+        (_, Some(_)) => "derived",
+        _ if view.table.is_some() => "table",
+        _ => "view",
+    };
+    v1::ExplainResponse {
+        kind: kind.to_owned(),
+        as_of_micros: reading.evaluation_time.0,
+        is_replayed: explainer.report.is_some(),
+        range: if explainer.report.is_some() { String::new() } else { reading.range.to_string() },
+        source: plan.source_of(view).name.clone(),
+        offsets: positions.iter().map(|(partition, at)| (partition.number(), at.next)).collect(),
+        newest_event_micros: reading.newest_event.map(|time| time.0),
+        window: bounds.map(|((feature, value), bounds)| window(&bounds.own, note(feature.window, value.rounded))),
+        baseline: bounds.and_then(|(_, bounds)| Some(window(bounds.baseline.as_ref()?, String::new()))),
+        tiles: limited(tiles.iter().map(tile).collect(), aggregate.map(|(feature, _)| feature.window)),
+        inputs: derived.into_iter().flat_map(|derived| derived.formula.inputs()).map(input).collect(),
+        version: version.map(|version| v1::ExplainedVersion {
+            since_micros: version.since.0,
+            offset: version.offset,
+            state: if version.is_deletion {
+                "deleted"
+            } else if version.has_expired {
+                "expired"
+            } else {
+                "row"
+            }
+            .to_owned(),
+        }),
+        values,
+        ..Default::default()
+    }
+}
+
+pub(super) fn values(
+    view: ReadableView<'_>,
+    readings: &[FeatureReading],
+    edge: EdgePrecision,
+) -> Vec<v1::ExplainedValue> {
+    let value = |(feature, reading): (&str, &FeatureReading)| v1::ExplainedValue {
+        feature: feature.to_owned(),
+        value: reading.value.to_string(),
+        status: encode::status(reading.status).into(),
+        flags: v1::FeatureColumn::flag_names(encode::flags(reading.compact(), edge)).map(str::to_owned).collect(),
+    };
+    view.results().zip(readings).map(value).collect()
+}
+
+fn window(times: &Range<Timestamp>, note: String) -> v1::ExplainedWindow {
+    v1::ExplainedWindow { start_micros: event_micros(times.start), end_micros: times.end.0, note }
+}
+
+fn note(window: Window, is_rounded: bool) -> String {
+    match window {
+        Window::Rolling { hop, .. } => format!("start rounded down to the hop of {hop}"),
+        Window::Exact { hop, .. } if is_rounded => {
+            format!("start rounded down to {hop}, because many events are near it")
+        }
+        Window::Session { session, .. } => format!("a pause of more than {} ends a session", session.gap),
+        Window::LastN { n, .. } => format!("only the newest {n} events count"),
+        Window::Decay(decay) => format!("the weight of an event halves every {}", decay.half_life),
+        _ => String::new(),
+    }
+}
+
+fn tile(tile: &TileFacts) -> v1::ExplainedTile {
+    let kind = match tile.kind {
+        PartKind::Lifetime => "lifetime",
+        PartKind::Tile => "tile",
+        PartKind::Event => "event",
+    };
+    v1::ExplainedTile {
+        start_micros: event_micros(tile.times.start),
+        end_micros: tile.times.end.0,
+        kind: kind.to_owned(),
+        events: tile.events,
+        value: tile.value.as_ref().map(Value::to_string).unwrap_or_default(),
+        in_window: tile.in_window,
+    }
+}
+
+/// The state knows a window of the last events only by its outer bounds.
+fn limited(mut tiles: Vec<v1::ExplainedTile>, window: Option<Window>) -> Vec<v1::ExplainedTile> {
+    let Some(Window::LastN { n, .. }) = window else { return tiles };
+    let mut left = u64::from(n);
+    for tile in tiles.iter_mut().rev().filter(|tile| tile.in_window) {
+        tile.in_window = left > 0;
+        if tile.in_window {
+            tile.events = tile.events.min(left);
+            left -= tile.events;
+        }
+    }
+    tiles
+}
+
+pub(super) fn events(listing: EventListing) -> Vec<v1::ExplainedEvent> {
+    let events = listing.events.into_iter().map(|((time, partition, place), (outcome, value))| v1::ExplainedEvent {
+        event_micros: time.0,
+        partition: (!partition.is_import()).then(|| partition.number()),
+        offset: place.offset(),
+        outcome: outcome.name().to_owned(),
+        value: value.map(|value| value.to_string()).unwrap_or_default(),
+    });
+    events.collect()
+}
+
+/// Another result of the requested view.
+pub(super) fn own_input(request: &v1::ExplainRequest, value: &v1::ExplainedValue) -> v1::ExplainedInput {
+    v1::ExplainedInput {
+        name: value.feature.clone(),
+        value: value.value.clone(),
+        status: value.status,
+        view: request.view.clone(),
+        feature: value.feature.clone(),
+        keys: request.keys.clone(),
+    }
+}
+
+/// `found` has the key and the result, unless the key of the join is null.
+pub(super) fn join_input(
+    join: &str,
+    view: &ViewPlan,
+    result: usize,
+    found: Option<(&[u8], &FeatureReading)>,
+) -> v1::ExplainedInput {
+    let feature = view.results().nth(result).unwrap_or_default();
+    let reading = found.map_or(FeatureReading::NOT_FOUND, |(_, reading)| reading.clone());
+    let (view, feature_name, keys) = found.map_or_else(Default::default, |(bytes, _)| {
+        (
+            view.name.clone(),
+            feature.to_owned(),
+            view.keys.iter().map(|(name, _)| name.clone()).zip(key::parts(bytes)).collect(),
+        )
+    });
+    let status = encode::status(reading.status).into();
+    v1::ExplainedInput {
+        name: format!("{join}.{feature}"),
+        value: reading.value.to_string(),
+        status,
+        view,
+        feature: feature_name,
+        keys,
+    }
+}
+
+/// As the caller has sent it.
+pub(super) fn request_input(request: &v1::ExplainRequest, declared: &RequestValue) -> v1::ExplainedInput {
+    let column = request.request.iter().find(|column| column.name == declared.name && column.nulls.is_empty());
+    let value = column.and_then(|column| match column.values.as_ref()? {
+        Values::Ints(ints) => Some(Value::Int((*ints.values.first()?).into())),
+        Values::Decimals(it) => {
+            Some(Value::Decimal { unscaled: (*it.unscaled.first()?).into(), scale: it.scale.min(38) as u8 })
+        }
+        Values::Floats(floats) => Some(Value::Float(*floats.values.first()?)),
+        Values::Texts(texts) => Some(Value::Text(texts.values.first()?.as_str().into())),
+        Values::Bools(bools) => Some(Value::Bool(*bools.values.first()?)),
+        Values::TimestampsMicros(times) => Some(Value::Timestamp(Timestamp(*times.values.first()?))),
+    });
+    let is_bare = |text: &str| serde_json::from_str(text).is_ok_and(|it: Json| it.is_number() || it.is_boolean());
+    let value = match value {
+        // The command line sends all values as text.
+        Some(Value::Text(text)) if declared.kind != FieldKind::Text && is_bare(&text) => text.to_string(),
+        value => value.unwrap_or(Value::Null).to_string(),
+    };
+    v1::ExplainedInput { name: format!("request.{}", declared.name), value, ..Default::default() }
+}

@@ -1,0 +1,34 @@
+//! The calls of feature health.
+
+use featuregrid_actors::health::ReferenceProfiles;
+use featuregrid_protocol::codec;
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::wire::v1;
+use tonic::Status;
+
+use super::requested::find_with_advice;
+use crate::node::Node;
+
+pub(super) async fn get(
+    node: &Node,
+    request: &v1::GetFeatureHealthRequest,
+) -> Result<v1::GetFeatureHealthResponse, Status> {
+    let plan = node.router.plan();
+    let is_named = !request.view.is_empty() || !request.feature.is_empty();
+    let (view, result) =
+        is_named.then(|| find_with_advice(&plan, &request.view, &request.feature)).transpose()?.unzip();
+    Ok(node.health.report(&plan, view, result.flatten()).await)
+}
+
+pub(super) async fn set_reference(node: &Node, request: &v1::SetHealthReferenceRequest) -> Result<(), Status> {
+    if node.plans.format_level() < FormatLevel::THREE {
+        return Err(Status::failed_precondition("a health reference needs format level 3; run `featuregrid upgrade`"));
+    }
+    let reference = (!request.clear).then(|| {
+        let decoded = codec::decode::<ReferenceProfiles>(&request.profiles).ok();
+        let valid =
+            decoded.filter(|it| !it.features.is_empty() && it.features.values().all(|(_, it)| it.is_consistent()));
+        valid.ok_or_else(|| Status::invalid_argument("the profiles are damaged; use `featuregrid health reference`"))
+    });
+    node.health.set_reference(reference.transpose()?).await.map_err(|error| Status::unavailable(format!("{error:#}")))
+}

@@ -1,0 +1,50 @@
+//! `featuregrid console`: the web console of a remote cluster, with the certificate and the token of the user.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use featuregrid_base::{say, terminal};
+use featuregrid_server::client;
+use featuregrid_server::serve::{ConsoleOptions, ConsoleServer, PortSecurity};
+
+use super::shutdown_signal;
+
+/// `featuregrid console`
+#[derive(Debug, clap::Args)]
+pub(super) struct ConsoleArguments {
+    /// Address of any node of the cluster.
+    #[arg(long, default_value = super::ADDRESS)]
+    address: String,
+    /// Address of the console. Whoever reaches it acts with your credential.
+    #[arg(long, default_value = "127.0.0.1:7480")]
+    listen: String,
+    /// Roles whose calls the console makes [default: all on loopback, otherwise read].
+    #[arg(long, value_delimiter = ',', value_parser = ["read", "define", "operate"])]
+    roles: Option<Vec<String>>,
+    /// Host names under which the console may be opened, besides localhost.
+    #[arg(long, value_delimiter = ',')]
+    hosts: Vec<String>,
+    /// Do not open a browser.
+    #[arg(long)]
+    no_open: bool,
+}
+
+pub(super) async fn run(
+    ConsoleArguments { address, listen, roles, hosts, no_open }: ConsoleArguments,
+) -> anyhow::Result<ExitCode> {
+    let stop = shutdown_signal();
+    // A wrong address or certificate is explained here, and not in a page.
+    client::admin(&address, Duration::ZERO).await?;
+    let dial = client::dial()?;
+    let node = ConsoleServer::channel_to(&dial, &address)?;
+    let console =
+        ConsoleServer::start(&listen, ConsoleOptions { roles, hosts }, (node, dial), &PortSecurity::default()).await?;
+    let url = format!("http://{}", console.address());
+    say!("{url}");
+    if !no_open {
+        terminal::open_browser(&url);
+    }
+    stop.await;
+    console.stop().await;
+    Ok(ExitCode::SUCCESS)
+}

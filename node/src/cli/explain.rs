@@ -1,0 +1,131 @@
+//! `featuregrid explain`: why a feature of an entity has its value. `output` prints the answer.
+
+mod output;
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow, ensure};
+use featuregrid_base::text_file;
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::wire::v1;
+use featuregrid_server::client;
+use serde_json::Value as Json;
+use serde_json::value::RawValue;
+use tonic::Code;
+
+use super::exit_code;
+use super::get::request_values;
+use super::output::OutputFormat;
+
+/// The longest that a node accepts.
+const TIMEOUT: Duration = Duration::from_secs(600);
+
+/// `featuregrid explain`
+#[derive(Debug, clap::Args)]
+pub(super) struct ExplainArguments {
+    /// The feature.
+    #[arg(value_name = "VIEW:FEATURE")]
+    feature: String,
+    /// Entity: KEY=VALUE for each join key.
+    #[arg(required = true)]
+    keys: Vec<String>,
+    /// Request value for on-demand features; may be repeated.
+    #[arg(long = "request", value_name = "NAME=VALUE")]
+    request: Vec<String>,
+    /// Evaluation time (RFC 3339) [default: now].
+    #[arg(long, value_name = "TIME", value_parser = Timestamp::parse, conflicts_with = "reply")]
+    as_of: Option<Timestamp>,
+    /// List the events of the window, and check the value against them.
+    #[arg(long)]
+    events: bool,
+    /// List only the events of the tile that contains this time.
+    #[arg(long, value_name = "TIME", value_parser = Timestamp::parse)]
+    tile: Option<Timestamp>,
+    /// The most records to read, or all [default: 5000000].
+    #[arg(long, value_name = "RECORDS", value_parser = scan_limit)]
+    scan: Option<u64>,
+    /// Explain an earlier value: a file with the output of `get -o json`.
+    #[arg(long, value_name = "FILE")]
+    reply: Option<PathBuf>,
+    /// Address of any node of the cluster.
+    #[arg(long, default_value = super::ADDRESS)]
+    address: String,
+    /// Output format.
+    #[arg(short, long, value_enum, default_value = "table")]
+    output: OutputFormat,
+}
+
+fn scan_limit(text: &str) -> Result<u64, &'static str> {
+    if text == "all" {
+        Ok(0)
+    } else {
+        text.parse().ok().filter(|records| *records > 0).ok_or("write a number above 0, or all")
+    }
+}
+
+/// Exit code 1 if the check finds a difference.
+pub(super) async fn run(arguments: ExplainArguments) -> anyhow::Result<ExitCode> {
+    let name = arguments.feature.split_once(':').filter(|(_, feature)| !feature.is_empty());
+    let (view, feature) = name.context("write the feature as VIEW:FEATURE, for example user_spend:spend_1h")?;
+    let pairs =
+        arguments.keys.iter().map(|pair| pair.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())));
+    let keys: HashMap<_, _> =
+        pairs.collect::<Option<_>>().context("write the entity as KEY=VALUE, for example user_id=u1")?;
+    ensure!(keys.len() == arguments.keys.len(), "a join key is named twice; remove one");
+    let served = arguments
+        .reply
+        .as_deref()
+        .map(|path| served_read(path, view, feature).with_context(|| format!("--reply {}", path.display())));
+    let mut request = tonic::Request::new(v1::ExplainRequest {
+        view: view.to_owned(),
+        feature: feature.to_owned(),
+        keys,
+        as_of_micros: arguments.as_of.map(|time| time.0),
+        request: request_values(&arguments.request)?,
+        events: arguments.events || served.is_some(),
+        tile_micros: arguments.tile.map(|time| time.0),
+        scan: arguments.scan,
+        served: served.transpose()?,
+    });
+    request.set_timeout(TIMEOUT);
+    let reply = client::admin(&arguments.address, Duration::ZERO).await?.explain(request).await;
+    let reply = reply.map_err(|status| match status.code() {
+        Code::Unimplemented => anyhow!("the node runs a release without `explain`; restart it with this one"),
+        _ => anyhow!("{}", status.message()),
+    })?;
+    let reply = reply.into_inner();
+    match arguments.output {
+        OutputFormat::Table => output::print_text(&reply, arguments.tile.is_some()),
+        OutputFormat::Json => output::print_json(view, &reply)?,
+    }
+    Ok(exit_code(reply.check.is_none_or(|check| check.verdict != "different")))
+}
+
+fn served_read(path: &Path, view: &str, feature: &str) -> anyhow::Result<v1::ServedRead> {
+    let advice = "save the output of `featuregrid get -o json`";
+    let text = text_file::read(path)?;
+    let text = text.trim_start_matches('\u{feff}');
+    let reply: Json = serde_json::from_str(text).with_context(|| format!("this is not one JSON object; {advice}"))?;
+    let position = |position: &Json| {
+        let as_of_micros = Timestamp::parse(position["as_of"].as_str()?).ok()?.0;
+        let sources = position["offsets"].as_object()?.values().map(Json::as_object).collect::<Option<Vec<_>>>()?;
+        let offsets = sources.into_iter().flatten().map(|(partition, next)| partition.parse().ok().zip(next.as_u64()));
+        Some(v1::ServedPosition { as_of_micros, offsets: offsets.collect::<Option<_>>()? })
+    };
+    let views = reply["tokens"]
+        .as_object()
+        .and_then(|views| views.iter().map(|(name, it)| Some((name.clone(), position(it)?))).collect());
+    let (views, control_index): (HashMap<_, _>, _) = views
+        .zip(reply["control_index"].as_u64())
+        .with_context(|| format!("it has no offsets (`tokens`, `control_index`); {advice}"))?;
+    // Numbers keep their digits.
+    let members = |text| serde_json::from_str::<BTreeMap<String, &RawValue>>(text).ok();
+    let value = members(text).and_then(|reply| members(reply.get("features")?.get())?.get(feature).copied());
+    let value = value.filter(|_| views.contains_key(view));
+    let value =
+        value.with_context(|| format!("it has no value of `{view}:{feature}`, so it is of another view or feature"))?;
+    Ok(v1::ServedRead { control_index, views, value: value.get().to_owned() })
+}

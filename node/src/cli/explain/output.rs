@@ -1,0 +1,139 @@
+//! Prints an explanation as text or as JSON.
+
+use std::collections::BTreeMap;
+
+use featuregrid_base::say;
+use featuregrid_base::terminal::{escaped, thousands};
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::wire::v1;
+use serde_json::value::{RawValue, to_raw_value};
+use serde_json::{Value as Json, json};
+
+use crate::cli::output::table;
+
+fn time(micros: i64) -> String {
+    Timestamp(micros).to_string()
+}
+
+fn start(micros: Option<i64>) -> String {
+    micros.map_or_else(|| "the first event".to_owned(), time)
+}
+
+pub(super) fn print_text(reply: &v1::ExplainResponse, is_of_tile: bool) {
+    let value = reply.value.clone().unwrap_or_default();
+    let marks: Vec<_> =
+        [value.status().as_str_name()].into_iter().chain(value.flags.iter().map(String::as_str)).collect();
+    let origin = if reply.is_replayed { ", replayed from past events" } else { "" };
+    say!("{} = {} at {}", value.feature, escaped(&value.value), time(reply.as_of_micros));
+    say!("status      {}, control index {}{origin}", marks.join(", "), reply.control_index);
+    say!("definition  {}", escaped(&reply.definition));
+    for (name, window) in [("window", &reply.window), ("baseline", &reply.baseline)] {
+        let Some(v1::ExplainedWindow { start_micros, end_micros, note }) = window else { continue };
+        let note = if note.is_empty() { String::new() } else { format!(" ({note})") };
+        say!("{name:<11} {} to {}{note}", start(*start_micros), time(*end_micros));
+    }
+    if let Some(version) = &reply.version {
+        say!("version     {} since {}, at offset {}", version.state, time(version.since_micros), version.offset);
+    }
+    if !reply.source.is_empty() {
+        let offsets: BTreeMap<_, _> = reply.offsets.iter().collect();
+        let offsets: Vec<_> = offsets.into_iter().map(|(partition, next)| format!("{partition}:{next}")).collect();
+        say!("offsets     {} {}", reply.source, offsets.join(" "));
+    }
+    let tiles = reply.tiles.iter().filter(|tile| tile.in_window && !is_of_tile).map(|tile| {
+        let end = if tile.kind == "event" { String::new() } else { time(tile.end_micros) };
+        vec![tile.kind.clone(), start(tile.start_micros), end, tile.events.to_string(), tile.value.clone()]
+    });
+    section(&["", "from", "to", "events", "value"], tiles);
+    let inputs = reply.inputs.iter().map(|input| {
+        let keys: BTreeMap<_, _> = input.keys.iter().collect();
+        let keys: String = keys.into_iter().map(|(name, value)| format!(" {name}={value}")).collect();
+        let (status, next) = match input.view.as_str() {
+            "" if input.status() == v1::Status::Unspecified => ("", String::new()),
+            "" => (input.status().as_str_name(), "its key is null".to_owned()),
+            view => (input.status().as_str_name(), format!("{view}:{}{keys}", input.feature)),
+        };
+        vec![input.name.clone(), input.value.clone(), status.to_owned(), next]
+    });
+    section(&["input", "value", "status", "explain"], inputs);
+    let events = reply.events.iter().map(|event| {
+        let partition = event.partition.map_or_else(|| "import".to_owned(), |partition| partition.to_string());
+        vec![
+            time(event.event_micros),
+            format!("{partition}/{}", event.offset),
+            event.value.clone(),
+            event.outcome.clone(),
+        ]
+    });
+    section(&["event", "partition/offset", "value", "outcome"], events);
+    let Some(check) = &reply.check else { return };
+    let listed = if check.events > reply.events.len() as u64 {
+        format!(", the newest {} listed", reply.events.len())
+    } else {
+        String::new()
+    };
+    say!("\n{} records read, {} events of this entity{listed}", thousands(check.records_read), thousands(check.events));
+    match check.verdict.as_str() {
+        "equal" => say!("check: equal; the events yield the same value"),
+        "replayed" => say!("check: replayed; there is no served value to compare with"),
+        verdict => say!("check: {verdict}; {}", escaped(&check.reason)),
+    }
+}
+
+fn section(heading: &[&str], rows: impl Iterator<Item = Vec<String>>) {
+    let rows: Vec<_> = rows.collect();
+    if !rows.is_empty() {
+        say!("");
+        table(heading, &rows);
+    }
+}
+
+/// `object` with a further member `value`. That does not pass through [`Json`], which would round large numbers.
+fn with_value(object: &Json, value: &str) -> serde_json::Result<BTreeMap<String, Box<RawValue>>> {
+    let value = RawValue::from_string(if value.is_empty() { "null" } else { value }.to_owned());
+    let members = object.as_object().into_iter().flatten().map(|(name, it)| Ok((name.clone(), to_raw_value(it)?)));
+    members.chain([value.map(|value| ("value".to_owned(), value))]).collect()
+}
+
+pub(super) fn print_json(view: &str, reply: &v1::ExplainResponse) -> serde_json::Result<()> {
+    let value = reply.value.clone().unwrap_or_default();
+    let window = |it: &v1::ExplainedWindow| json!({ "start": it.start_micros.map(time), "end": time(it.end_micros), "note": it.note });
+    let head = json!({
+        "view": view, "feature": value.feature, "status": value.status().as_str_name(), "flags": value.flags,
+        "kind": reply.kind, "definition": reply.definition, "as_of": time(reply.as_of_micros),
+        "control_index": reply.control_index, "is_replayed": reply.is_replayed, "range": reply.range,
+        "source": reply.source, "offsets": reply.offsets, "newest_event": reply.newest_event_micros.map(time),
+        "window": reply.window.as_ref().map(window), "baseline": reply.baseline.as_ref().map(window),
+        "version": reply.version.as_ref().map(|it| json!({ "since": time(it.since_micros), "offset": it.offset, "state": it.state })),
+    });
+    let tiles = reply.tiles.iter().map(|it| {
+        let tile = json!({
+            "start": it.start_micros.map(time), "end": time(it.end_micros), "kind": it.kind, "events": it.events,
+            "in_window": it.in_window,
+        });
+        with_value(&tile, &it.value)
+    });
+    let inputs = reply.inputs.iter().map(|it| {
+        let status = (it.status() != v1::Status::Unspecified).then(|| it.status().as_str_name());
+        with_value(
+            &json!({ "name": it.name, "status": status, "view": it.view, "feature": it.feature, "keys": it.keys }),
+            &it.value,
+        )
+    });
+    let events = reply.events.iter().map(|it| {
+        let event = json!({ "time": time(it.event_micros), "partition": it.partition, "offset": it.offset, "outcome": it.outcome });
+        with_value(&event, &it.value)
+    });
+    let check = reply.check.as_ref().map(|it| {
+        let check =
+            json!({ "verdict": it.verdict, "reason": it.reason, "records_read": it.records_read, "events": it.events });
+        with_value(&check, &it.value)
+    });
+    let mut object = with_value(&head, &value.value)?;
+    object.insert("tiles".to_owned(), to_raw_value(&tiles.collect::<Result<Vec<_>, _>>()?)?);
+    object.insert("inputs".to_owned(), to_raw_value(&inputs.collect::<Result<Vec<_>, _>>()?)?);
+    object.insert("events".to_owned(), to_raw_value(&events.collect::<Result<Vec<_>, _>>()?)?);
+    object.insert("check".to_owned(), to_raw_value(&check.transpose()?)?);
+    say!("{}", serde_json::to_string(&object)?);
+    Ok(())
+}

@@ -1,0 +1,175 @@
+//! `featuregrid health`: the distributions of served values and their drift, and the reference for that.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::anyhow;
+use clap::Subcommand;
+use featuregrid_base::say;
+use featuregrid_base::terminal::{escaped, thousands};
+use featuregrid_protocol::codec;
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::wire::v1;
+use featuregrid_server::client;
+use featuregrid_server::health::reference;
+use featuregrid_server::training::{DecimalMark, TableNotation};
+use serde_json::{Value as Json, json};
+use tonic::{Code, Status};
+
+use super::exit_code;
+use super::output::{OutputFormat, print_warnings, table};
+
+/// `featuregrid health`
+#[derive(Debug, clap::Args)]
+pub(super) struct HealthArguments {
+    #[command(subcommand)]
+    command: Option<HealthCommand>,
+    /// Only this view.
+    view: Option<String>,
+    /// Exit with code 1 if a feature has drifted.
+    #[arg(long)]
+    check: bool,
+    /// Address of any node of the cluster.
+    #[arg(long, global = true, default_value = super::ADDRESS)]
+    address: String,
+    /// Output format.
+    #[arg(short, long, global = true, value_enum, default_value = "table")]
+    output: OutputFormat,
+}
+
+#[derive(Debug, Subcommand)]
+enum HealthCommand {
+    /// Compare served values with a training set from now on.
+    ///
+    /// Without a reference, they are compared with the same hours one day earlier. A new one replaces the old one.
+    Reference {
+        /// The output of `training-set`, with at least 1,000 rows: Parquet, CSV or JSON lines.
+        #[arg(required_unless_present = "clear")]
+        file: Option<PathBuf>,
+        /// Only the features of this view; may be repeated.
+        #[arg(long = "view", value_name = "VIEW")]
+        views: Vec<String>,
+        /// Decimal mark of a CSV file, if its numbers leave it open.
+        #[arg(long, value_enum)]
+        decimal_mark: Option<DecimalMark>,
+        /// Remove the reference.
+        #[arg(long, conflicts_with_all = ["file", "views"])]
+        clear: bool,
+    },
+}
+
+pub(super) async fn run(arguments: HealthArguments) -> anyhow::Result<ExitCode> {
+    let HealthArguments { command, view, check, address, output } = arguments;
+    let mut admin = client::admin(&address, Duration::ZERO).await?;
+    let Some(HealthCommand::Reference { file, views, decimal_mark, clear }) = command else {
+        let request = v1::GetFeatureHealthRequest { view: view.unwrap_or_default(), feature: String::new() };
+        let report = admin.get_feature_health(request).await.map_err(message)?.into_inner();
+        match output {
+            OutputFormat::Table => print(&report),
+            OutputFormat::Json => say!("{}", as_json(&report)),
+        }
+        return Ok(exit_code(!check || !report.features.iter().any(|feature| feature.has_drifted)));
+    };
+    let described = client::connect(&address, Duration::ZERO).await?.describe(v1::DescribeRequest {}).await;
+    let description = described.map_err(message)?.into_inner().description.unwrap_or_default();
+    let notation = TableNotation { decimal_mark, ..TableNotation::default() };
+    let profiled = file.map(|file| reference::profile(&description, &file, &views, &notation)).transpose()?;
+    let profiles = profiled.as_ref().map(codec::encode).transpose()?.unwrap_or_default();
+    admin.set_health_reference(v1::SetHealthReferenceRequest { profiles, clear }).await.map_err(message)?;
+    let (rows, features): (_, Vec<_>) = profiled
+        .map(|it| (it.rows, it.features.into_keys().map(|(view, name)| format!("{view}:{name}")).collect()))
+        .unwrap_or_default();
+    match output {
+        OutputFormat::Json => say!("{}", json!({ "rows": rows, "features": features })),
+        OutputFormat::Table if clear => say!("the reference is removed; values are compared with the previous day"),
+        OutputFormat::Table => {
+            say!("the reference has {} rows of these features: {}", thousands(rows), features.join(", "))
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn message(status: Status) -> anyhow::Error {
+    match status.code() {
+        Code::Unimplemented => anyhow!("the node runs a release without feature health; restart it with this one"),
+        _ => anyhow!("{}", status.message()),
+    }
+}
+
+/// Buckets are not finer than three digits.
+fn number(number: f64) -> String {
+    let decimals = (2.0 - number.abs().log10().floor()).clamp(0.0, 9.0) as usize;
+    if number.fract() == 0.0 { format!("{number}") } else { format!("{number:.decimals$}") }
+}
+
+fn print(report: &v1::GetFeatureHealthResponse) {
+    print_warnings(&report.warnings);
+    let reference = report.reference.as_ref().map_or_else(
+        || "the previous day".to_owned(),
+        |it| format!("{} ({} rows)", escaped(&it.file), thousands(it.rows)),
+    );
+    say!("served since {}, compared with {reference}", Timestamp(report.since_micros));
+    let row = |it: &v1::FeatureHealth| {
+        let served = it.served.clone().unwrap_or_default();
+        let quantile = |percent| served.quantiles.get(&percent).copied().map(number).unwrap_or_default();
+        let remark = match it.psi {
+            Some(_) if it.has_drifted => "DRIFT",
+            None if it.reference.is_none() => "no reference",
+            None => "too few rows",
+            Some(_) => "",
+        };
+        vec![
+            format!("{}:{}", it.view, it.feature),
+            served.rows.to_string(),
+            served.missing_ratio.map(|share| format!("{:.1}%", share * 100.0)).unwrap_or_default(),
+            quantile(5),
+            quantile(50),
+            quantile(95),
+            it.psi.map(|psi| format!("{psi:.2}")).unwrap_or_default(),
+            remark.to_owned(),
+        ]
+    };
+    let served = report.features.iter().filter(|it| it.served.as_ref().is_some_and(|served| served.rows > 0));
+    let rows: Vec<_> = served.map(row).collect();
+    if rows.is_empty() {
+        return say!("nothing was served");
+    }
+    table(&["feature", "served", "missing", "p5", "p50", "p95", "PSI", ""], &rows);
+    match report.features.len() - rows.len() {
+        0 => {}
+        1 => say!("not served: 1 other feature"),
+        others => say!("not served: {others} other features"),
+    }
+}
+
+fn as_json(report: &v1::GetFeatureHealthResponse) -> Json {
+    let quantiles = |it: &v1::ValueSummary| -> Json {
+        it.quantiles.iter().map(|(percent, value)| (format!("p{percent}"), *value)).collect()
+    };
+    let millis = |micros: Option<i64>| micros.map(|micros| micros as f64 / 1000.0);
+    let feature = |it: &v1::FeatureHealth| {
+        let served = it.served.clone().unwrap_or_default();
+        let reference = it.reference.as_ref().map(|reference| {
+            json!({
+                "kind": it.reference_kind, "rows": reference.rows, "missing_ratio": reference.missing_ratio,
+                "quantiles": quantiles(reference),
+            })
+        });
+        json!({
+            "view": it.view, "feature": it.feature, "measure": it.measure, "rows": served.rows,
+            "sampled_rows": served.sampled_rows, "missing_ratio": served.missing_ratio, "statuses": served.statuses,
+            "flags": served.flags, "quantiles": quantiles(&served), "staleness_ms_p50": millis(it.staleness_micros_p50),
+            "staleness_ms_p99": millis(it.staleness_micros_p99), "psi": it.psi, "has_drifted": it.has_drifted,
+            "reference": reference,
+        })
+    };
+    let reference = report
+        .reference
+        .as_ref()
+        .map(|it| json!({ "file": it.file, "rows": it.rows, "stored": Timestamp(it.stored_micros).to_string() }));
+    json!({
+        "since": Timestamp(report.since_micros).to_string(), "drift_threshold": report.drift_threshold,
+        "reference": reference, "warnings": report.warnings, "features": report.features.iter().map(feature).collect::<Vec<_>>(),
+    })
+}

@@ -1,0 +1,96 @@
+//! Features as their author wrote them, for people to read. A plan has only their compiled form.
+
+use crate::yaml::{YamlFile, YamlNode, YamlValue};
+
+/// Definitions that have compiled.
+#[derive(Debug)]
+pub struct WrittenDefinitions(Option<YamlNode>);
+
+impl WrittenDefinitions {
+    #[must_use]
+    pub fn parse(text: &str) -> Self {
+        Self(YamlFile::parse(text.trim_start_matches('\u{feff}')).documents.into_iter().next())
+    }
+
+    /// A result on one line, such as `sum: amount, window: 1h`. Empty if there is no such result.
+    #[must_use]
+    pub fn result(&self, view: &str, result: &str) -> String {
+        let sections = ["features", "derived", "fields"].map(|section| member(self.view(view)?, section));
+        // The name of a result is that of its feature, and with `windows` also that of its window.
+        let candidates = sections.into_iter().flatten().flat_map(members).filter_map(|(name, node)| {
+            let window = if name == result { "" } else { result.strip_prefix(name)?.strip_prefix('_')? };
+            let windows = member(node, "windows").map(|windows| &windows.value);
+            let is_listed = matches!(windows, Some(YamlValue::List(all)) if all.iter().any(|it| inline(it) == window));
+            (window.is_empty() == windows.is_none()).then_some((is_listed, name, window, node))
+        });
+        let best = candidates.max_by_key(|(is_listed, name, window, _)| (*is_listed || window.is_empty(), name.len()));
+        match best {
+            Some((is_listed, _, window, node @ YamlNode { value: YamlValue::Map(_), .. })) => {
+                let entry = |(key, value)| match key {
+                    "windows" if is_listed => format!("window: {window}"),
+                    _ => format!("{key}: {}", inline(value)),
+                };
+                members(node).map(entry).collect::<Vec<_>>().join(", ")
+            }
+            other => other.map_or_else(String::new, |(.., node)| inline(node)),
+        }
+    }
+
+    /// What a view says about all of its results.
+    #[must_use]
+    pub fn scope(&self, view: &str) -> String {
+        let parts = ["entity", "source", "where", "joins"].map(|key| Some(inline(member(self.view(view)?, key)?)));
+        parts.map(Option::unwrap_or_default).join("; ")
+    }
+
+    fn view(&self, name: &str) -> Option<&YamlNode> {
+        let sections = ["feature_views", "tables", "joined_views"];
+        sections.into_iter().find_map(|section| member(member(self.0.as_ref()?, section)?, name))
+    }
+}
+
+fn members(node: &YamlNode) -> impl Iterator<Item = (&str, &YamlNode)> {
+    let entries = if let YamlValue::Map(entries) = &node.value { entries.as_slice() } else { &[] };
+    entries.iter().map(|(key, value)| (key.value.as_str(), value))
+}
+
+fn member<'n>(node: &'n YamlNode, name: &str) -> Option<&'n YamlNode> {
+    members(node).find(|(key, _)| *key == name).map(|(_, value)| value)
+}
+
+fn inline(node: &YamlNode) -> String {
+    match &node.value {
+        YamlValue::Scalar(scalar) => scalar.text.trim().replace('\n', " "),
+        YamlValue::List(items) => format!("[{}]", items.iter().map(inline).collect::<Vec<_>>().join(", ")),
+        YamlValue::Map(_) => {
+            let entries: Vec<_> = members(node).map(|(key, value)| format!("{key}: {}", inline(value))).collect();
+            format!("{{ {} }}", entries.join(", "))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn result_is_found_by_feature_and_window() {
+        let written = WrittenDefinitions::parse(
+            "feature_views:
+  spend:
+    features:
+      n: { count: true, windows: [1h, last_day, { series: 1h, count: 2 }] }
+      n_last: { max: amount, windows: [5m] }
+      total: { sum: amount, window: lifetime }
+    derived: { half: total / 2 }",
+        );
+        let result = |name| written.result("spend", name);
+        assert_eq!(result("n_last_day"), "count: true, window: last_day");
+        assert_eq!(result("n_last_5m"), "max: amount, window: 5m");
+        assert_eq!(result("n_1h_2"), "count: true, windows: [1h, last_day, { series: 1h, count: 2 }]");
+        assert_eq!(
+            [result("total"), result("half"), result("other")],
+            ["sum: amount, window: lifetime", "total / 2", ""]
+        );
+    }
+}

@@ -5,7 +5,7 @@ use ring::digest::{SHA256, digest};
 
 pub(crate) const PREFIX: &str = "fg1_";
 
-pub(crate) type Sha256 = [u8; 32];
+pub(crate) type Sha256Digest = [u8; 32];
 
 /// A new token, and its hash in hex digits.
 ///
@@ -30,8 +30,8 @@ pub(crate) fn check_name(name: &str) -> Result<(), String> {
     Ok(())
 }
 
-pub(crate) fn sha256(bytes: &[u8]) -> Sha256 {
-    let mut hash = Sha256::default();
+pub(crate) fn sha256(bytes: &[u8]) -> Sha256Digest {
+    let mut hash = Sha256Digest::default();
     hash.copy_from_slice(digest(&SHA256, bytes).as_ref());
     hash
 }

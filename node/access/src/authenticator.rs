@@ -12,7 +12,7 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use tonic::Extensions;
 use webpki::EndEntityCert;
 
-use crate::api_token::{self, Sha256, sha256};
+use crate::api_token::{self, Sha256Digest, sha256};
 use crate::jwt::{IssuerKeys, KeySet, KeyStore, PresentedJwt};
 use crate::limits::GrantLimits;
 use crate::roles::RoleSet;
@@ -93,7 +93,7 @@ impl CachedIdentity {
 pub(crate) struct CallerAuthenticator {
     pub(crate) keys: KeyStore,
     /// By whether the credential is a certificate, and its hash. Certificates are public, so a header must not find one.
-    cache: RwLock<HashMap<(bool, Sha256), CachedIdentity>>,
+    cache: RwLock<HashMap<(bool, Sha256Digest), CachedIdentity>>,
     /// Forged signatures take at most half of the cores.
     verifiers: Semaphore,
 }
@@ -213,7 +213,7 @@ impl CallerAuthenticator {
     }
 }
 
-fn cache_key(credential: &CallerCredential) -> Option<(bool, Sha256)> {
+fn cache_key(credential: &CallerCredential) -> Option<(bool, Sha256Digest)> {
     match credential {
         CallerCredential::Header(header) => Some((false, sha256(header.as_bytes()))),
         CallerCredential::Certificates(chain) => Some((true, sha256(chain.first()?))),

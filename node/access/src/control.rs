@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use featuregrid_base::reload::{ReloadMessages, Reloaded};
+use featuregrid_base::reload::{ReloadMessages, ReloadedValue};
 
 use crate::audit::{AuditLog, AuditTarget};
 use crate::authenticator::CallerAuthenticator;
@@ -50,14 +50,14 @@ impl AccessSettings {
     }
 
     /// The rules, and the ports that speak TLS. A port cannot change that, so the first rules decide.
-    fn watch(&self) -> anyhow::Result<(Reloaded<AccessRules>, Vec<ClientApi>)> {
+    fn watch(&self) -> anyhow::Result<(ReloadedValue<AccessRules>, Vec<ClientApi>)> {
         let first = AccessRules::read(&self.file)?;
         let is_plain = |api: &ClientApi| !self.has_tls || *api == ClientApi::Metrics && first.open.contains(api);
         let mut exposed = self.ports.clone();
         exposed.retain(|(api, address)| !self.is_insecure && is_plain(api) && !is_loopback(address));
         let path = self.file.clone();
         let advice = if self.has_tls { "restart the node" } else { "set tls.ca (--tls-ca)" };
-        let rules = Reloaded::watch(&self.file, MESSAGES, move |text| {
+        let rules = ReloadedValue::watch(&self.file, MESSAGES, move |text| {
             let rules = AccessRules::parse(&path, text)?;
             let Some((api, address)) = exposed.iter().find(|(api, _)| !rules.open.contains(api)) else {
                 return Ok(rules);
@@ -78,7 +78,7 @@ pub fn is_loopback(address: &str) -> bool {
 }
 
 pub struct AccessControl {
-    pub(crate) rules: Reloaded<AccessRules>,
+    pub(crate) rules: ReloadedValue<AccessRules>,
     pub(crate) authenticator: CallerAuthenticator,
     pub(crate) usage: UsageTable,
     pub(crate) audit: AuditLog,

@@ -14,7 +14,7 @@ use featuregrid_protocol::time::Timestamp;
 use hyper::Uri;
 use serde_json::Value;
 
-use crate::api_token::Sha256;
+use crate::api_token::Sha256Digest;
 use crate::calls::ClientApi;
 use crate::limits::GrantLimits;
 use crate::roles::RoleSet;
@@ -22,7 +22,7 @@ use crate::roles::RoleSet;
 #[derive(Debug, Default)]
 pub struct AccessRules {
     pub(crate) issuers: Vec<TrustedIssuer>,
-    pub(crate) tokens: HashMap<Sha256, KnownToken>,
+    pub(crate) tokens: HashMap<Sha256Digest, KnownToken>,
     pub(crate) grants: Vec<AccessGrant>,
     /// The ports that need no credential.
     pub(crate) open: Vec<ClientApi>,

@@ -49,14 +49,14 @@ pub struct ReloadMessages {
 }
 
 /// The last valid content of a file, or a fixed value. Clones share it, and it is never printed.
-pub struct Reloaded<T>(Arc<CurrentValue<T>>);
+pub struct ReloadedValue<T>(Arc<CurrentValue<T>>);
 
 struct CurrentValue<T> {
     value: ArcSwap<T>,
     is_valid: AtomicBool,
 }
 
-impl<T: Send + Sync + 'static> Reloaded<T> {
+impl<T: Send + Sync + 'static> ReloadedValue<T> {
     pub fn fixed(value: T) -> Self {
         Self(Arc::new(CurrentValue { value: ArcSwap::from_pointee(value), is_valid: AtomicBool::new(true) }))
     }
@@ -104,7 +104,7 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
     }
 }
 
-impl Reloaded<String> {
+impl ReloadedValue<String> {
     /// A password or a token; see [`Self::secret`].
     pub fn line(setting: &str) -> anyhow::Result<Self> {
         let is_file = setting.starts_with(FILE_PREFIX);
@@ -118,23 +118,23 @@ impl Reloaded<String> {
     }
 }
 
-impl<T> Clone for Reloaded<T> {
+impl<T> Clone for ReloadedValue<T> {
     fn clone(&self) -> Self {
         Self(Arc::clone(&self.0))
     }
 }
 
-impl<T: PartialEq> PartialEq for Reloaded<T> {
+impl<T: PartialEq> PartialEq for ReloadedValue<T> {
     fn eq(&self, other: &Self) -> bool {
         **self.0.value.load() == **other.0.value.load()
     }
 }
 
-impl<T: Eq> Eq for Reloaded<T> {}
+impl<T: Eq> Eq for ReloadedValue<T> {}
 
-impl<T> fmt::Debug for Reloaded<T> {
+impl<T> fmt::Debug for ReloadedValue<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Reloaded").finish_non_exhaustive()
+        f.debug_struct("ReloadedValue").finish_non_exhaustive()
     }
 }
 
@@ -190,16 +190,16 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("secret");
         let setting = format!("file:{}", path.display());
-        assert!(format!("{:#}", Reloaded::line(&setting).unwrap_err()).contains("No such file"));
+        assert!(format!("{:#}", ReloadedValue::line(&setting).unwrap_err()).contains("No such file"));
         std::fs::write(&path, "\u{feff}old \r\n").unwrap();
-        let secret = Reloaded::line(&setting).unwrap();
+        let secret = ReloadedValue::line(&setting).unwrap();
         assert_eq!(*secret.get(), "old ");
         std::fs::write(&path, "\n").unwrap();
         wait_until(|| !secret.is_valid());
         assert_eq!(*secret.get(), "old ");
         std::fs::write(&path, "new").unwrap();
         wait_until(|| secret.is_valid());
-        assert_eq!(secret, Reloaded::line("new").unwrap());
+        assert_eq!(secret, ReloadedValue::line("new").unwrap());
         assert!(!format!("{secret:?}").contains("new"));
     }
 }

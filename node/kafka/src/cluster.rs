@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use featuregrid_base::memory;
-use featuregrid_base::reload::Reloaded;
+use featuregrid_base::reload::ReloadedValue;
 use rdkafka::ClientConfig;
 
 use super::settings::{KafkaSettings, KafkaSettingsError, refused};
@@ -17,7 +17,7 @@ pub struct KafkaCluster {
     group: Option<String>,
     pub(super) tokens: Option<Arc<TokenSource>>,
     /// `sasl.username` and `sasl.password`.
-    pub(super) login: Option<(String, Reloaded<String>)>,
+    pub(super) login: Option<(String, ReloadedValue<String>)>,
 }
 
 impl KafkaCluster {
@@ -25,7 +25,7 @@ impl KafkaCluster {
     pub fn new(brokers: &str, settings: KafkaSettings) -> Result<Self, KafkaSettingsError> {
         settings.check()?;
         let tokens = TokenSource::start(brokers, &settings)?.map(Arc::new);
-        let password = settings.get("sasl.password").map(Reloaded::line).transpose();
+        let password = settings.get("sasl.password").map(ReloadedValue::line).transpose();
         let password =
             password.map_err(|error| KafkaSettingsError::Refused { why: format!("sasl.password: {error:#}") })?;
         let login = settings.get("sasl.username").map(str::to_owned).zip(password);

@@ -11,7 +11,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::yaml::{YamlFile, YamlNode, YamlProblem, YamlValue};
 
 use super::{AccessGrant, AccessRules, GrantSubject, KeySource, KnownToken, TrustedIssuer, trusted_url};
-use crate::api_token::{self, Sha256};
+use crate::api_token::{self, Sha256Digest};
 use crate::calls::ClientApi;
 use crate::limits::{GrantLimits, LimitRate};
 use crate::roles::AccessRole;
@@ -101,8 +101,8 @@ fn issuer(name: &LocatedText, node: &YamlNode, folder: &Path) -> Parsed<TrustedI
     })
 }
 
-fn sha256(text: &str) -> Result<Sha256, String> {
-    let mut hash = Sha256::default();
+fn sha256(text: &str) -> Result<Sha256Digest, String> {
+    let mut hash = Sha256Digest::default();
     hex::decode_to_slice(text, &mut hash).map_err(|_| match text.starts_with(api_token::PREFIX) {
         true => "this is the token, not its hash; make a new one with `featuregrid access token NAME`",
         false => "this is not a SHA-256 of 64 hex digits; `featuregrid access token NAME` prints one",

@@ -5,7 +5,7 @@
 use std::ffi::{CStr, CString};
 use std::sync::Arc;
 
-use featuregrid_base::reload::Reloaded;
+use featuregrid_base::reload::ReloadedValue;
 use rdkafka::bindings as sys;
 use rdkafka::types::RDKafkaRespErr;
 
@@ -15,7 +15,7 @@ use crate::sign_in::{BearerToken, TokenSource};
 
 pub(super) struct CredentialFeed {
     tokens: Option<Arc<TokenSource>>,
-    login: Option<(String, Reloaded<String>)>,
+    login: Option<(String, ReloadedValue<String>)>,
     passed_token: Option<Arc<BearerToken>>,
     passed_password: Option<Arc<String>>,
 }

@@ -7,7 +7,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use featuregrid_base::clock;
 use featuregrid_base::http_client::HttpClient;
-use featuregrid_base::reload::Reloaded;
+use featuregrid_base::reload::ReloadedValue;
 use featuregrid_protocol::time::Span;
 use hyper::{Request, Uri, header};
 use serde_json::Value;
@@ -30,7 +30,7 @@ pub(super) struct OidcIssuer {
 enum ClientCredential {
     Basic {
         id: String,
-        secret: Reloaded<String>,
+        secret: ReloadedValue<String>,
     },
     /// The file is read for each request, because the platform rotates it.
     Assertion {
@@ -58,7 +58,7 @@ impl OidcIssuer {
             (CLIENT_CREDENTIALS, Err(_)) => {
                 let id = client_id?.to_owned();
                 let name = "sasl.oauthbearer.client.secret";
-                ClientCredential::Basic { id, secret: Reloaded::line(required(settings, name)?).context(name)? }
+                ClientCredential::Basic { id, secret: ReloadedValue::line(required(settings, name)?).context(name)? }
             }
             _ => bail!("sasl.oauthbearer.grant.type must be {CLIENT_CREDENTIALS} or {JWT_BEARER}"),
         };

@@ -2,7 +2,7 @@
 
 use anyhow::Context as _;
 use featuregrid_access::{AccessSettings, AuditTarget, ClientApi, is_loopback};
-use featuregrid_base::reload::Reloaded;
+use featuregrid_base::reload::ReloadedValue;
 use featuregrid_protocol::client::ClientCredential;
 
 use super::{ConfigError, EffectiveSettings};
@@ -64,6 +64,6 @@ pub fn client_credential(effective: &EffectiveSettings) -> anyhow::Result<Client
         (None, Some(variable)) => ("FEATUREGRID_TOKEN", variable.as_str()),
         (None, None) => return Ok(ClientCredential::default()),
     };
-    let token = Reloaded::line(setting).context(name)?;
+    let token = ReloadedValue::line(setting).context(name)?;
     Ok(ClientCredential::new(move || token.get().to_string()))
 }

@@ -3,7 +3,7 @@
 use anyhow::Context as _;
 use featuregrid_base::http_client::HttpProxy;
 use featuregrid_base::memory::parse_size;
-use featuregrid_base::reload::Reloaded;
+use featuregrid_base::reload::ReloadedValue;
 use featuregrid_kafka::settings::KafkaSettings;
 use featuregrid_protocol::plan::sink::HttpDestination;
 use hyper::header::{HeaderName, HeaderValue};
@@ -39,9 +39,10 @@ fn connection(effective: &EffectiveSettings, name: &str) -> Result<ConnectionSet
         return Err(refused(key, "this is only for a URL with http:// or https://; remove it"));
     }
     let kafka = KafkaSettings::parse(text("settings").unwrap_or_default().lines());
-    let secret =
-        |key| text(key).as_deref().map(Reloaded::line).transpose().map_err(|why| refused(key, &format!("{why:#}")));
-    let headers = text("headers").map(|setting| Reloaded::secret(&setting, headers)).transpose();
+    let secret = |key| {
+        text(key).as_deref().map(ReloadedValue::line).transpose().map_err(|why| refused(key, &format!("{why:#}")))
+    };
+    let headers = text("headers").map(|setting| ReloadedValue::secret(&setting, headers)).transpose();
     Ok(ConnectionSettings {
         user: text("user"),
         password: secret("password")?,
@@ -60,7 +61,7 @@ fn headers(lines: &str) -> anyhow::Result<ConnectionHeaders> {
     let header = |line: &str| {
         let (name, value) = line.split_once('=').context("write NAME=VALUE")?;
         let owned = name.trim().to_owned();
-        let value = Reloaded::secret(value.trim(), move |value| {
+        let value = ReloadedValue::secret(value.trim(), move |value| {
             HttpDestination::check_header(&owned, value).map_err(anyhow::Error::msg)?;
             Ok(value.parse::<HeaderValue>()?)
         })?;
@@ -84,7 +85,7 @@ mod tests {
         let effective = resolve("connections: { my_pager: { url: 'https://pager/hush' } }", "hush\n").unwrap();
         let settings = sink_settings(&effective).unwrap();
         let pager = &settings.connections["my_pager"];
-        assert_eq!((pager.url.as_str(), &pager.token), ("https://pager/hush", &Reloaded::line("hush").ok()));
+        assert_eq!((pager.url.as_str(), &pager.token), ("https://pager/hush", &ReloadedValue::line("hush").ok()));
         assert_eq!(settings.buffer_bytes, SinkSettings::default().buffer_bytes);
         let printed: String = effective.iter().map(|(_, value)| value.display()).collect();
         assert!(!format!("{printed} {settings:?}").contains("hush"));

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::{Context, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use featuregrid_base::http_client::HttpProxy;
-use featuregrid_base::reload::Reloaded;
+use featuregrid_base::reload::ReloadedValue;
 use featuregrid_kafka::settings::KafkaSettings;
 use hyper::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 
@@ -14,17 +14,17 @@ use super::SinkSettings;
 
 pub const SCHEMES: [&str; 7] = ["http", "https", "redis", "rediss", "kafka", "s3", "file"];
 
-pub type ConnectionHeaders = Vec<(HeaderName, Reloaded<HeaderValue>)>;
+pub type ConnectionHeaders = Vec<(HeaderName, ReloadedValue<HeaderValue>)>;
 
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct ConnectionSettings {
     pub url: String,
     pub user: Option<String>,
-    pub password: Option<Reloaded<String>>,
-    pub token: Option<Reloaded<String>>,
+    pub password: Option<ReloadedValue<String>>,
+    pub token: Option<ReloadedValue<String>>,
     pub ca: Option<PathBuf>,
     pub proxy: Option<HttpProxy>,
-    pub headers: Option<Reloaded<ConnectionHeaders>>,
+    pub headers: Option<ReloadedValue<ConnectionHeaders>>,
     pub is_cluster: bool,
     pub kafka: KafkaSettings,
 }
@@ -38,10 +38,10 @@ impl fmt::Debug for ConnectionSettings {
 impl ConnectionSettings {
     /// `headers`, and `authorization` for the token or the user. Their files may change between two requests.
     pub(super) fn http_headers(&self) -> anyhow::Result<HeaderMap> {
-        let password = self.password.as_ref().map(Reloaded::get).unwrap_or_default();
+        let password = self.password.as_ref().map(ReloadedValue::get).unwrap_or_default();
         let basic = |user| BASE64_STANDARD.encode(format!("{user}:{password}"));
         let bearer = self.token.as_ref().map(|token| format!("Bearer {}", token.get()));
-        let lines = self.headers.as_ref().map(Reloaded::get).unwrap_or_default();
+        let lines = self.headers.as_ref().map(ReloadedValue::get).unwrap_or_default();
         let mut headers: HeaderMap = lines.iter().map(|(name, value)| (name.clone(), (*value.get()).clone())).collect();
         if let Some(value) = bearer.or_else(|| Some(format!("Basic {}", basic(self.user.as_ref()?)))) {
             headers.insert(

@@ -5,7 +5,7 @@ use base64::prelude::BASE64_STANDARD;
 use chacha20poly1305::aead::{Aead, KeyInit, Payload};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use featuregrid_base::entropy;
-use featuregrid_base::reload::Reloaded;
+use featuregrid_base::reload::ReloadedValue;
 use featuregrid_protocol::ids::Nonce;
 use thiserror::Error;
 
@@ -20,7 +20,7 @@ pub(super) const SEAL_BYTES: usize = NONCE_BYTES + 16;
 struct ClusterKeyError(usize);
 
 #[derive(Clone)]
-pub struct ClusterKeyring(Reloaded<Vec<XChaCha20Poly1305>>);
+pub struct ClusterKeyring(ReloadedValue<Vec<XChaCha20Poly1305>>);
 
 impl ClusterKeyring {
     /// Takes base64 keys, separated by commas or line breaks; or `file:PATH`, whose changes it follows.
@@ -31,7 +31,7 @@ impl ClusterKeyring {
         };
         let keys =
             move |text: &str| Ok(text.trim().split([',', '\n']).enumerate().map(key).collect::<Result<_, _>>()?);
-        Reloaded::secret(setting, keys).map(Self)
+        ReloadedValue::secret(setting, keys).map(Self)
     }
 
     /// Generates a key in the format of [`Self::load`].
@@ -43,7 +43,7 @@ impl ClusterKeyring {
     /// No encryption or authentication: any sender that reaches the port is trusted.
     #[must_use]
     pub fn insecure() -> Self {
-        Self(Reloaded::fixed(Vec::new()))
+        Self(ReloadedValue::fixed(Vec::new()))
     }
 
     /// Encrypts a message and binds it to the cluster.

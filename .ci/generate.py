@@ -18,7 +18,8 @@ Schema = dict[str, Any]
 
 DEFINITIONS = "protocol/src/definition/schema.json"
 PROTO_FILES = [
-    f"featuregrid/{name}.proto" for name in ("v1/featuregrid", "v1/admin", "v1/explain", "v1/health", "v1/sinks", "v1/tables", "peer/v1/peer")
+    f"featuregrid/{name}.proto"
+    for name in ("v1/featuregrid", "v1/admin", "v1/explain", "v1/health", "v1/sinks", "v1/tables", "peer/v1/peer")
 ]
 # The maps of the schema in the order of the page, with their headings.
 HEADINGS = {

@@ -51,7 +51,8 @@ def test_every_operator_and_window_has_the_served_value_and_its_events(servers, 
                 faults += explainer.faults(operator, feature, user, served)
                 with_value |= {(operator, feature.split("_")[0])} if value is not None else set()
     assert not faults, f"{len(faults)} faults:\n" + "\n".join(faults[:30])
-    assert len(with_value) == sum(map(len, combinations().values())) > 600
+    wanted = {(operator, name) for operator, features in combinations().items() for name in features}
+    assert not sorted(wanted - with_value) and len(wanted) > 600
     report(combinations=len(with_value), seconds=round(time.monotonic() - began, 1))
 
 

@@ -81,10 +81,13 @@ def operator_events():
     arrivals = [
         (END - 1 - at * draw.randrange(1, 2400) % 2400, user) for user, n in EVENTS_BY_USER.items() for at in range(n)
     ]
-    for number, (arrival, user) in enumerate(sorted(arrivals)):
+    # These are on time, so that the shortest windows and their baselines have values too.
+    punctual = {(END - ago - 0.5, "often") for ago in (*range(7), *range(10, 240, 10))}
+    for number, (arrival, user) in enumerate(sorted([*arrivals, *punctual])):
         kind, amount = draw.choice(["Purchase", "purchase", "refund", "view"]), draw.randrange(1, 6000) / 100
-        event = {"id": f"e{number}", "user": user, "kind": kind, "amount": amount}
-        yield from [event | {"at": iso(arrival - draw.randrange(50_000) / 1000)}] * (1 if number % 9 else 2)
+        delay = 0 if (arrival, user) in punctual else draw.randrange(50_000) / 1000
+        event = {"id": f"e{number}", "user": user, "kind": kind, "amount": amount, "at": iso(arrival - delay)}
+        yield from [event] * (1 if number % 9 else 2)
 
 
 class Explainer:

@@ -568,6 +568,7 @@ impl<'p, 't> SimWorld<'p, 't> {
             | ObjectKey::Segment(..)
             | ObjectKey::Health(..)
             | ObjectKey::HealthReference
+            | ObjectKey::SinkResend(_)
             | ObjectKey::History(_) => {}
         }
     }

@@ -14,6 +14,7 @@
 //! manifest/1f/8                           manifest of the range 0x1f of 2^8
 //! part/1f/8/9c0f8e2a41d3b576              immutable data of a range, with a random name
 //! bookmark/0000000003                     end of the event history of a partition
+//! sink-resend/cache                       the ranges that the latest resend of this sink has left
 //! sink-position/0000000002                positions of sinks, as far as node 2 has written or read them
 //! sink-dead/scores/NAME                   dead letters of a sink
 //! sinks/served/day=2026-12-18/NAME.parquet   records of a sink
@@ -67,6 +68,8 @@ pub enum ObjectKey {
     /// Accepted events of a partition.
     History(HistoryFileName),
     SinkPositions(NodeId),
+    /// The latest resend of a sink.
+    SinkResend(String),
     /// The sink, and a name that begins with the time.
     SinkDeadLetters(String, String),
     /// The sink, and the path in its folder.
@@ -197,6 +200,7 @@ impl ObjectKey {
                 )
             }
             "sink-position" => Self::SinkPositions(NodeId(name.parse().ok()?)),
+            "sink-resend" => Self::SinkResend(name.into()),
             "sink-dead" => name.split_once('/').map(|(sink, name)| Self::SinkDeadLetters(sink.into(), name.into()))?,
             "sinks" => name.split_once('/').map(|(sink, path)| Self::SinkFile(sink.into(), path.into()))?,
             _ => return None,
@@ -238,6 +242,7 @@ impl fmt::Display for ObjectKey {
             Self::Health(hour, by) => write!(f, "health/{hour:010}/{:010}-{:020}", by.node.0, by.boot),
             Self::HealthReference => write!(f, "health/reference"),
             Self::SinkPositions(node) => write!(f, "sink-position/{:010}", node.0),
+            Self::SinkResend(sink) => write!(f, "sink-resend/{sink}"),
             Self::SinkDeadLetters(sink, name) => write!(f, "sink-dead/{sink}/{name}"),
             Self::SinkFile(sink, path) => write!(f, "sinks/{sink}/{path}"),
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use featuregrid_protocol::ids::{NodeId, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::plan::sink::SinkPlan;
+use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::pacing::PATIENCE;
@@ -207,6 +208,13 @@ impl SinkEngine {
     /// Sends a record for each entity of this node's ranges.
     pub fn resend(&mut self, sink: &str) {
         self.runners.get_mut(sink).into_iter().for_each(SinkRunner::resend);
+    }
+
+    /// Starts a stored resend in those of the ranges `left` that this node sends for, unless it has done so. Returns the
+    /// ones whose records are all delivered.
+    pub fn follow_resend(&mut self, sink: &str, number: u64, left: &RangeSet) -> RangeSet {
+        let runner = self.runners.get_mut(sink);
+        runner.map(|runner| runner.follow_resend(number, left, &mut self.positions)).unwrap_or_default()
     }
 
     /// Evaluates nothing more, and sends what is buffered without delay. Returns whether that is done.

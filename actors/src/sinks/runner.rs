@@ -14,7 +14,7 @@ use std::sync::Arc;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::sink::{ConditionStage, SinkPlan};
-use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::sinks::{LogCursor, SinkPosition};
 use featuregrid_protocol::time::{Span, Timestamp};
 
@@ -24,7 +24,7 @@ use super::engine::TickContext;
 use super::evaluator::RangeWork;
 use super::outbox::SinkOutbox;
 use super::pacing::{EvaluatedUpTo, PacingCredit};
-use super::position_store::SinkCheckpoint;
+use super::position_store::{PositionStore, SinkCheckpoint};
 use super::predictor::ModelPredictor;
 use super::{
     DeliveryOutcome, RangeEvaluation, RangeGrant, RangeTask, SinkCommand, SinkEvaluator, SinkFeed, SinkTicket,
@@ -41,6 +41,8 @@ struct RangeCursor {
     /// How far it is evaluated. The stored position follows when the records are delivered.
     position: Arc<SinkPosition>,
     wants_resend: bool,
+    /// The number of the stored resend that this cursor has begun. A new cursor begins it again.
+    begun_resend: Option<u64>,
     /// The entities that get their last record in the next interval, and in the one after it.
     expired: Arc<BTreeSet<(KeyHash, Vec<u8>)>>,
     expiring: BTreeSet<(KeyHash, Vec<u8>)>,
@@ -114,6 +116,14 @@ impl SinkRunner {
 
     pub(super) fn resend(&mut self) {
         self.cursors.values_mut().for_each(|cursor| cursor.wants_resend = true);
+    }
+
+    pub(super) fn follow_resend(&mut self, number: u64, left: &RangeSet, store: &mut PositionStore) -> RangeSet {
+        for cursor in self.cursors.values_mut().filter(|cursor| left.contains(cursor.grant.range)) {
+            cursor.wants_resend |= cursor.begun_resend.replace(number) != Some(number);
+        }
+        let resending = self.resending_ranges(store);
+        self.cursors.keys().copied().filter(|range| left.contains(*range) && !resending.contains(*range)).collect()
     }
 
     /// Returns how far it has evaluated, if frames must wait for it.

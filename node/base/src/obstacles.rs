@@ -31,11 +31,15 @@ pub enum ObstacleCause {
     Sink,
     /// The seeds and the store belong to different clusters.
     Cluster,
+    /// A file of the data folder cannot be written.
+    Disk,
+    /// The clock differs from that of the object store.
+    Clock,
 }
 
 impl ObstacleCause {
     /// The values of the label `cause`, in the order of the variants.
-    pub const NAMES: [&str; 11] = [
+    pub const NAMES: [&str; 13] = [
         "log",
         "append",
         "dead_letters",
@@ -47,6 +51,8 @@ impl ObstacleCause {
         "trace_collector",
         "sink",
         "cluster",
+        "disk",
+        "clock",
     ];
 
     #[must_use]

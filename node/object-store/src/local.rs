@@ -19,6 +19,7 @@ use featuregrid_actors::ports::{
     DeleteOutcome, GetOutcome, ListOutcome, ListedObject, ObjectEtag, ObjectKey, ObjectPrefix, PutCondition,
     PutOutcome, StoreReply, StoreRequest, StoredObject,
 };
+use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_protocol::limits::{OBJECT_BYTES_MAX, PART_BYTES_MAX};
 use featuregrid_protocol::time::Span;
 use parking_lot::Mutex;
@@ -39,6 +40,7 @@ struct StoreFolder {
     /// Held from the check of a condition to the end of its write: by the mutex within this process, by the file's lock
     /// among all.
     writing: Mutex<File>,
+    obstacle: ObstacleReporter,
 }
 
 impl LocalStore {
@@ -46,7 +48,8 @@ impl LocalStore {
     pub fn open(root: &Path) -> io::Result<Self> {
         fs::create_dir_all(root)?;
         let lock = OpenOptions::new().create(true).truncate(false).write(true).open(root.join(LOCK))?;
-        Ok(Self(Arc::new(StoreFolder { root: root.to_owned(), writing: Mutex::new(lock) })))
+        let obstacle = ObstacleReporter::new(ObstacleCause::Disk);
+        Ok(Self(Arc::new(StoreFolder { root: root.to_owned(), writing: Mutex::new(lock), obstacle })))
     }
 
     /// Runs `act` under the write lock, which excludes writers in all processes.
@@ -125,10 +128,14 @@ impl StoreFolder {
                 return Ok(PutOutcome::Lost);
             }
             match replace(&path, body).and_then(|()| version(&path, key)) {
-                Ok(Some(etag)) => Ok(PutOutcome::Done(etag)),
+                Ok(Some(etag)) => {
+                    self.obstacle.clear();
+                    Ok(PutOutcome::Done(etag))
+                }
                 Ok(None) => Ok(PutOutcome::Unknown),
                 Err(error) => {
-                    tracing::error!(%key, %error, "cannot write to the object store");
+                    self.obstacle
+                        .report(format!("a write to {}: {error}", path.display()), "check disk space and permissions");
                     Ok(PutOutcome::Unknown)
                 }
             }

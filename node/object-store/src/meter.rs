@@ -1,11 +1,11 @@
 //! Counts object store requests by kind and outcome, in bytes, and by billing class.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::ports::{DeleteOutcome, GetOutcome, ListOutcome, PutOutcome, StoreReply, StoreRequest};
-use featuregrid_base::clock;
 use featuregrid_protocol::time::{Span, Timestamp};
 use parking_lot::Mutex;
 
@@ -116,7 +116,7 @@ pub struct StoreUsage {
     pub bytes_read: u64,
     /// Object bytes sent, whether or not the write succeeded.
     pub bytes_written: u64,
-    /// How far the server's clock was ahead of the local one at the last listing, to the second; `None` if it reports
+    /// How far the server's clock is ahead of the local one, to the second; `None` if it reports
     /// no time.
     pub clock_ahead: Option<Span>,
 }
@@ -143,11 +143,12 @@ impl StoreMeter {
         }
     }
 
-    /// Records the server time from a listing response.
-    pub fn record_server_time(&self, server: Timestamp) {
-        // The time is truncated to seconds, so add half a second.
-        let ahead = server + Span::millis(500) - clock::wall();
-        *self.clock_ahead.lock() = Some(ahead);
+    /// Records the time of a response, which the server has truncated to seconds at some moment of the request. The
+    /// estimate moves only as far as that requires, so a slow request changes nothing.
+    pub fn record_server_time(&self, server: Timestamp, request: Range<Timestamp>) {
+        let mut ahead = self.clock_ahead.lock();
+        *ahead =
+            Some(ahead.unwrap_or_default().max(server - request.end).min(server + Span::seconds(1) - request.start));
     }
 
     /// Counts a billable request on the wire.
@@ -260,6 +261,20 @@ mod tests {
     use super::*;
     use crate::memory::MemoryStore;
     use crate::selftest::trial;
+
+    #[test]
+    fn the_clock_offset_follows_changes_and_ignores_slow_requests() {
+        let meter = StoreMeter::default();
+        let at = |seconds: i64| Timestamp(seconds * 1_000_000);
+        let ahead_after = |server, sent, received| {
+            meter.record_server_time(at(server), at(sent)..at(received));
+            meter.usage().clock_ahead.unwrap()
+        };
+        assert_eq!(ahead_after(1000, 1000, 1300), Span(0));
+        assert_eq!(ahead_after(2120, 2000, 2000), Span::seconds(120));
+        assert_eq!(ahead_after(3120, 3000, 3300), Span::seconds(120));
+        assert_eq!(ahead_after(4000, 4000, 4000), Span::seconds(1));
+    }
 
     #[tokio::test]
     async fn every_answer_is_counted_under_its_name() {

@@ -1,7 +1,8 @@
 //! Builds, starts and stops a [`Node`]: log, log readers, shards and read router.
 //!
 //! `start` has the steps of a start, `actors` starts the supervised shards and readers, `observer` instruments the
-//! shards, `memory` watches the memory limit, `mutation` injects a stall, `edited_file` backfills a changed definitions file. `status` and `digest` describe a running node; `offset_commit` publishes its
+//! shards, `memory` watches the memory limit and `clock_check` the clock, `mutation` injects a stall, `edited_file`
+//! backfills a changed definitions file. `status` and `digest` describe a running node; `offset_commit` publishes its
 //! offsets.
 
 use std::sync::Arc;
@@ -223,6 +224,7 @@ pub struct Node {
     heartbeat_task: Option<tokio::task::JoinHandle<()>>,
     _replica_task: ReplicaTask,
     _memory_task: memory::MemoryTask,
+    pub clock: clock_check::ClockCheck,
     _joining: JoiningTasks,
     /// Persists the log end samples from which staleness is computed.
     _log_end_writer: log_ends::LogEndWriter,
@@ -442,6 +444,7 @@ fn bounds(log: &dyn EventLog, partitions: &[PartitionId]) -> Result<(OffsetVecto
 }
 
 mod actors;
+pub mod clock_check;
 pub mod digest;
 mod edited_file;
 pub mod memory;

@@ -1,5 +1,6 @@
 //! The I/O of sinks. `task` ticks the [`SinkEngine`] and performs its commands through `evaluation`, `model` and
-//! `destination`. `reads` logs served values, `dead_letters` and `summary` serve the commands of operators.
+//! `destination`. `reads` logs served values, `dead_letters`, `resend` and `summary` serve the commands of
+//! operators.
 
 pub mod connection;
 pub mod dead_letters;
@@ -8,6 +9,7 @@ mod evaluation;
 mod http_endpoint;
 mod model;
 mod reads;
+mod resend;
 pub mod summary;
 mod task;
 
@@ -80,6 +82,7 @@ pub struct NodeSinks {
     /// Locked before the feed, and never by a read.
     engine: Mutex<SinkEngine>,
     reads: reads::ReadLog,
+    resends: resend::KnownResends,
     receipts: Mutex<BTreeMap<SinkTicket, oneshot::Sender<()>>>,
 }
 
@@ -91,6 +94,7 @@ impl NodeSinks {
             context: Arc::new(context),
             engine: Mutex::new(engine),
             reads: reads::ReadLog::default(),
+            resends: resend::KnownResends::default(),
             receipts: Mutex::default(),
         });
         if let Some(members) = &sinks.context.members {
@@ -116,6 +120,7 @@ impl NodeSinks {
     }
 
     fn answer(&self, query: &SinkQuery) -> Vec<SinkStatus> {
+        self.resends.queried.notify_one();
         query.resend.iter().for_each(|sink| self.engine.lock().resend(sink));
         self.statuses()
     }

@@ -3,11 +3,13 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use anyhow::bail;
+use anyhow::{anyhow, bail, ensure};
 use featuregrid_base::say;
 use featuregrid_protocol::client::AuthorizedChannel;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
-use featuregrid_protocol::wire::v1::{BusyKey, DrainRequest, GetMembersRequest, Member, MoveRangeRequest, Range};
+use featuregrid_protocol::wire::v1::{
+    BusyKey, DrainRequest, GetMembersRequest, GetStatusRequest, Member, MoveRangeRequest, Range,
+};
 use featuregrid_server::client::{self, all_ranges};
 use serde_json::json;
 use tonic::{Code, Status};
@@ -101,11 +103,21 @@ pub(super) async fn members(arguments: MembersArguments) -> anyhow::Result<ExitC
     let members = loop {
         let members = all_members(&mut client).await?;
         let Some(wanted) = arguments.wait_for else { break members };
-        let serving = members.iter().filter(|it| it.state == "alive" && !it.address.is_empty()).count();
-        let is_owned = all_ranges(&mut client, false)
-            .await?
-            .iter()
-            .all(|range| members.iter().any(|it| it.name == range.owner && it.state == "alive"));
+        let serving = if members.is_empty() {
+            ensure!(
+                wanted <= 1,
+                "this is a single node, so {wanted} never answer; start it and the others with --gossip"
+            );
+            let status =
+                client.get_status(GetStatusRequest::default()).await.map_err(|it| anyhow!("{}", it.message()))?;
+            usize::from(status.into_inner().recovery.is_some_and(|recovery| recovery.done))
+        } else {
+            members.iter().filter(|it| it.state == "alive" && !it.address.is_empty()).count()
+        };
+        let is_alive =
+            |name: &str| members.is_empty() || members.iter().any(|it| it.name == name && it.state == "alive");
+        let is_owned =
+            all_ranges(&mut client, false).await?.iter().all(|it| !it.owner.is_empty() && is_alive(&it.owner));
         if serving >= wanted && is_owned {
             break members;
         }

@@ -147,11 +147,11 @@ async fn serve(
         let Some(cluster_members) = &node.cluster_members else {
             return std::future::pending::<anyhow::Result<()>>().await;
         };
-        // Health follows `featuregrid drain` and its `--undo`.
+        // Health follows `featuregrid drain` and its `--undo`, and the clock.
         let mut is_leaving = false;
         loop {
             tokio::time::sleep(LEAVING_CHECK_INTERVAL).await;
-            if cluster_members.is_leaving() != is_leaving {
+            if (cluster_members.is_leaving() || node.clock.require_right().is_err()) != is_leaving {
                 is_leaving = !is_leaving;
                 set_leaving(is_leaving).await;
             }

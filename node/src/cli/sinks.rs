@@ -91,6 +91,13 @@ pub(super) async fn run(SinksArguments { command, address, output }: SinksArgume
         }
         Some(SinksCommand::Resend { name, wait }) => {
             answer(client.resend_sink(v1::ResendSinkRequest { sink: name.clone() }).await)?;
+            let status =
+                client::admin(&address, Duration::ZERO).await?.get_status(v1::GetStatusRequest::default()).await;
+            if status.is_ok_and(|status| status.into_inner().format_level < 3) {
+                eprintln!(
+                    "warning: a crash or a move can lose this resend; after `featuregrid upgrade`, resends are stored"
+                );
+            }
             let deadline = Instant::now() + wait;
             while summary(&mut client, &name).await.map(|it| it.resending_ranges > 0 || it.offsets.is_empty())? {
                 ensure!(
@@ -137,6 +144,9 @@ async fn list(client: &mut Client, output: OutputFormat) -> anyhow::Result<bool>
         OutputFormat::Table => {
             let heading = ["sink", "destination", "state", "lag", "sent", "filtered", "dead", "skipped", "waiting"];
             table(&heading, &sinks.iter().map(row).collect::<Vec<_>>());
+            for sink in sinks.iter().filter(|sink| sink.resending_ranges > 0) {
+                say!("ranges left in the resend of {}: {}", sink.name, sink.resending_ranges);
+            }
             sinks
                 .iter()
                 .filter(|it| !it.last_error.is_empty())

@@ -252,7 +252,7 @@ impl SimStore {
         match key {
             ObjectKey::Control(_) => WriteClass::Entry,
             ObjectKey::SinkPositions(_) | ObjectKey::SinkDeadLetters(..) | ObjectKey::SinkFile(..) => WriteClass::Part,
-            // Start offsets, topics, log ends, profiles and the event history are written only by code that is not simulated.
+            // Start offsets, topics, log ends, profiles, resends and the event history are written only by code that is not simulated.
             ObjectKey::Decision(_)
             | ObjectKey::StartOffset(_)
             | ObjectKey::Topic(_)
@@ -261,6 +261,7 @@ impl SimStore {
             | ObjectKey::HistoryCoverage
             | ObjectKey::Health(..)
             | ObjectKey::HealthReference
+            | ObjectKey::SinkResend(_)
             | ObjectKey::Bookmark(_) => WriteClass::Decision,
             ObjectKey::Part(..) | ObjectKey::History(_) | ObjectKey::Import(..) | ObjectKey::Segment(..) => {
                 WriteClass::Part

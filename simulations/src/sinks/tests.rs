@@ -196,6 +196,25 @@ fn a_resend_lasts_until_its_records_are_delivered() {
 }
 
 #[test]
+fn a_stored_resend_begins_one_time_and_ends_with_its_delivery() {
+    use featuregrid_protocol::range::RangeId;
+    let mut run = Run::new("trigger: event, features: [spend]");
+    run.destination = down;
+    run = run.amounts(&[1]);
+    let all = RangeId::split_evenly(2).into_iter().collect();
+    for second in 12..15 {
+        assert!(run.rig.engine.follow_resend("out", 1, &all).is_empty());
+        run.until(second);
+    }
+    run.destination = |_| Ok(());
+    run.until(30);
+    assert_eq!((run.rig.engine.follow_resend("out", 1, &all), run.sent.len()), (all.clone(), 2));
+    assert!(run.rig.engine.follow_resend("out", 2, &all).is_empty());
+    run.until(40);
+    assert_eq!((run.rig.engine.follow_resend("out", 2, &all), run.sent.len()), (all, 3));
+}
+
+#[test]
 fn a_failed_transaction_in_a_backlog_skips_nothing() {
     let mut run =
         Run::of("sinks: { out: { trigger: event, features: [spend], kafka: { topic: out, delivery: exactly_once } } }");

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::position::OffsetVector;
-use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::sinks::{LogCursor, SinkPosition};
 use featuregrid_protocol::time::{Span, Timestamp};
 
@@ -93,6 +93,16 @@ impl SinkRunner {
         feed.of_source(self.sink().source).filter_map(lowest).collect()
     }
 
+    /// Those with a resend whose records are not all delivered.
+    pub(super) fn resending_ranges(&self, store: &mut PositionStore) -> RangeSet {
+        let table = store.table(self.sink());
+        let waiting = self.outbox.resending_ranges();
+        let resending = self.cursors.iter().filter(|(range, cursor)| {
+            cursor.wants_resend || waiting.contains(range) || position_of(self.sink(), table, **range).resend.is_some()
+        });
+        resending.map(|(range, _)| *range).collect()
+    }
+
     pub(in crate::sinks) fn status(
         &mut self,
         store: &mut PositionStore,
@@ -101,10 +111,7 @@ impl SinkRunner {
     ) -> SinkStatus {
         let table = store.table(self.sink());
         let delivered: Vec<_> = self.cursors.keys().map(|range| position_of(self.sink(), table, *range)).collect();
-        let waiting = self.outbox.resending_ranges();
-        let resending = self.cursors.iter().zip(&delivered).filter(|((range, cursor), delivered)| {
-            cursor.wants_resend || waiting.contains(range) || delivered.resend.is_some()
-        });
+        let resending = self.resending_ranges(store);
         let retries = [&store.retry, &self.outbox.retry].into_iter().chain(model.map(|model| &model.retry));
         let obstacle = retries.clone().find_map(|retry| retry.error.clone());
         if obstacle.is_some() {
@@ -113,7 +120,7 @@ impl SinkRunner {
         SinkStatus {
             name: self.sink().name.clone(),
             ranges: self.cursors.len() as u32,
-            resending_ranges: resending.count() as u32,
+            resending_ranges: resending.len() as u32,
             counts: self.outbox.counts(),
             retries: retries.map(|retry| retry.failures).sum(),
             buffer_bytes: self.outbox.bytes() as u64,

@@ -134,6 +134,7 @@ impl SinkRunner {
                 grant,
                 position,
                 wants_resend: false,
+                begun_resend: None,
                 expired: Arc::default(),
                 expiring: BTreeSet::new(),
                 inherited,

@@ -8,6 +8,8 @@ use aws_sdk_s3::config::interceptors::{
 use aws_sdk_s3::config::{ConfigBag, Intercept, RuntimeComponents};
 use aws_sdk_s3::error::BoxError;
 use aws_sdk_s3::primitives::{DateTime, DateTimeFormat};
+use featuregrid_base::clock;
+use featuregrid_protocol::time::Timestamp;
 use parking_lot::Mutex;
 
 use crate::meter::{BillingClass, StoreMeter};
@@ -43,14 +45,22 @@ fn billed(method: &str, uri: &str) -> BillingClass {
     }
 }
 
-/// Captures the `Date` header of the response.
-#[derive(Clone, Debug, Default)]
-pub(super) struct ServerTime(Arc<Mutex<Option<DateTime>>>);
+/// Captures the `Date` header of one response, and compares the clocks by it.
+#[derive(Clone, Debug)]
+pub(super) struct ServerTime {
+    date: Arc<Mutex<Option<DateTime>>>,
+    began: Timestamp,
+    meter: Arc<StoreMeter>,
+}
 
 impl ServerTime {
+    pub(super) fn new(meter: &Arc<StoreMeter>) -> Self {
+        Self { date: Arc::default(), began: clock::wall(), meter: Arc::clone(meter) }
+    }
+
     /// The server's time, if the response had one.
     pub(super) fn taken(&self) -> Option<DateTime> {
-        *self.0.lock()
+        *self.date.lock()
     }
 }
 
@@ -67,7 +77,10 @@ impl Intercept for ServerTime {
     ) -> Result<(), BoxError> {
         let date = context.response().headers().get("date");
         let date = date.and_then(|text| DateTime::from_str(text, DateTimeFormat::HttpDate).ok());
-        *self.0.lock() = date;
+        *self.date.lock() = date;
+        if let Some(server) = date.and_then(|date| Timestamp::from_millis(date.to_millis().ok()?)) {
+            self.meter.record_server_time(server, self.began..clock::wall());
+        }
         Ok(())
     }
 }

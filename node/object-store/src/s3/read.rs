@@ -9,7 +9,7 @@ use featuregrid_actors::ports::{
     DeleteOutcome, GetOutcome, ListOutcome, ListedObject, ObjectEtag, ObjectKey, ObjectPrefix, StoredObject,
 };
 use featuregrid_protocol::limits::{OBJECT_BYTES_MAX, PART_BYTES_MAX};
-use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::time::Span;
 use tokio::time::Instant;
 
 use super::interceptors::ServerTime;
@@ -85,15 +85,11 @@ impl S3Store {
         token: Option<String>,
         names: i32,
     ) -> Result<(ListObjectsV2Output, Option<DateTime>), S3Failure> {
-        let time = ServerTime::default();
+        let time = ServerTime::new(&self.meter);
         let request = self.client.list_objects_v2().bucket(&self.bucket).prefix(format!("{}{below}", self.prefix));
         let request = request.max_keys(names).set_continuation_token(token);
         let page = request.customize().interceptor(time.clone()).send().await.map_err(S3Failure::from)?;
-        let now = time.taken();
-        if let Some(now) = now.and_then(|now| Timestamp::from_millis(now.to_millis().ok()?)) {
-            self.meter.record_server_time(now);
-        }
-        Ok((page, now))
+        Ok((page, time.taken()))
     }
 
     pub(super) async fn delete(&self, key: &ObjectKey) -> Result<DeleteOutcome, S3Failure> {

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use featuregrid_actors::ports::{ObjectEtag, ObjectKey, PutCondition, PutOutcome};
 use tokio::time::Instant;
 
+use super::interceptors::ServerTime;
 use super::multipart::MultipartUpload;
 use super::read::etag;
 use super::{S3Encryption, S3Failure, S3Store};
@@ -100,6 +101,7 @@ impl S3Store {
         let request = self.client.put_object().bucket(&self.bucket).key(self.name(key));
         let request = request.set_if_none_match(absent).set_if_match(matches).body(ByteStream::from(body));
         let request = request.set_server_side_encryption(encryption).set_ssekms_key_id(kms).customize();
+        let request = request.interceptor(ServerTime::new(&self.meter));
         let request = if self.is_tls { request.disable_payload_signing() } else { request };
         // A response without an etag counts as an unknown outcome.
         etag(request.send().await.map_err(S3Failure::from)?.e_tag())

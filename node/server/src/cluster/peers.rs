@@ -24,12 +24,13 @@ use featuregrid_actors::ownership::OwnershipMessage;
 use featuregrid_actors::ownership::placement::{
     AnnouncedClaims, AwaitedMembers, MemberIntent, PlacementCandidate, PlacementMember,
 };
+use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_actors::sinks::SinkStatus;
 use featuregrid_protocol::client::UnresponsiveNodes;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::{RangeId, RangeSet};
-use featuregrid_protocol::time::Span;
+use featuregrid_protocol::time::{Span, Timestamp};
 use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::sync::futures::Notified;
@@ -325,6 +326,19 @@ impl ClusterMembers {
             .peers()
             .iter()
             .for_each(|member_id| self.links.send(member_id.incarnation.node, PeerMessage::SnapshotNow));
+    }
+
+    /// Tells the other nodes a time that the object store confirms. Needs format level 3.
+    pub fn announce_verified_time(&self, time: Timestamp) {
+        for member_id in self.membership.peers() {
+            self.links.send(member_id.incarnation.node, PeerMessage::VerifiedTime(time));
+        }
+    }
+
+    /// When such a time last arrived, and how far the local clock was ahead of it.
+    #[must_use]
+    pub fn ahead_of_verified_time(&self) -> Option<(MonotonicTime, Span)> {
+        *self.membership.verified_time.lock()
     }
 
     /// Whether some node can take over from `leaving`.

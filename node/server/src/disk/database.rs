@@ -3,22 +3,104 @@
 //! redb has a checksum for every page, but verifies them only on request. If its latest commit is damaged, it returns
 //! to the one before, because a crash during a commit looks the same.
 
-use std::io::ErrorKind;
-use std::path::Path;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
+use parking_lot::Mutex;
 use redb::{Builder, Database, WriteTransaction};
 
-/// Verifies the whole file, or creates it if there is none.
-pub(crate) fn open(path: &Path, cache_bytes: usize) -> Result<Database, redb::Error> {
+/// An opening verifies the whole file, so the pause before the next one is this many times as long.
+const PAUSE_FACTOR: u32 = 4;
+const HELP: &str = "free space on its disk, or repair it; the next write then continues";
+const DAMAGE_HELP: &str = "stop the node, and restore the file from a backup";
+
+/// After an I/O error, redb refuses all work until its file is opened again. This does so before the next use.
+#[derive(Debug)]
+pub(crate) struct DatabaseFile {
+    path: PathBuf,
+    cache_bytes: usize,
+    state: Mutex<FileState>,
+    obstacle: ObstacleReporter,
+}
+
+#[derive(Debug)]
+enum FileState {
+    /// With the time before which it is not opened again.
+    Open(Arc<Database>, Instant),
+    Closed(String, Instant),
+    /// Final: the state of the node may not fit a file that takes its place.
+    Damaged(String),
+}
+
+impl DatabaseFile {
+    /// Verifies the whole file, or creates it if there is none.
+    pub(crate) fn open(path: &Path, cache_bytes: usize) -> Result<Self, redb::Error> {
+        if !path.try_exists()? {
+            // The file gets its name when it is complete, so an empty one is a truncated one.
+            let new = path.with_extension("new");
+            std::fs::File::create(&new)?;
+            drop(Builder::new().create(&new)?);
+            std::fs::rename(new, path)?;
+        }
+        let state = Mutex::new(FileState::Open(Arc::new(open(path, cache_bytes)?), Instant::now()));
+        Ok(Self { path: path.to_owned(), cache_bytes, state, obstacle: ObstacleReporter::new(ObstacleCause::Disk) })
+    }
+
+    /// Runs transactions that need no space.
+    pub(crate) fn read<T>(&self, act: impl FnOnce(&Database) -> Result<T, redb::Error>) -> Result<T, redb::Error> {
+        let database = self.database()?;
+        let done = act(&database);
+        if let Err(error @ (redb::Error::Io(_) | redb::Error::PreviousIo)) = &done {
+            let mut state = self.state.lock();
+            if let FileState::Open(current, due) = &*state
+                && Arc::ptr_eq(current, &database)
+            {
+                *state = self.closed(error, *due);
+            }
+        }
+        done
+    }
+
+    /// Like [`Self::read`]. A success ends the obstacle.
+    pub(crate) fn write<T>(&self, act: impl FnOnce(&Database) -> Result<T, redb::Error>) -> Result<T, redb::Error> {
+        self.read(act).inspect(|_| self.obstacle.clear())
+    }
+
+    fn database(&self) -> Result<Arc<Database>, redb::Error> {
+        let mut state = self.state.lock();
+        let began = Instant::now();
+        if matches!(*state, FileState::Closed(_, due) if due <= began) {
+            let opened = open(&self.path, self.cache_bytes);
+            let due = Instant::now() + (began.elapsed() * PAUSE_FACTOR).max(Duration::from_millis(100));
+            *state = match opened {
+                Ok(database) => FileState::Open(Arc::new(database), due),
+                Err(error) if is_damage(&error) => {
+                    self.obstacle.report(format!("{}, which is damaged: {error}", self.path.display()), DAMAGE_HELP);
+                    FileState::Damaged(error.to_string())
+                }
+                Err(error) => self.closed(&error, due),
+            };
+        }
+        match &*state {
+            FileState::Open(database, _) => Ok(Arc::clone(database)),
+            FileState::Closed(why, _) => Err(io::Error::other(why.clone()).into()),
+            FileState::Damaged(why) => Err(redb::Error::Corrupted(why.clone())),
+        }
+    }
+
+    fn closed(&self, error: &redb::Error, due: Instant) -> FileState {
+        let why = if let redb::Error::Io(error) = error { error.to_string() } else { error.to_string() };
+        self.obstacle.report(format!("a write to {}: {why}", self.path.display()), HELP);
+        FileState::Closed(why, due)
+    }
+}
+
+fn open(path: &Path, cache_bytes: usize) -> Result<Database, redb::Error> {
     let mut builder = Builder::new();
     builder.set_cache_size(cache_bytes);
-    if !path.try_exists()? {
-        // The file gets its name when it is complete, so an empty one is a truncated one.
-        let new = path.with_extension("new");
-        std::fs::File::create(&new)?;
-        drop(builder.create(&new)?);
-        std::fs::rename(new, path)?;
-    }
     // redb trusts some numbers of its header, which has no checksum.
     let open = std::panic::AssertUnwindSafe(|| Ok(builder.set_check_integrity_on_open(true).open(path)?));
     std::panic::catch_unwind(open).unwrap_or_else(|_| Err(redb::Error::Corrupted("its header is not valid".to_owned())))
@@ -41,5 +123,37 @@ pub(crate) fn is_damage(error: &redb::Error) -> bool {
         redb::Error::Io(error) => matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof),
         redb::Error::Corrupted(_) | redb::Error::UpgradeRequired(_) => true,
         _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_base::obstacles;
+
+    use super::*;
+
+    #[test]
+    fn a_failed_file_is_opened_again_but_never_replaced() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("file.redb");
+        let file = DatabaseFile::open(&path, 1 << 20).unwrap();
+        let obstacle = || {
+            let all = obstacles::active().into_iter().map(|it| it.waiting_for);
+            all.filter(|it| it.contains(&*path.to_string_lossy())).collect::<String>()
+        };
+        let fail = || file.write(|_| Err::<(), _>(io::Error::from(ErrorKind::StorageFull).into())).unwrap_err();
+        let write = || file.write(|database| commit(database, database.begin_write()?));
+        fail();
+        assert!(obstacle().starts_with("a write to"));
+        write().unwrap();
+        assert_eq!(obstacle(), "");
+
+        fail();
+        std::fs::write(&path, b"").unwrap();
+        while !is_damage(&write().unwrap_err()) {
+            std::thread::yield_now();
+        }
+        assert!(obstacle().contains("which is damaged"));
+        assert_eq!(std::fs::read(&path).unwrap(), b"");
     }
 }

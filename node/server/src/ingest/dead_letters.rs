@@ -19,7 +19,7 @@ use thiserror::Error;
 /// them.
 #[derive(Debug, Error)]
 pub enum DeadLetterError {
-    #[error("dead letters in {path}: {error}; check disk space and permissions, then restart")]
+    #[error("dead letters in {path}: {error}; check disk space and permissions")]
     File { path: String, error: redb::Error },
     #[error(
         "{path} is damaged ({error}); restore it from a backup, or delete it: that loses its dead letters and which of them were replayed, and changes no feature"

@@ -7,6 +7,7 @@
 mod layout;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +24,7 @@ use featuregrid_protocol::row::Position;
 use parking_lot::{Condvar, Mutex};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 
-use crate::disk::database;
+use crate::disk::database::{self, DatabaseFile};
 
 /// Partitions of a new log: as many as the reference workload, and enough readers for a small machine.
 pub const PARTITIONS: u32 = 4;
@@ -32,7 +33,7 @@ const VERSION: u64 = 1;
 const VERSION_WITH_HEADERS: u64 = 2;
 /// Page cache size. Access is sequential, so a small cache suffices.
 const CACHE_BYTES_MAX: usize = 64 << 20;
-const HELP: &str = "check the disk of node.data, then restart the node";
+const HELP: &str = "check the free space and the permissions of node.data";
 const DAMAGE_HELP: &str = "restore the data folder from a backup, or start a new cluster with another --data";
 
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
@@ -56,10 +57,10 @@ struct LogFile {
     topic: TopicId,
     /// Partitions per source.
     partitions: u32,
-    database: Database,
+    file: DatabaseFile,
     /// Held during a write transaction, which assigns offsets. Locked before `ends` and separate from it, so that
-    /// consumers never wait for a disk write.
-    appending: Mutex<()>,
+    /// consumers never wait for a disk write. It is true after a failed write, which may have landed.
+    appending: Mutex<bool>,
     /// Next offset per partition, changed after the commit; readers that caught up wait here.
     ends: Mutex<BTreeMap<PartitionId, Offset>>,
     grown: Condvar,
@@ -71,20 +72,17 @@ impl EmbeddedLog {
     /// # Errors
     /// [`LogError::Unavailable`] if the file is damaged, of a newer version, or open elsewhere.
     pub fn open(path: &Path, sources: usize) -> Result<Self, LogError> {
-        let wrong = |error: redb::Error| {
-            let (state, help) = if database::is_damage(&error) { (" is damaged", DAMAGE_HELP) } else { ("", HELP) };
-            LogError::Unavailable { what: format!("log file {}{state}", path.display()), why: error.to_string(), help }
-        };
-        let database = database::open(path, memory::share(64, CACHE_BYTES_MAX)).map_err(wrong)?;
-        let (topic, partitions) = genesis(&database).map_err(wrong)?;
-        let log_ends = ends(&database, sources, partitions).map_err(wrong)?;
+        let wrong = |error| unavailable(&format!("log file {}", path.display()), &error);
+        let file = DatabaseFile::open(path, memory::share(64, CACHE_BYTES_MAX)).map_err(wrong)?;
+        let (topic, partitions) = file.write(genesis).map_err(wrong)?;
+        let log_ends = file.write(|database| ends(database, sources, partitions)).map_err(wrong)?;
         Ok(Self {
             shared: Arc::new(LogFile {
                 name: path.display().to_string(),
                 topic,
                 partitions,
-                database,
-                appending: Mutex::new(()),
+                file,
+                appending: Mutex::new(false),
                 ends: Mutex::new(log_ends),
                 grown: Condvar::new(),
             }),
@@ -98,10 +96,12 @@ impl EmbeddedLog {
     /// # Errors
     /// [`LogError::Unavailable`] if the file cannot be written.
     pub fn with_sources(&self, sources: usize) -> Result<Self, LogError> {
+        if sources <= self.shared.sources() {
+            return Ok(self.clone());
+        }
         let _appending = self.shared.appending.lock();
-        let found = self::ends(&self.shared.database, sources, self.shared.partitions).map_err(|error| {
-            LogError::Unavailable { what: format!("log file {}", self.shared.name), why: error.to_string(), help: HELP }
-        })?;
+        let found = self.shared.file.write(|database| self::ends(database, sources, self.shared.partitions));
+        let found = found.map_err(|error| unavailable(&format!("log file {}", self.shared.name), &error))?;
         let mut ends = self.shared.ends.lock();
         for (partition, end) in found {
             ends.entry(partition).or_insert(end);
@@ -124,9 +124,29 @@ impl EmbeddedLog {
 }
 
 impl LogFile {
-    /// Writes in one durable transaction, then advances `ends`.
-    fn write(&self, records: &[NewRecord]) -> Result<Vec<Position>, redb::Error> {
-        let _appending = self.appending.lock();
+    fn sources(&self) -> usize {
+        self.ends.lock().len() / self.partitions as usize
+    }
+
+    /// Finds the records of a failed commit that has landed, so that their offsets are not assigned again.
+    fn reread_ends(&self, database: &Database) -> Result<(), redb::Error> {
+        let found = OffsetVector(ends(database, self.sources(), self.partitions)?);
+        let mut ends = self.ends.lock();
+        if !found.covers(&OffsetVector(ends.clone())) {
+            return Err(redb::Error::Corrupted("it has lost records".to_owned()));
+        }
+        *ends = found.0;
+        Ok(())
+    }
+
+    /// Writes in one durable transaction, then advances `ends`. The caller holds `appending`. `is_in_doubt` is set at
+    /// the start of the commit.
+    fn write(
+        &self,
+        database: &Database,
+        records: &[NewRecord],
+        is_in_doubt: &mut bool,
+    ) -> Result<Vec<Position>, redb::Error> {
         let ends = self.ends.lock().clone();
         let mut positions = Vec::with_capacity(records.len());
         let mut by_partition: BTreeMap<PartitionId, Vec<&NewRecord>> = BTreeMap::new();
@@ -135,13 +155,13 @@ impl LogFile {
             let partition = PartitionId::of(record.source, record.partition(self.partitions));
             let known = partition.and_then(|partition| Some((partition, next.get_mut(&partition)?)));
             let Some((partition, end)) = known else {
-                return Err(redb::Error::Corrupted(format!("this log has no partition of {}", record.source)));
+                return Err(redb::Error::TableDoesNotExist(record.source.to_string()));
             };
             positions.push(Position { partition, offset: *end });
             *end += 1;
             by_partition.entry(partition).or_default().push(record);
         }
-        let transaction = self.database.begin_write()?;
+        let transaction = database.begin_write()?;
         if records.iter().any(|record| !record.headers.is_empty()) {
             transaction.open_table(META)?.insert("version", VERSION_WITH_HEADERS.to_le_bytes().as_slice())?;
         }
@@ -155,7 +175,8 @@ impl LogFile {
                 rows.insert(offset, bytes.as_slice())?;
             }
         }
-        database::commit(&self.database, transaction)?;
+        *is_in_doubt = true;
+        database::commit(database, transaction)?;
         *self.ends.lock() = next;
         Ok(positions)
     }
@@ -164,6 +185,11 @@ impl LogFile {
         let ends = self.ends.lock();
         ends.get(&partition).copied().unwrap_or(0)
     }
+}
+
+fn unavailable(what: &str, error: &redb::Error) -> LogError {
+    let (state, help) = if database::is_damage(error) { (" is damaged", DAMAGE_HELP) } else { ("", HELP) };
+    LogError::Unavailable { what: format!("{what}{state}"), why: error.to_string(), help }
 }
 
 /// Returns the topic id and partition count, initializing them in a new file.
@@ -240,13 +266,16 @@ impl EventLog for EmbeddedLog {
 
     fn append(&self, records: &[NewRecord]) -> Result<Vec<Position>, LogError> {
         let shared = &self.shared;
-        let positions = shared.write(records).map_err(|error| LogError::Unavailable {
-            what: format!("an append to {}", shared.name),
-            why: error.to_string(),
-            help: HELP,
-        })?;
+        let failed = |error| unavailable(&format!("log file {}", shared.name), &error);
+        let mut has_failed = shared.appending.lock();
+        if *has_failed {
+            shared.file.read(|database| shared.reread_ends(database)).map_err(failed)?;
+        }
+        let mut is_in_doubt = false;
+        let written = shared.file.write(|database| shared.write(database, records, &mut is_in_doubt)).map_err(failed);
+        *has_failed = written.is_err();
         shared.grown.notify_all();
-        Ok(positions)
+        written.map_err(|error| if is_in_doubt { error.unconfirmed() } else { error })
     }
 }
 
@@ -260,16 +289,16 @@ struct EmbeddedConsumer {
 
 impl EmbeddedConsumer {
     fn read(
-        &self,
+        database: &Database,
         partition: PartitionId,
-        from: Offset,
+        Range { start: from, end }: Range<Offset>,
         sink: &mut dyn FnMut(LogEvent<'_>),
     ) -> Result<Offset, redb::Error> {
-        let transaction = self.shared.database.begin_read()?;
+        let transaction = database.begin_read()?;
         let name = table_name(partition);
         let rows = transaction.open_table(table(&name))?;
         let mut next = from;
-        for row in rows.range(from..)?.take(POLL_RECORDS_MAX) {
+        for row in rows.range(from..end)?.take(POLL_RECORDS_MAX) {
             let (offset, value) = row?;
             let offset = offset.value();
             let (record, headers) = layout::decode(offset, value.value()).ok_or_else(|| {
@@ -301,7 +330,7 @@ impl LogConsumer for EmbeddedConsumer {
             let (partition, next, reported_end) = self.next[at];
             let end = self.shared.end(partition);
             if next < end && !self.paused {
-                let read = self.read(partition, next, sink);
+                let read = self.shared.file.read(|database| Self::read(database, partition, next..end, sink));
                 self.next[at].1 = read.map_err(|error| LogError::Unavailable {
                     what: format!("{partition} of {}", self.shared.name),
                     why: error.to_string(),

@@ -26,6 +26,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::actors::{ActorDependencies, RunningActors};
+use super::clock_check::ClockCheck;
 use super::edited_file::EditedFileTask;
 use super::memory::MemoryTask;
 use super::observer::{ShardObserver, liveness_check};
@@ -162,6 +163,11 @@ impl Node {
             sink_task: SinkTask::start(Arc::clone(&sinks)),
             sinks,
             _joining: joining,
+            clock: ClockCheck::start(
+                Arc::clone(&objects),
+                settings.cluster_members.clone(),
+                Arc::clone(&context.plans),
+            ),
             _memory_task: MemoryTask::start(Arc::clone(&router), settings.memory_budget),
             _replica_task: start_replicas(&router, &parts, replica_commands),
             history_writer: settings

@@ -42,6 +42,9 @@ pub(super) async fn explain(
     request: &v1::ExplainRequest,
     deadline: Instant,
 ) -> Result<v1::ExplainResponse, Status> {
+    if request.as_of_micros.is_none() && request.served.is_none() {
+        node.clock.require_right()?;
+    }
     loop {
         let plan = match &request.served {
             None => node.router.plan(),

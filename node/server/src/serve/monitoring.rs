@@ -115,6 +115,7 @@ async fn ready(State(state): State<Arc<MonitoringState>>) -> Response {
             unready("the node reads the records since its last snapshot")
         }
         Some(node) if is_leaving(node) => unready("the node is handing over its ranges"),
+        Some(node) if node.clock.require_right().is_err() => unready("the clock of the node is wrong"),
         Some(_) => (StatusCode::OK, "ready"),
     };
     let lines: String =

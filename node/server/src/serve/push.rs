@@ -54,6 +54,7 @@ pub(super) async fn push(
     request: v1::PushRequest,
     deadline: Instant,
 ) -> Result<v1::PushResponse, Status> {
+    node.clock.require_right()?;
     let plan = node.router.plan();
     let source = find_source(&plan, &request.source)?;
     if plan.is_table(source) {

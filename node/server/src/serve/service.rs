@@ -104,6 +104,10 @@ impl FeatureGrid for FeatureGridService {
 
 impl FeatureGridService {
     async fn get(&self, request: v1::GetFeaturesRequest, deadline: Instant) -> Result<v1::GetFeaturesResponse, Status> {
+        let has_times = !request.entities.is_empty() && request.entities.iter().all(|it| it.as_of_micros.is_some());
+        if request.as_of_micros.is_none() && !has_times {
+            self.node.clock.require_right()?;
+        }
         loop {
             let plan = self.node.router.plan();
             match self.get_with_plan(&plan, &request, deadline).await {

@@ -28,7 +28,11 @@ type Reply<T> = Result<Response<T>, Status>;
 #[tonic::async_trait]
 impl Sinks for SinkService {
     async fn list_sinks(&self, request: Request<v1::ListSinksRequest>) -> Reply<v1::ListSinksResponse> {
-        let mut reply = self.0.sinks.summarize(&SinkQuery::default()).await;
+        let query = SinkQuery::default();
+        let (mut reply, left) = tokio::join!(self.0.sinks.summarize(&query), self.0.sinks.ranges_left_to_resend());
+        for sink in &mut reply.sinks {
+            sink.resending_ranges = sink.resending_ranges.max(left.get(&sink.name).map_or(0, |left| *left as u32));
+        }
         // An error may quote a record.
         if !CallerIdentity::of(request.extensions()).roles.contains(AccessRole::Operate) {
             reply.sinks.iter_mut().for_each(|sink| sink.last_error.clear());
@@ -54,8 +58,16 @@ impl Sinks for SinkService {
 
     async fn resend_sink(&self, request: Request<v1::ResendSinkRequest>) -> Reply<v1::ResendSinkResponse> {
         let name = request.into_inner().sink;
-        if !self.evaluator(&name)?.sink.follows_log() {
+        let sink = Arc::clone(&self.evaluator(&name)?.sink);
+        if !sink.follows_log() {
             return Err(Status::invalid_argument(format!("sink `{name}` logs reads, which cannot be sent again")));
+        }
+        if self.0.sinks.stores_resends() {
+            let failed = |error| Status::unavailable(format!("the request may not be stored: {error:#}; try again"));
+            self.0.sinks.store_resend(&sink).await.map_err(failed)?;
+            // Any query makes the other nodes read the request.
+            self.0.sinks.summarize(&SinkQuery::default()).await;
+            return Ok(Response::new(v1::ResendSinkResponse {}));
         }
         let sinks = self.0.sinks.summarize(&SinkQuery { resend: Some(name.clone()) }).await.sinks;
         if sinks.iter().any(|sink| sink.name == name && sink.offsets.is_empty()) {

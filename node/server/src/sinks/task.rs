@@ -40,8 +40,15 @@ impl SinkTask {
             rereader: Arc::default(),
             running: JoinSet::new(),
         };
+        let own = Arc::clone(&sinks);
+        let work = async move {
+            tokio::select! {
+                () = driver.run() => {}
+                () = own.follow_resends() => {}
+            }
+        };
         let supervised = async move {
-            let _ = AssertUnwindSafe(driver.run()).catch_unwind().await;
+            let _ = AssertUnwindSafe(work).catch_unwind().await;
             let _ =
                 router.recovery().failure.set("the task of the sinks has panicked; report this as a bug".to_owned());
         };
@@ -112,7 +119,7 @@ impl Driver {
     }
 
     fn tick(&self) -> Vec<SinkCommand> {
-        let NodeSinks { context, engine, reads, receipts } = &*self.sinks;
+        let NodeSinks { context, engine, reads, receipts, .. } = &*self.sinks;
         let partitions = partitions(&context.ingest);
         let mut engine = engine.lock();
         reads.submit(&mut engine);

@@ -49,6 +49,8 @@ pub fn start(format: LogFormat, quiet: bool) {
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
+        // On a full disk, the report of a failed write would panic.
+        .log_internal_errors(false)
         .with_span_events(FmtSpan::CLOSE)
         .with_target(false);
     let done = match (format, on_terminal) {

@@ -160,6 +160,7 @@ pub(crate) struct SampledMetrics {
     pub(crate) staleness: Family<MetricLabels, SecondsGauge>,
     pub(crate) recovery_records: IntGauge,
     pub(crate) recovery_time: SecondsGauge,
+    pub(crate) clock_offset: SecondsGauge,
     pub(crate) accounting: IntGauge,
     pub(crate) backfill_running: IntGauge,
     pub(crate) backfill_records: [IntGauge; 2],
@@ -208,6 +209,8 @@ impl NodeMetrics {
         register(to, &names::MOVE_PAUSE, move_pause.clone());
         register(to, &names::STALENESS, staleness.clone());
         register(to, &names::RECOVERY_TIME, recovery_time.clone());
+        let clock_offset = SecondsGauge::default();
+        register(to, &names::CLOCK_OFFSET, clock_offset.clone());
         gauge(to, &names::SNAPSHOT_DEBT_MAX, &[]).set(pending_upload_bytes_max() as u64);
         let sampled = SampledMetrics {
             rows,
@@ -251,6 +254,7 @@ impl NodeMetrics {
             staleness,
             recovery_records: gauge(to, &names::RECOVERY_RECORDS, &[]),
             recovery_time,
+            clock_offset,
             accounting: gauge(to, &names::ACCOUNTING_HOLDS, &[]),
             backfill_running: gauge(to, &names::BACKFILL_RUNNING, &[]),
             backfill_records: series(to, &names::BACKFILL_RECORDS, ["done", "left"]),

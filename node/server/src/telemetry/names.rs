@@ -406,6 +406,14 @@ pub const RECOVERY_TIME: MetricDescriptor = MetricDescriptor {
     unit: SECONDS,
     ..gauge("featuregrid_recovery_seconds", &[], "Time from the start until these records were applied, or until now")
 };
+pub const CLOCK_OFFSET: MetricDescriptor = MetricDescriptor {
+    unit: SECONDS,
+    ..gauge(
+        "featuregrid_clock_offset_seconds",
+        &[],
+        "How far the node's clock is ahead of the object store's, to the second. 0 if the store is a folder",
+    )
+};
 /// Accounting.
 pub const ACCOUNTING_HOLDS: MetricDescriptor =
     gauge("featuregrid_accounting_holds", &[], "1 while every record is accounted for; if 0, report a bug");
@@ -558,6 +566,7 @@ pub const ALL: &[&MetricDescriptor] = &[
     &STALENESS,
     &RECOVERY_RECORDS,
     &RECOVERY_TIME,
+    &CLOCK_OFFSET,
     &BACKFILL_RUNNING,
     &BACKFILL_RECORDS,
     &SINK_RECORDS,

@@ -7,10 +7,12 @@ use std::sync::OnceLock;
 use featuregrid_actors::ownership::placement::{
     AnnouncedClaims, MemberIntent, MemberLiveness, PlacementCandidate, PlacementMember,
 };
+use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_protocol::client::UnresponsiveNodes;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::{RangeId, RangeSet};
+use featuregrid_protocol::time::Span;
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::Notify;
 
@@ -144,6 +146,8 @@ pub(super) struct Membership {
     pub(super) heard: Notify,
     /// The location of the object store.
     pub(super) store: OnceLock<String>,
+    /// When a verified time last arrived, and how far the local clock was ahead of it.
+    pub(super) verified_time: Mutex<Option<(MonotonicTime, Span)>>,
 }
 
 impl Membership {

@@ -9,6 +9,7 @@ use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::{RangeId, RangeSet};
+use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// A node's description and ranges, sent periodically.
@@ -49,6 +50,8 @@ pub(super) enum PeerMessage {
     },
     /// Protocol A.
     Feed(FeedMessage),
+    /// The time of a node whose clock agrees with that of the object store. Format level 3.
+    VerifiedTime(Timestamp),
 }
 
 /// A message with its sender.

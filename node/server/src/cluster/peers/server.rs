@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use featuregrid_actors::backfill::BackfillProgress;
+use featuregrid_base::clock;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::Nonce;
@@ -123,6 +124,9 @@ impl PeerService {
         match (word, self.ownership.get()) {
             (PeerMessage::Heartbeat(heartbeat), _) => self.membership.record_heartbeat(heartbeat),
             (PeerMessage::Ownership { to, message }, Some(ownership)) => ownership.deliver(from, to, message),
+            (PeerMessage::VerifiedTime(time), _) => {
+                *self.membership.verified_time.lock() = Some((clock::monotonic(), clock::wall() - time));
+            }
             (PeerMessage::SetIntent(intent), _) => self.membership.set_intent(intent),
             (PeerMessage::Transfer { range, to }, Some(ownership)) => {
                 if let Err(error) = ownership.transfer(range, to).await {

@@ -15,7 +15,7 @@ use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use serde::{Deserialize, Serialize};
 
 use super::{DeadLetter, DeadLetterError, DeadLetterStore};
-use crate::disk::database;
+use crate::disk::database::{self, DatabaseFile};
 
 /// Page cache size. The file is written sequentially and rarely read.
 const CACHE_BYTES_MAX: usize = 16 << 20;
@@ -41,7 +41,7 @@ impl StoredRecord for Head {
 #[derive(Debug)]
 pub struct DeadLetterFile {
     path: String,
-    database: Database,
+    file: DatabaseFile,
 }
 
 impl DeadLetterFile {
@@ -51,18 +51,16 @@ impl DeadLetterFile {
     /// [`DeadLetterError::File`].
     pub fn open(path: &Path) -> Result<Self, DeadLetterError> {
         let path_text = path.display().to_string();
-        let open = || -> Result<Database, redb::Error> {
-            let database = database::open(path, memory::share(256, CACHE_BYTES_MAX))?;
+        let create_tables = |database: &Database| {
             let transaction = database.begin_write()?;
             transaction.open_table(DEAD_LETTERS)?;
             transaction.open_table(REPLAYED)?;
-            transaction.commit()?;
-            Ok(database)
+            Ok(transaction.commit()?)
         };
-        match open() {
-            Ok(database) => Ok(Self { path: path_text, database }),
-            Err(error) if database::is_damage(&error) => Err(DeadLetterError::Damaged { path: path_text, error }),
-            Err(error) => Err(DeadLetterError::File { path: path_text, error }),
+        let opened = DatabaseFile::open(path, memory::share(256, CACHE_BYTES_MAX));
+        match opened.and_then(|file| file.write(create_tables).map(|()| file)) {
+            Ok(file) => Ok(Self { path: path_text, file }),
+            Err(error) => Err(file_error(path_text, error)),
         }
     }
 
@@ -71,11 +69,11 @@ impl DeadLetterFile {
     /// # Errors
     /// [`DeadLetterError::File`].
     pub fn is_replayed(&self, partition: PartitionId, offset: Offset) -> Result<bool, DeadLetterError> {
-        let find = || -> Result<bool, redb::Error> {
-            let table = self.database.begin_read()?.open_table(REPLAYED)?;
+        let find = |database: &Database| {
+            let table = database.begin_read()?.open_table(REPLAYED)?;
             Ok(table.get((partition.0, offset))?.is_some())
         };
-        find().map_err(|error| self.file_error(error))
+        self.file.read(find).map_err(|error| file_error(self.path.clone(), error))
     }
 
     /// Marks dead letters as replayed.
@@ -83,28 +81,32 @@ impl DeadLetterFile {
     /// # Errors
     /// [`DeadLetterError::File`].
     pub fn set_replayed(&self, dead_letters: &[(PartitionId, Offset)]) -> Result<(), DeadLetterError> {
-        let write = || -> Result<(), redb::Error> {
-            let transaction = self.database.begin_write()?;
+        let write = |database: &Database| {
+            let transaction = database.begin_write()?;
             {
                 let mut table = transaction.open_table(REPLAYED)?;
                 for (partition, offset) in dead_letters {
                     table.insert((partition.0, *offset), ())?;
                 }
             }
-            database::commit(&self.database, transaction)
+            database::commit(database, transaction)
         };
-        write().map_err(|error| self.file_error(error))
+        self.file.write(write).map_err(|error| file_error(self.path.clone(), error))
     }
+}
 
-    fn file_error(&self, error: redb::Error) -> DeadLetterError {
-        DeadLetterError::File { path: self.path.clone(), error }
+fn file_error(path: String, error: redb::Error) -> DeadLetterError {
+    if database::is_damage(&error) {
+        DeadLetterError::Damaged { path, error }
+    } else {
+        DeadLetterError::File { path, error }
     }
 }
 
 impl DeadLetterStore for DeadLetterFile {
     fn write(&self, dead_letters: &[DeadLetter]) -> Result<(), DeadLetterError> {
-        let write = || -> Result<(), redb::Error> {
-            let transaction = self.database.begin_write()?;
+        let write = |database: &Database| {
+            let transaction = database.begin_write()?;
             {
                 let mut table = transaction.open_table(DEAD_LETTERS)?;
                 for dead_letter in dead_letters {
@@ -126,14 +128,14 @@ impl DeadLetterStore for DeadLetterFile {
                     own_payload.copy_from_slice(payload);
                 }
             }
-            database::commit(&self.database, transaction)
+            database::commit(database, transaction)
         };
-        write().map_err(|error| self.file_error(error))
+        self.file.write(write).map_err(|error| file_error(self.path.clone(), error))
     }
 
     fn for_each(&self, take: &mut dyn FnMut(DeadLetter) -> bool) -> Result<(), DeadLetterError> {
-        let mut each = || -> Result<(), redb::Error> {
-            let table = self.database.begin_read()?.open_table(DEAD_LETTERS)?;
+        let each = |database: &Database| {
+            let table = database.begin_read()?.open_table(DEAD_LETTERS)?;
             for row in table.iter()? {
                 let (key, value) = row?;
                 let (partition, offset) = key.value();
@@ -143,7 +145,7 @@ impl DeadLetterStore for DeadLetterFile {
             }
             Ok(())
         };
-        each().map_err(|error| self.file_error(error))
+        self.file.read(each).map_err(|error| file_error(self.path.clone(), error))
     }
 }
 

@@ -149,10 +149,7 @@ fn run(shared: &WriterState, store: &dyn DeadLetterStore) {
                 DeadLetterError::Topic(error) => error.report(&obstacle),
                 DeadLetterError::Damaged { .. } => obstacle.report(error.to_string(), "then restart"),
                 DeadLetterError::File { path, error } => {
-                    obstacle.report(
-                        format!("a write to {path}: {error}"),
-                        "check disk space and permissions, then restart",
-                    );
+                    obstacle.report(format!("a write to {path}: {error}"), "check disk space and permissions");
                 }
             }
             shared.is_failing.store(true, Ordering::Relaxed);

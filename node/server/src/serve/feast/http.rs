@@ -29,6 +29,7 @@ use super::reply;
 use super::request::{FeastQuery, parse_query};
 use crate::joins::{ReadConditions, RequestAnswers};
 use crate::node::Node;
+use crate::node::clock_check::WrongClock;
 use crate::routing::{RETRY_INTERVAL, ReadError};
 use crate::telemetry::{ClientLibrary, RequestOutcome, feature_status, traceparent, traces};
 
@@ -131,6 +132,8 @@ async fn answer(state: &HandlerState, request: Request, deadline: Instant) -> Re
         }
         status => FeastError::new(status, refused.body_text()),
     })?;
+    let wrong_clock = |error: WrongClock| FeastError::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string());
+    state.node.clock.require_right().map_err(wrong_clock)?;
     let deadline = deadline - DEADLINE_MARGIN;
     loop {
         let plan = state.node.router.plan();

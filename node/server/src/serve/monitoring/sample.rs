@@ -16,6 +16,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use crate::cluster::peers::ClusterMember;
 use crate::cluster::snapshots::SnapshotStats;
 use crate::node::Node;
+use crate::node::clock_check::clock_offset;
 use crate::node::status::{NodeStatus, status};
 use crate::routing::LoaderStatus;
 use crate::telemetry::metrics::{ROW_OUTCOMES, SampledMetrics, labels, of, raise, seconds};
@@ -149,6 +150,7 @@ impl SampledMetrics {
                 self.staleness.get_or_create(&labels(&names::STALENESS, &[&source.name])).set(seconds(staleness));
             }
         }
+        self.clock_offset.set(clock_offset(&*node.objects).map_or(0.0, |offset| offset.0 as f64 / 1e6));
         self.recovery_records.set(state.recovery.rebuild.records);
         self.recovery_time.set(seconds(state.recovery.rebuild.took));
         for (counter, billed) in self.store_billed.iter().zip([used.total.billed_writes, used.total.billed_reads]) {

@@ -1,0 +1,112 @@
+//! Compares the node's clock with that of the object store. The clock sets the evaluation time of reads, so a node
+//! refuses them if it is far off. The store's clock may be the wrong one, so another node must confirm it first.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use featuregrid_base::clock;
+use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::time::Span;
+use parking_lot::RwLock;
+use thiserror::Error;
+use tokio::task::JoinHandle;
+
+use crate::cluster::peers::ClusterMembers;
+use crate::state::plans::PlanRegistry;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// A clock that is not further from the store's is right.
+const OFFSET_TOLERATED: Span = Span::seconds(5);
+const OFFSET_MAX: Span = Span::seconds(60);
+/// For so long, the time of another node counts as a confirmation.
+const CONFIRMATION_LIFETIME: Span = Span::seconds(30);
+const HELP: &str = "synchronize the clock with NTP; if all nodes report this, the clock of the store may be wrong";
+
+/// How far the node's clock is ahead.
+#[derive(Clone, Copy, Debug, Error)]
+#[error("the clock of this node is {} the object store and other nodes; ask another node, and synchronize the clock with NTP", describe(*.0))]
+pub struct WrongClock(Span);
+
+impl From<WrongClock> for tonic::Status {
+    fn from(error: WrongClock) -> Self {
+        Self::unavailable(error.to_string())
+    }
+}
+
+/// Stops on drop.
+pub struct ClockCheck {
+    verdict: Arc<RwLock<Option<WrongClock>>>,
+    task: JoinHandle<()>,
+}
+
+impl ClockCheck {
+    pub(super) fn start(
+        objects: Arc<dyn ObjectStore>,
+        members: Option<Arc<ClusterMembers>>,
+        plans: Arc<PlanRegistry>,
+    ) -> Self {
+        let verdict = Arc::<RwLock<Option<WrongClock>>>::default();
+        let published = Arc::clone(&verdict);
+        let task = tokio::spawn(async move {
+            let obstacle = ObstacleReporter::new(ObstacleCause::Clock);
+            loop {
+                if let Some(offset) = clock_offset(&*objects) {
+                    if offset.0.abs() > OFFSET_TOLERATED.0 {
+                        obstacle.report(format!("the clock, which is {} the object store", describe(offset)), HELP);
+                    } else {
+                        obstacle.clear();
+                        let peers = members.iter().filter(|_| plans.format_level() >= FormatLevel::THREE);
+                        peers.for_each(|peers| peers.announce_verified_time(clock::wall()));
+                    }
+                    let confirmation = members.as_ref().and_then(|members| members.ahead_of_verified_time());
+                    let recent = confirmation.filter(|(at, _)| clock::monotonic() - *at < CONFIRMATION_LIFETIME);
+                    let is_wrong = recent.is_some_and(|(_, ahead)| is_wrong(offset, ahead));
+                    *published.write() = is_wrong.then_some(WrongClock(offset));
+                }
+                tokio::time::sleep(CHECK_INTERVAL).await;
+            }
+        });
+        Self { verdict, task }
+    }
+
+    /// For a call that depends on the clock.
+    pub fn require_right(&self) -> Result<(), WrongClock> {
+        self.verdict.read().map_or(Ok(()), Err)
+    }
+}
+
+impl Drop for ClockCheck {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+/// How far the node's clock is ahead of the store's. A folder has no clock.
+pub fn clock_offset(objects: &dyn ObjectStore) -> Option<Span> {
+    objects.usage().clock_ahead.map(|ahead| Span(-ahead.0))
+}
+
+/// The other node must be nearer to the store than to this one. If the store's clock has just jumped, it is not.
+fn is_wrong(ahead_of_store: Span, ahead_of_peer: Span) -> bool {
+    ahead_of_store.0.abs() > OFFSET_MAX.0 && (ahead_of_store.0 - ahead_of_peer.0).abs() < ahead_of_peer.0.abs()
+}
+
+fn describe(offset: Span) -> String {
+    format!("{:.0} s {}", offset.0.abs() as f64 / 1e6, if offset.0 > 0 { "ahead of" } else { "behind" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_clock_is_wrong_if_it_is_far_from_the_store_and_from_a_peer() {
+        for (store, peer, wanted) in
+            [(120, 118, true), (-61, -65, true), (59, 59, false), (120, 0, false), (120, -120, false), (0, 300, false)]
+        {
+            assert_eq!(is_wrong(Span::seconds(store), Span::seconds(peer)), wanted, "{store} {peer}");
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! `sinks resend` at format level 3. The request is stored with the ranges that are left, and an owner removes a range
+//! only when its records are delivered. So whoever owns a range after a crash or a move finds the request.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use featuregrid_actors::ports::write::{ConditionalWrite, WriteVerdict};
+use featuregrid_actors::ports::{ObjectKey, PutCondition, RequestIdAllocator};
+use featuregrid_base::entropy;
+use featuregrid_object_store::drive_write::drive_write;
+use featuregrid_object_store::read::try_get;
+use featuregrid_protocol::codec::{self, StoredRecord};
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::plan::sink::SinkPlan;
+use featuregrid_protocol::range::{RangeId, RangeSet};
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
+
+use super::NodeSinks;
+
+/// The requests are read at these intervals: while ranges are left or someone asks for the sinks, and otherwise.
+const BUSY_INTERVAL: Duration = Duration::from_secs(1);
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
+/// A summary does not wait longer for the object store.
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct ResendRequest {
+    /// The entry that added the sink. A later sink of the same name ignores the request.
+    since: ControlIndex,
+    /// Random, and new with each request.
+    number: u64,
+    left: RangeSet,
+}
+
+impl StoredRecord for ResendRequest {
+    const KIND: u16 = 48;
+    const VERSION: u16 = 1;
+    const NAME: &'static str = "resend of a sink";
+}
+
+#[derive(Default)]
+pub(super) struct KnownResends {
+    /// The number of ranges that were left when the request of a sink was last read or written.
+    left: Mutex<BTreeMap<String, usize>>,
+    pub(super) queried: Notify,
+}
+
+impl NodeSinks {
+    #[must_use]
+    pub fn stores_resends(&self) -> bool {
+        self.context.ingest.plans.format_level() >= FormatLevel::THREE
+    }
+
+    /// Replaces an earlier request.
+    pub async fn store_resend(&self, sink: &SinkPlan) -> anyhow::Result<()> {
+        let left = RangeId::split_evenly(self.context.router.ranges()).into_iter().collect();
+        let request = ResendRequest { since: sink.since, number: entropy::number(), left };
+        self.update_resend(sink, |_| Some(request.clone())).await
+    }
+
+    /// Reads the stored requests. Returns the ranges that are left, by sink; without the store, the last known numbers.
+    pub async fn ranges_left_to_resend(&self) -> BTreeMap<String, usize> {
+        let plan = self.context.router.plan();
+        let sinks = plan.sinks.iter().filter(|sink| sink.follows_log() && self.stores_resends());
+        let _ =
+            tokio::time::timeout(READ_TIMEOUT, join_all(sinks.map(|sink| self.update_resend(sink, |_| None)))).await;
+        self.resends.left.lock().clone()
+    }
+
+    /// Starts the stored requests in this node's ranges, and removes the ranges that are done.
+    pub(super) async fn follow_resends(&self) {
+        loop {
+            let plan = self.context.router.plan();
+            self.resends.left.lock().retain(|name, _| plan.sink(name).is_some());
+            let is_active = self.context.settings.is_enabled && self.stores_resends();
+            for sink in plan.sinks.iter().filter(|sink| sink.follows_log() && is_active) {
+                let without_done = |request: Option<&ResendRequest>| {
+                    let ResendRequest { number, left, .. } = request?;
+                    let done = self.engine.lock().follow_resend(&sink.name, *number, left);
+                    let left = left.iter().filter(|range| !done.contains(*range)).collect();
+                    (!done.is_empty()).then_some(ResendRequest { since: sink.since, number: *number, left })
+                };
+                if let Err(error) = self.update_resend(sink, without_done).await {
+                    tracing::debug!(sink = sink.name, error = format!("{error:#}"), "a resend is checked later");
+                }
+            }
+            tokio::time::sleep(BUSY_INTERVAL).await;
+            if self.resends.left.lock().values().all(|left| *left == 0) {
+                let _ = tokio::time::timeout(IDLE_INTERVAL, self.resends.queried.notified()).await;
+            }
+        }
+    }
+
+    /// Reads the request of a sink, and writes what `change` makes of it, if anything.
+    async fn update_resend(
+        &self,
+        sink: &SinkPlan,
+        change: impl Fn(Option<&ResendRequest>) -> Option<ResendRequest>,
+    ) -> anyhow::Result<()> {
+        let objects = &*self.context.objects;
+        let key = ObjectKey::SinkResend(sink.name.clone());
+        let outage = || format!("{} does not answer", objects.location());
+        let remember = |request: Option<&ResendRequest>| {
+            self.resends.left.lock().insert(sink.name.clone(), request.map_or(0, |request| request.left.len()));
+        };
+        let deadline = Instant::now() + WRITE_TIMEOUT;
+        let mut found = try_get(objects, &key, None).await.with_context(outage)?;
+        loop {
+            let stored = found.as_ref().map(|object| codec::decode::<ResendRequest>(&object.bytes)).transpose();
+            let stored = stored.with_context(|| format!("{key} is damaged; delete it"))?;
+            let stored = stored.filter(|request| request.since == sink.since);
+            let Some(changed) = change(stored.as_ref()) else {
+                remember(stored.as_ref());
+                return Ok(());
+            };
+            let condition = found.map_or(PutCondition::Absent, |object| PutCondition::Matches(object.etag));
+            let write = ConditionalWrite::new(key.clone(), codec::encode(&changed)?.into(), condition);
+            let requests = &mut RequestIdAllocator::new(entropy::number(), 0);
+            match drive_write(objects, requests, write, deadline).await.with_context(outage)? {
+                WriteVerdict::Lost { found: other } => found = other,
+                WriteVerdict::Done { .. } => {
+                    remember(Some(&changed));
+                    return Ok(());
+                }
+            }
+        }
+    }
+}

@@ -146,9 +146,9 @@ pub struct HealthTask {
 }
 
 impl HealthTask {
-    /// Must be called within a tokio runtime.
+    /// Must be called within a tokio runtime. Profiles are stored only while the lease is valid.
     #[must_use]
-    pub fn start(monitor: Arc<HealthMonitor>) -> Self {
+    pub fn start(monitor: Arc<HealthMonitor>, is_leased: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         let shared = Arc::clone(&monitor);
         let task = background::handle().spawn(async move {
             let draining = async {
@@ -162,7 +162,9 @@ impl HealthTask {
             };
             let exchanging = async {
                 loop {
-                    shared.write().await;
+                    if is_leased() {
+                        shared.write().await;
+                    }
                     shared.read(Duration::ZERO).await;
                     tokio::time::sleep(Duration::from_micros(shared.settings.interval.0.unsigned_abs())).await;
                 }

@@ -386,6 +386,8 @@ impl Node {
     pub async fn stop(mut self) {
         drop(self.edited_file.take());
         drop(self.table_task.take());
+        // A node that others may have replaced writes nothing.
+        let health_task = self.health_task.take().filter(|_| self.cluster_members.is_none() || self.is_leased());
         // Announce first, while still serving, so that peers stop routing reads here.
         if let Some(heartbeat_task) = self.heartbeat_task.take() {
             heartbeat_task.abort();
@@ -396,7 +398,7 @@ impl Node {
             self.ownership.report_shard_lost(RangeId::split_evenly(self.router.ranges()).into_iter().collect()).await;
         }
         self.sink_task.flush().await;
-        if let Some(health_task) = self.health_task.take() {
+        if let Some(health_task) = health_task {
             health_task.flush().await;
         }
         self.stop.store(true, Ordering::Relaxed);

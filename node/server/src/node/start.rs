@@ -154,7 +154,10 @@ impl Node {
         let record = settings.data.definitions_hash();
         let mut node = Self {
             backfills,
-            health_task: has_effects.then(|| HealthTask::start(Arc::clone(&health))),
+            health_task: has_effects.then(|| {
+                let ownership = parts.ownership.clone();
+                HealthTask::start(Arc::clone(&health), move || ownership.is_leased())
+            }),
             health,
             table_task: has_effects.then(|| TableTask::start(Arc::clone(&tables))),
             tables,

@@ -41,7 +41,7 @@ impl<'t> PresentedJwt<'t> {
             return Err("the credential is not a bearer token of a known form, an API token or a JWT".to_owned());
         };
         let name = header["alg"].as_str().unwrap_or("none");
-        // Whoever can verify a shared secret can also sign with it.
+        // A shared secret that verifies a JWT can also sign one.
         let algorithm = name.parse().ok().filter(|algorithm: &Algorithm| algorithm.family() != AlgorithmFamily::Hmac);
         Ok(Self {
             text,

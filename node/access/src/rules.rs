@@ -124,7 +124,7 @@ pub(crate) fn has_claim(claims: &Value, path: &str, wanted: &str) -> bool {
     }
 }
 
-/// Whoever can change keys on their way can sign JWTs.
+/// An attacker who replaces keys in transit can sign JWTs.
 pub(crate) fn trusted_url(text: &str) -> Result<Uri, String> {
     let url = text.parse::<Uri>().ok().filter(|url| url.authority().is_some_and(|it| !it.as_str().contains('@')));
     match url.as_ref().map(|url| (url, url.scheme_str())) {

@@ -15,7 +15,7 @@ pub(super) struct ConsoleArguments {
     /// Address of any node of the cluster.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
-    /// Address of the console. Whoever reaches it acts with your credential.
+    /// Address of the console. Every client of it acts with your credential.
     #[arg(long, default_value = "127.0.0.1:7480")]
     listen: String,
     /// Roles whose calls the console makes [default: all on loopback, otherwise read].

@@ -17,7 +17,7 @@ use crate::listening::{BoundPort, RunningServer};
 use crate::tls::NodeDialer;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Whoever reaches loopback can run commands on the machine.
+/// A client on loopback can already run commands on the machine.
 const LOOPBACK_ROLES: [&str; 3] = ["read", "define", "operate"];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

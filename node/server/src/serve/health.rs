@@ -21,9 +21,8 @@ pub(super) async fn get(
 }
 
 pub(super) async fn set_reference(node: &Node, request: &v1::SetHealthReferenceRequest) -> Result<(), Status> {
-    if node.plans.format_level() < FormatLevel::THREE {
-        return Err(Status::failed_precondition("a health reference needs format level 3; run `featuregrid upgrade`"));
-    }
+    let level = node.plans.format_level().require(FormatLevel::THREE, "a health reference");
+    level.map_err(|too_low| Status::failed_precondition(too_low.to_string()))?;
     let reference = (!request.clear).then(|| {
         let decoded = codec::decode::<ReferenceProfiles>(&request.profiles).ok();
         let valid =

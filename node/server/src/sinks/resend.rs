@@ -1,5 +1,5 @@
 //! `sinks resend` at format level 3. The request is stored with the ranges that are left, and an owner removes a range
-//! only when its records are delivered. So whoever owns a range after a crash or a move finds the request.
+//! only when its records are delivered. So the owner of a range after a crash or a move finds the request.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -1,0 +1,265 @@
+"""Training sets on Spark equal those of one machine. The tests share one cluster, because its start takes long."""
+
+import functools
+import random
+import shutil
+import sys
+from datetime import UTC, datetime
+from decimal import Decimal
+from pathlib import Path
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+
+from basket_history import DEFINITIONS, HOURS, PARTITIONS, STRICT, VIEWS
+from servers import Servers, run
+from spark_lab import SparkLab, assert_same
+
+pytestmark = pytest.mark.filterwarnings("ignore::UserWarning")
+
+EVENTS = 1_000_000
+ROWS = 50_000
+ROUNDS = 2
+MODES = ["as-known", "as-happened"]
+EXACT = {"features": VIEWS, "decimals": "exact"}
+# Groups of two files, so each partition has two.
+LARGE = EXACT | {"group_records": EVENTS // 8 // HOURS // PARTITIONS * 3 // 2, "part_rows": ROWS // 3 + 1}
+FLAT = DEFINITIONS.replace("    explode: items\n", "").replace("items.", "")
+
+
+@pytest.fixture(scope="module")
+def lab():
+    with Servers() as servers:
+        yield SparkLab(servers)
+
+
+@pytest.fixture(scope="module")
+def small(lab):
+    return lab.history(8_000, 800)
+
+
+@pytest.fixture(scope="module")
+def large(lab):
+    return lab.history(EVENTS, ROWS)
+
+
+@pytest.fixture(scope="module")
+def expected(lab, large):
+    return functools.cache(lambda known: lab.on_one_machine(STRICT, large.url, large.spine, known=known, **EXACT))
+
+
+def assert_has_every_case(table, report):
+    assert report["late"] > 0 and report["duplicate"] > 0
+    assert {"PRESENT", "NOT_FOUND", "OUT_OF_RANGE"} <= set(table["total_10m__status"].to_pylist())
+    assert any("rounded" in flags for flags in table["flags"].drop_null().to_pylist())
+    assert all(table[name].null_count < len(table) for name in ("share", "large", "category", "last_category"))
+
+
+@pytest.mark.quick
+def test_small_history_gives_the_table_of_one_machine_and_is_read_once_per_round(lab, small):
+    wanted = lab.on_one_machine(STRICT, small.url, small.spine, features=VIEWS)
+    assert_has_every_case(*wanted)
+    found = lab.on_spark(STRICT, small.url, small.spine, features=VIEWS, buckets=2, group_records=200, part_rows=400)
+    assert_same(found, wanted)
+    assert 1 <= max(lab.reads(small)) <= ROUNDS
+
+
+@pytest.mark.quick
+def test_error_of_a_task_is_raised_without_a_stack_of_java(lab, small):
+    spine = lab.frame(small.spine).selectExpr("user_id", "as_of", "'cheap' AS price")
+    with pytest.raises(lab.package.ProgramFailed, match="spine.*`price`") as raised:
+        lab.training_set(STRICT, small.url, spine, features="spend")
+    assert "org.apache" not in str(raised.value) and raised.value.__suppress_context__
+
+
+@pytest.mark.parametrize("buckets", [1, 7, 64])
+@pytest.mark.parametrize("known", MODES)
+def test_a_million_events_give_the_table_of_one_machine_and_are_read_once_per_round(
+    lab, large, expected, known, buckets
+):
+    wanted = expected(known)
+    assert wanted[1]["records"] > large.records and len(wanted[0]) == ROWS
+    assert_has_every_case(*expected("as-known"))
+    # With one bucket, this is also the test of a key that has half of the events and does not fit into memory.
+    memory = "128MiB" if buckets == 1 else "512MiB"
+    found = lab.on_spark(STRICT, large.url, large.spine, known=known, buckets=buckets, memory=memory, **LARGE)
+    assert_same(found, wanted)
+    assert len(reads := lab.reads(large)) > HOURS * PARTITIONS and 1 <= min(reads) <= max(reads) <= ROUNDS
+    assert found[1]["spilled_bytes"] > 0 or buckets > 1
+
+
+def test_one_machine_with_32_mib_reads_each_file_once_per_round(lab, large, expected):
+    table, report = lab.on_one_machine(STRICT, large.url, large.spine[::3], memory="32MiB", **EXACT)
+    assert report["spilled_bytes"] > 0 and 1 <= max(lab.reads(large)) <= ROUNDS
+    wanted, wanted_report = expected("as-known")
+    assert_same((table, report), (wanted[::3], wanted_report), counts="records late routed")
+
+
+def test_groups_are_decoded_again_if_the_definitions_find_other_event_times(lab, small):
+    definitions = STRICT.replace("event_timestamp: ts", "event_timestamp: sent")
+    wanted = lab.on_one_machine(definitions, small.url, small.spine, features="spend")
+    found = lab.on_spark(definitions, small.url, small.spine, features="spend", buckets=2, group_records=1)
+    assert_same(found, wanted)
+    assert max(lab.reads(small)) == 2
+
+
+@pytest.mark.parametrize("known", MODES)
+def test_frame_replaces_the_history_of_a_table(lab, small, known):
+    # Of two rows of a key, the later one counts.
+    names = [*small.categories] * 2
+    merchants = pa.table({"merchant_id": names, "category": [f"new{number}" for number in range(len(names))]})
+    halves = lab.frame(merchants[: len(names) // 2]).union(lab.frame(merchants[len(names) // 2 :]))
+    options = {"features": "merchants", "known": known}
+    wanted = lab.on_one_machine(STRICT, [small.url, f"merchants={lab.file(merchants)}"], small.spine, **options)
+    assert_same(lab.on_spark(STRICT, [small.url, {"merchants": halves}], small.spine, **options), wanted)
+    assert wanted[0]["category"].null_count < len(small.spine)
+
+
+def flat_events(history, count):
+    """In no order. The second half has copies of the first."""
+    draw = random.Random(2)
+    events = [
+        {
+            "id": number % (count * 9 // 10),
+            "user_id": f"u{number % 50}",
+            "merchant_id": history.merchant(),
+            "amount": Decimal(draw.randrange(10_000)).scaleb(-2),
+            "note": f"n{number}",
+            "ts": datetime.fromtimestamp(history.begin + draw.randrange(HOURS * 3600), UTC),
+        }
+        for number in range(count)
+    ]
+    return pa.Table.from_pylist(events)
+
+
+def test_events_as_a_frame_give_the_values_of_the_same_parquet_files(lab, small, monkeypatch):
+    events = flat_events(small, 30_000)
+    (folder := lab.servers.path("events")).mkdir()
+    for part in range(3):
+        pq.write_table(events.slice(part * 10_000, 10_000), folder / f"{part}.parquet")
+    spine = small.spine.drop_columns(["tokens"])
+    options = {"features": ["spend", "sales"], "known": "as-happened"}
+    wanted = lab.on_one_machine(FLAT, {"baskets": folder}, spine, **options)
+    assert wanted[1]["duplicate"] > 0
+    frame = lab.session.read.parquet(str(folder))
+    with_empty_partitions = frame.union(frame.where("amount > 100 - rand()").where("id < 0"))
+    assert_same(lab.on_spark(FLAT, {"baskets": with_empty_partitions}, spine, **options), wanted)
+    assert lab.steps()["decode"] > 1
+    monkeypatch.chdir(folder.parent)
+    assert_same(lab.on_spark(FLAT, {"baskets": folder.name}, spine, **options), wanted)
+
+
+def test_labels_keep_their_types_and_only_the_table_stays_persisted(lab, small):
+    labels = [
+        "CAST(row AS SHORT) AS `a.b`",
+        "map('k', array(as_of)) AS data",
+        "named_struct('x', 1.5BD, 'y', DATE '2026-01-01') AS target",
+        "CAST(user_id AS BINARY) AS step",
+        "TIMESTAMP_NTZ '2026-01-01 12:00:00' AS local",
+    ]
+    spine = lab.frame(small.spine).selectExpr("merchant_id", "CAST(as_of AS TIMESTAMP_NTZ) AS at", *labels)
+    options = {"features": "sales", "as_of_column": "at", "prefix": "f_", "full_names": True, "status": False}
+    with pytest.warns(lab.package.DataWarning, match="`at` has no time zone"):
+        empty = lab.training_set(STRICT, small.url, spine.limit(0), **options)
+    spine.persist()
+    table = lab.training_set(STRICT, small.url, spine, known="as-happened", zone="Asia/Kolkata", **options)
+    assert table.dtypes == empty.dtypes == [*spine.dtypes, ("f_sales__large", "bigint")] and empty.count() == 0
+    lab.forget()
+    rows = table.orderBy("`a.b`").collect()
+    assert [row[:-1] for row in rows] == [tuple(row) for row in spine.orderBy("`a.b`").collect()]
+    assert any(row[-1] for row in rows) and not lab.steps() and spine.storageLevel.useMemory
+    for frame in (table, empty, spine):
+        frame.unpersist()
+    assert_nothing_is_persisted(lab)
+
+
+def assert_nothing_is_persisted(lab):
+    assert lab.session._jsparkSession.sharedState().cacheManager().isEmpty()
+
+
+def test_client_stands_for_its_definitions_and_writes_its_history_on_request(lab):
+    definitions = lab.servers.write("flat.yaml", FLAT[: FLAT.index("tables:")])
+    store = f"{lab.s3.url}/pushed"
+    node = lab.servers.node("--definitions", definitions, "--store", store, "--history-every", "1h").ready()
+    with lab.package.Client(node.address, timeout=120) as client:
+        pushed = client.push("baskets", {"id": 1, "user_id": "u1", "amount": 5, "ts": datetime.now(UTC)})
+        served = client.get("spend", [{"user_id": "u1", "price": 1}], at_least=pushed.token)
+        spine = pa.Table.from_pylist([{"row": 0} | row for row in served.spine()])
+        table, _ = lab.on_spark(client, store, spine, features="spend", wait=300)
+    node.stop()
+    assert table.select(list(served[0])).to_pylist() == [dict(served[0])] and served[0]["total_24h"] == 5
+
+
+def test_bad_input_is_refused_before_an_event_is_read(lab, small):
+    fg, spine = lab.package, lab.frame(small.spine)
+    ahead = spine.selectExpr("user_id", "as_of + INTERVAL 2 DAYS AS as_of")
+    frame = lab.frame(flat_events(small, 10))
+    happened = {"definitions": FLAT, "known": "as-happened"}
+    cases = [
+        ({"definitions": STRICT.replace("sum: amount", "sum: amont")}, fg.DefinitionsError, "amont"),
+        ({"spine": spine.drop("user_id")}, fg.InvalidRequest, "column `user_id` is missing"),
+        ({"spine": spine.drop("as_of")}, fg.InvalidRequest, "`as_of` is missing.*`as_of_column`"),
+        ({"spine": spine.withColumnRenamed("row", "mean")}, fg.InvalidRequest, "`mean` would be overwritten"),
+        ({"spine": small.spine}, fg.InvalidRequest, "spine.*createDataFrame"),
+        ({"spine": ahead}, fg.IncompleteHistory, f"wait=600.*{len(small.spine)} rows"),
+        ({"features": "spent"}, fg.NotFound, "did you mean `spend`"),
+        ({"buckets": 0}, fg.InvalidRequest, "`buckets` is 0"),
+        ({"memory": "1KiB"}, fg.ProgramFailed, "`part_rows`.*`memory`"),
+        ({"events": {"baskets": frame}}, fg.InvalidRequest, 'known="as-happened"'),
+        ({"events": frame.drop("ts")} | happened, fg.InvalidRequest, "column `ts` is missing"),
+        ({"events": "s3://missing/shop"}, fg.ProgramFailed, "the bucket does not exist"),
+    ]
+    usual = {"definitions": STRICT, "events": small.url, "spine": spine, "features": "spend"}
+    for arguments, error, message in cases:
+        lab.forget()
+        with pytest.raises(error, match=message):
+            lab.training_set(**usual | arguments)
+        assert not any(lab.reads(small)) and not lab.steps()["decode"]
+    assert_nothing_is_persisted(lab)
+    with pytest.warns(fg.DataWarning, match="their values may lack events"):
+        lab.training_set(**usual | {"spine": ahead}, incomplete="allow").unpersist()
+
+
+def test_executors_without_the_program_or_the_package_of_the_driver_are_refused(lab, small, monkeypatch):
+    (old_program := lab.servers.write("old", "#!/bin/sh\necho featuregrid 0.0.1\n")).chmod(0o755)
+    old_package = shutil.copytree(Path(lab.package.__file__).parents[1], lab.servers.path("package"))
+    (old_package / "featuregrid.dist-info/METADATA").write_text("Name: featuregrid\nVersion: 0.0.1\n")
+    for variable, value, message in [
+        ("FEATUREGRID_PROGRAM", lab.servers.path("missing"), "on an executor.*not an executable file"),
+        ("FEATUREGRID_PROGRAM", old_program, "on an executor.*`featuregrid 0.0.1`.*install the platform wheel"),
+        ("PYTHONPATH", old_package, "an executor has featuregrid 0.0.1.*install"),
+        ("PYTHONPATH", lab.servers.path("nothing"), "an executor cannot import featuregrid.*install"),
+    ]:
+        lab.forget()
+        with monkeypatch.context() as patch, pytest.raises(lab.package.ProgramNotFound, match=message):
+            patch.setitem(lab.session.sparkContext.environment, variable, str(value))
+            lab.training_set(STRICT, small.url, lab.frame(small.spine), features="spend")
+        assert not any(lab.reads(small))
+
+
+def test_damaged_file_fails_the_job_and_is_named(lab, small):
+    file = max(small.files.glob("history/source=baskets/**/*.parquet"))
+    content = file.read_bytes()
+    file.write_bytes(content[: len(content) // 2].ljust(len(content)))
+    try:
+        with pytest.raises(lab.package.ProgramFailed, match=file.name):
+            lab.training_set(STRICT, small.url, lab.frame(small.spine), features="spend")
+    finally:
+        file.write_bytes(content)
+    assert_nothing_is_persisted(lab)
+
+
+def test_package_does_not_import_pyspark(lab):
+    paths = [Path(lab.package.__file__).parents[1], Path(sys.modules["pyspark"].__file__).parents[1]]
+    script = "import featuregrid, sys; assert 'pyspark' not in sys.modules"
+    run(sys.executable, "-c", script, env={"PYTHONPATH": ":".join(map(str, paths))})
+
+
+def test_kills_of_an_executor_in_each_step_and_of_the_program_change_nothing(lab, large, expected):
+    """It is the last test, because new executors are slow at first."""
+    wanted = expected("as-known")
+    due = [lab.plant("executor", step) for step in ("keys", "decode", "queries", "clocks", "replay", "table")]
+    due.append(lab.plant("program", "decode"))
+    assert_same(lab.on_spark(STRICT, large.url, large.spine, buckets=7, **LARGE), wanted)
+    assert not [file.name for file in due if file.exists()]

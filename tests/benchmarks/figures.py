@@ -130,6 +130,57 @@ def instructions(bench, program):
     return figures
 
 
+@group(is_long=True)
+def counted(bench, program):
+    """instructions of a whole node per event and per read, counted by valgrind"""
+    events, reads, topic = 200_000, 10_000, f"counted-{uuid.uuid4().hex}"
+    produce = [bench.program, "produce", "payments", "--brokers", bench.brokers, "--topic", topic]
+    run(*produce, "--create", 4, "--count", 1)
+    with Servers() as servers:
+        out = servers.path("callgrind")
+        callgrind = f"valgrind --tool=callgrind --fair-sched=yes --instr-atstart=no --callgrind-out-file={out}"
+        (wrapper := servers.write("counted", f'#!/bin/sh\nexec {callgrind} {program} "$@"\n')).chmod(0o755)
+        definitions = servers.write("counted.yaml", FRAUD.read_text().replace("topic: payments", f"topic: {topic}"))
+        flags = ["--definitions", definitions, "--brokers", bench.brokers, "--snapshot-interval", "1h"]
+        unused = ["--health-sample", "off"] if has_flag(program, ["serve"], "--health-sample") else []
+        node = servers.node(*flags, *unused, program=wrapper, env={"FEATUREGRID_CONSOLE__LISTEN": None}).ready()
+        until("all ranges have an owner", lambda: all(it["owner"] for it in node.json("ranges")))
+        run("callgrind_control", "--instr=on", node.process.pid)
+
+        def count(work):
+            """The instructions and the seconds of the node during `work`."""
+            run("callgrind_control", "--zero", node.process.pid)
+            began = time.monotonic()
+            work()
+            seconds = time.monotonic() - began
+            run("callgrind_control", "--dump", node.process.pid)
+            dump = max(out.parent.glob(f"{out.name}.*"), key=lambda it: int(it.suffix[1:]))
+            return int(re.search(r"^totals: (\d+)", dump.read_text(), re.M)[1]), seconds
+
+        def ingest():
+            run(*produce, "--count", events, "--seed", 1)
+            while node.total("records") <= events:
+                time.sleep(2)
+
+        def read():
+            rates = ["--events", "1/s", "--reads", "250/s", "--for", f"{reads // 250}s", "--entities", 1]
+            load = ["load", "--addresses", node.address, "--brokers", bench.brokers, "--hedge-after", "30s"]
+            run(bench.program, *load, *rates, *DEADLINE)
+
+        # The first snapshots of all ranges are no cost of an event.
+        node.command("snapshot", "wait", check=False)
+        per_event, idle, per_read = count(ingest), count(lambda: time.sleep(20)), count(read)
+
+    def without_timers(instructions, seconds):
+        return instructions - idle[0] * seconds / idle[1]
+
+    return {
+        "per event": without_timers(*per_event) / events,
+        "per read of 30 features": without_timers(*per_read) / reads,
+        "per idle second": idle[0] / idle[1],
+    }
+
+
 @group()
 def quiet(bench, program):
     """one node at 5,000 events a second"""

@@ -16,9 +16,7 @@ use super::wide::WideUint;
 pub(super) fn count(numbers: &QuantileSketch, baseline: &WeightedMoments, sigmas: SigmaThreshold) -> Option<u64> {
     let bound = AnomalyThreshold::new(baseline, sigmas)?;
     // The anomalies are a prefix and a suffix of the sorted numbers.
-    let below = numbers.ascending().take_while(|(number, _)| bound.side(*number).is_lt());
-    let above = numbers.ascending().rev().take_while(|(number, _)| bound.side(*number).is_gt());
-    Some(below.chain(above).map(|(_, n)| n).sum())
+    Some(numbers.count_ends(|number| bound.side(number)))
 }
 
 struct AnomalyThreshold<'m> {

@@ -123,8 +123,16 @@ impl FieldExtractor {
         self.outside.iter().any(|(_, value)| matches!(value, OutsideValue::Offset))
     }
 
-    pub(super) fn rewrites(&self) -> bool {
+    fn rewrites(&self) -> bool {
         !self.rewritten.is_empty() || !self.with_nulls.is_empty()
+    }
+
+    /// Whether [`Self::rewrite`] may change one of these values.
+    #[inline]
+    pub(super) fn may_rewrite(&self, fields: &[DecodedField<'_>]) -> bool {
+        let is_text = |slot: usize| matches!(fields[slot], DecodedField::Text(_));
+        !self.with_nulls.is_empty()
+            || self.rewritten.iter().any(|(slot, field)| field.rules.encoding.is_some() || !is_text(*slot))
     }
 
     /// Applies `nulls`, decodes encoded values, and prints typed values that may be used as text.

@@ -206,6 +206,7 @@ impl ViewProjector {
         ProjectionOutcome::Row
     }
 
+    #[inline(always)]
     fn encode_key<'r>(&mut self, cells: &mut RecordCells<'r>, event: &ProjectionInput<'r>) -> Result<(), WrongType> {
         self.key.clear();
         let key = &mut self.key;

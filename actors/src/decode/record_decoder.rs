@@ -301,7 +301,7 @@ impl RecordDecoder {
             }
             let source = this.source();
             let Some(ts) = event.event_time else { return this.without_time(event.fields) };
-            if !this.extractor.rewrites() {
+            if !this.extractor.may_rewrite(event.fields) {
                 return this.classify_event(source, event, ts);
             }
             let mut fields = event.fields.to_vec();
@@ -418,6 +418,7 @@ impl RecordDecoder {
         outcome
     }
 
+    #[inline]
     fn source(&self) -> SourceRules {
         let source = self.source_plan();
         let SourcePlan { allowed_lateness, lateness_clock, max_skew, .. } = *source;
@@ -425,6 +426,7 @@ impl RecordDecoder {
         SourceRules { fields: source.fields.len(), allowed_lateness, lateness_clock, max_skew, stays_late_before }
     }
 
+    #[inline(always)]
     fn classify_event(&mut self, source: SourceRules, event: &ParsedRecord<'_>, ts: Timestamp) -> RecordOutcome {
         match self.accept_times(source, event, ts, ts) {
             Ok(max_before) => self.project(event, ts, max_before, self.extractor.explodes().then_some(0)),

@@ -44,10 +44,16 @@ impl AnswerTable {
 
     /// Appends a row.
     pub fn push(&mut self, reading: ViewReading, token: &Arc<OffsetVector>) {
+        let token = self.token_index(token);
+        self.push_with_token(reading, token);
+    }
+
+    /// `token` is an index into [`Self::tokens`].
+    fn push_with_token(&mut self, reading: ViewReading, token: u32) {
         let (context, readings) = reading.into_parts();
         let first = self.next_reading();
         readings.into_iter().for_each(|reading| self.readings.push(reading));
-        self.end_row(first, context, token);
+        self.rows.push(AnswerRow { context, readings: first..self.next_reading(), token });
     }
 
     /// Appends a row of another table. Equal tokens are stored one time.
@@ -55,11 +61,9 @@ impl AnswerTable {
         let first = self.next_reading();
         self.readings.extend_from(readings);
         // Adjacent rows are usually of the same range.
-        let at = self.tokens.iter().rposition(|known| known == token).unwrap_or_else(|| {
-            self.tokens.push(Arc::clone(token));
-            self.tokens.len() - 1
-        });
-        self.rows.push(AnswerRow { context: *context, readings: first..self.next_reading(), token: at as u32 });
+        let known = self.tokens.iter().rposition(|known| known == token);
+        let token = known.map_or_else(|| self.token_index(token), |at| at as u32);
+        self.rows.push(AnswerRow { context: *context, readings: first..self.next_reading(), token });
     }
 
     #[must_use]
@@ -74,15 +78,18 @@ impl AnswerTable {
     /// Makes a row of the readings from `first` on, and returns its index.
     #[inline]
     pub(crate) fn end_row(&mut self, first: u32, context: ReadingContext, token: &Arc<OffsetVector>) -> usize {
+        let token = self.token_index(token);
+        self.rows.push(AnswerRow { context, readings: first..self.next_reading(), token });
+        self.rows.len() - 1
+    }
+
+    /// Adds the token unless it is the last one.
+    #[inline]
+    fn token_index(&mut self, token: &Arc<OffsetVector>) -> u32 {
         if !self.tokens.last().is_some_and(|last| Arc::ptr_eq(last, token)) {
             self.tokens.push(Arc::clone(token));
         }
-        self.rows.push(AnswerRow {
-            context,
-            readings: first..self.next_reading(),
-            token: self.tokens.len() as u32 - 1,
-        });
-        self.rows.len() - 1
+        self.tokens.len() as u32 - 1
     }
 
     /// # Panics

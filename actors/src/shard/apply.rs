@@ -10,7 +10,7 @@ use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::row::Row;
 
 use super::hot_keys::SAMPLE_INTERVAL;
-use super::lookahead::{PageAccess, PageLocation, PageLookahead};
+use super::lookahead::{CACHED_BYTES, PageAccess, PageLocation, PageLookahead};
 use super::range::{RangeState, id_rules};
 use super::router::RangeLookupTable;
 use super::slab::PageSlab;
@@ -74,9 +74,14 @@ impl Shard {
         // Bounds are shared by ranges with the same plan and frontier.
         let mut bounds_of: Option<(usize, *const super::layout::PlanLayout)> = None;
         let heads = frame.chunk.rows.heads();
-        let mut lookahead = PageLookahead::new(PageAccess::APPEND, heads.len());
+        let key_of = |at: usize| (usize::from(heads[at].view), heads[at].hash);
+        let is_cached = self.slab.used_bytes() < CACHED_BYTES;
+        let mut lookahead = (!is_cached).then(|| PageLookahead::new(PageAccess::APPEND, heads.len()));
         for (index, row) in frame.chunk.rows.iter().enumerate() {
-            let location = lookahead.locate(self, index, |at| (usize::from(heads[at].view), heads[at].hash));
+            let location = match &mut lookahead {
+                Some(lookahead) => lookahead.locate(self, index, key_of),
+                None => self.locate(key_of(index)),
+            };
             let Some(PageLocation { range, hint, .. }) = location.filter(|it| self.scratch.moving[it.range]) else {
                 continue;
             };
@@ -129,6 +134,7 @@ fn is_deferred(state: &mut RangeState, partition: PartitionId, row: &Row<'_>, po
 }
 
 /// `scratch` must have the bounds of the range. Rows of prepared views are not counted.
+#[inline(always)]
 pub(super) fn apply_row(
     state: &mut RangeState,
     slab: &mut PageSlab,

@@ -25,7 +25,7 @@ pub trait EvictionStore: Debug + Send {
     /// The total size of the stored records.
     fn bytes(&self) -> u64;
 
-    /// Stores `records` and deletes those in `obsolete`.
+    /// Stores `records`, whose numbers are consecutive, and deletes those in `obsolete`.
     ///
     /// # Errors
     /// An I/O error, after which the store's content is unreliable.

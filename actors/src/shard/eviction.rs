@@ -39,6 +39,8 @@ struct EvictedEntity {
 pub(crate) struct EvictedIndex {
     entities: HashTable<EvictedEntity>,
     keys: usize,
+    /// No entity expires before this T, which saves a pass over the index for most snapshots.
+    first_expiry: Option<Timestamp>,
 }
 
 /// All pages of an evicted entity.
@@ -85,14 +87,17 @@ impl EvictedIndex {
         self.entities.iter().map(|evicted| evicted.hash)
     }
 
-    /// The records of the entities that changed in or after `generation`.
+    /// The records of the entities that changed in or after `generation`, ascending, as they lie on the disk.
     pub(super) fn changed_since(&self, generation: u32) -> Vec<u64> {
         let changed = self.entities.iter().filter(|evicted| evicted.mark.generation() >= generation);
-        changed.map(|evicted| evicted.number).collect()
+        let mut numbers: Vec<u64> = changed.map(|evicted| evicted.number).collect();
+        numbers.sort_unstable();
+        numbers
     }
 
     fn insert(&mut self, evicted: EvictedEntity) {
         self.keys += evicted.keys as usize;
+        self.first_expiry = Some(self.first_expiry.map_or(evicted.expires_at, |first| first.min(evicted.expires_at)));
         self.entities.insert_unique(spread(evicted.hash), evicted, |evicted| spread(evicted.hash));
     }
 
@@ -206,10 +211,7 @@ impl Shard {
     /// The record numbers of all evicted entities of a range, ascending.
     #[must_use]
     pub fn evicted_records_in(&self, range: RangeId) -> Vec<u64> {
-        let evicted = self.find_range(range).map(|at| self.ranges[at].evicted.changed_since(0));
-        let mut numbers = evicted.unwrap_or_default();
-        numbers.sort_unstable();
-        numbers
+        self.find_range(range).map(|at| self.ranges[at].evicted.changed_since(0)).unwrap_or_default()
     }
 
     #[must_use]
@@ -260,7 +262,10 @@ impl Shard {
         let clocks = (0..).map(SourceId).zip(self.frontiers.clocks(state.frontier));
         let clocks = clocks.filter(|(source, clock)| **clock > Timestamp::MIN && !state.layout.plan.is_table(*source));
         let Some(t) = clocks.map(|(_, clock)| clock).min() else { return };
-        let EvictedIndex { entities, keys } = &mut state.evicted;
+        let EvictedIndex { entities, keys, first_expiry } = &mut state.evicted;
+        if first_expiry.is_none_or(|first| first > *t) {
+            return;
+        }
         entities.retain(|evicted| {
             let is_expired = evicted.expires_at <= *t;
             if is_expired {
@@ -269,5 +274,6 @@ impl Shard {
             }
             !is_expired
         });
+        *first_expiry = entities.iter().map(|evicted| evicted.expires_at).min();
     }
 }

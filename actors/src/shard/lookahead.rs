@@ -17,8 +17,10 @@ const BLOCK: usize = 8;
 const STAGES: usize = 3;
 const RING: usize = (STAGES + 1) * BLOCK;
 const LINE_WORDS: usize = 8;
+/// So few pages stay in the cache of the CPU, as does the one entity that a training set replays.
+pub(super) const CACHED_BYTES: usize = 64 << 10;
 /// The level of `prefetch_read_data` for the innermost cache.
-pub(crate) const L1: i32 = 0;
+const L1: i32 = 0;
 
 /// The cache lines of a page that will be needed.
 #[derive(Clone, Copy, Debug)]
@@ -105,7 +107,7 @@ fn prefetch(words: &[u64], lines: usize) {
 
 impl Shard {
     #[inline(always)]
-    fn locate(&self, (view, hash): (usize, KeyHash)) -> Option<PageLocation> {
+    pub(super) fn locate(&self, (view, hash): (usize, KeyHash)) -> Option<PageLocation> {
         let range = self.find(hash)?;
         let state = &self.ranges[range];
         let Some(view) = state.layout.views.get(view) else {

@@ -49,7 +49,9 @@ impl ResultSelection {
     /// The index of `result` in the readings.
     #[must_use]
     pub fn index_of(&self, result: usize) -> Option<usize> {
-        self.results.iter().position(|selected| *selected == result)
+        // A whole view has each result at its own index.
+        let is_in_place = self.results.get(result) == Some(&result);
+        if is_in_place { Some(result) } else { self.results.iter().position(|selected| *selected == result) }
     }
 }
 
@@ -185,19 +187,16 @@ impl Shard {
         let shapes = &layout.shapes[plan.ladders.clone()];
         for result in results {
             let is_too_old = too_old.is_some_and(|newest| plan.ages_with(*result, newest, time));
-            let mut reading = match plan.features.get(*result) {
-                Some(feature) if feature.is_basic && found.is_some() && !is_too_old => {
+            let reading = match plan.features.get(*result) {
+                Some(feature) if feature.is_basic && found.is_some() => {
                     // Appended at once: merged with the other cases, it would take a detour through memory.
-                    readings.append_reading(self.basic_reading(shapes, feature, time));
+                    readings.append_reading(with_age(self.basic_reading(shapes, feature, time), is_too_old));
                     continue;
                 }
                 Some(feature) => of_feature(self, feature),
                 None => self.derive(plan, *result, sent, of_feature)?,
             };
-            if is_too_old {
-                mark_outside_max_age(&mut reading);
-            }
-            readings.append_reading(reading);
+            readings.append_reading(with_age(reading, is_too_old));
         }
         let shown = match evaluation_time {
             Some(evaluation_time) => EvaluationTime { edge: plan.edge(evaluation_time, before), ..evaluation_time },
@@ -486,10 +485,12 @@ fn window_aggregate<'s>(
 }
 
 /// Flags a reading as too old but keeps its value. Other statuses, such as `Defaulted`, take precedence.
-fn mark_outside_max_age(reading: &mut FeatureReading) {
-    if let ValueStatus::Present | ValueStatus::NullValue = reading.status {
+#[inline(always)]
+fn with_age(mut reading: FeatureReading, is_too_old: bool) -> FeatureReading {
+    if is_too_old && matches!(reading.status, ValueStatus::Present | ValueStatus::NullValue) {
         reading.status = ValueStatus::OutsideMaxAge;
     }
+    reading
 }
 
 fn nominal_time(as_of: AsOf) -> Timestamp {

@@ -16,6 +16,9 @@ use super::slab::{PageSlab, SlabSlot};
 use crate::entity::{EntityPage, encode, key_in};
 use crate::window::LadderBounds;
 
+/// Holds the encoded page of a quiet entity, which would otherwise grow in four steps.
+const USUAL_PAGE_BYTES: usize = 64;
+
 /// A range at (control index, positions). Canonical, so equal on all replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RangeSnapshot {
@@ -56,7 +59,7 @@ pub(super) fn canonical(
     if page.is_empty() {
         return None;
     }
-    let mut bytes = Vec::new();
+    let mut bytes = Vec::with_capacity(USUAL_PAGE_BYTES);
     encode(&page, &mut bytes);
     let (view, number) = layout.places[ladder];
     Some(SnapshotPage { view, ladder: number, key: page.key(), bytes })

@@ -48,7 +48,8 @@ impl SnapshotPage {
 /// Encodes pages outside of a part, followed by a checksum.
 #[must_use]
 pub fn seal_pages(pages: &[SnapshotPage]) -> Vec<u8> {
-    let mut out = Vec::new();
+    // The view, the ladder, two lengths and the checksum are a few bytes each.
+    let mut out = Vec::with_capacity(pages.iter().map(|page| page.key.len() + page.bytes.len() + 24).sum());
     pages.iter().for_each(|page| page.put(&mut out));
     let checksum = crc32c::crc32c(&out);
     out.extend_from_slice(&checksum.to_le_bytes());

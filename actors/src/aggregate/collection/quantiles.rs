@@ -5,6 +5,8 @@
 //! therefore depends only on the numbers, and is exact while they are few. (Buckets as in HdrHistogram; uniform
 //! collapse as in UDDSketch: Epicoco et al., 2020.)
 
+use std::cmp::Ordering;
+
 use featuregrid_protocol::limits::BUCKETS_MAX;
 use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 
@@ -108,9 +110,11 @@ impl QuantileSketch {
         Some(self.middle(low))
     }
 
-    /// Each bucket's midpoint and count.
-    pub(crate) fn ascending(&self) -> impl DoubleEndedIterator<Item = (i64, u64)> {
-        self.buckets.iter().map(|(low, n)| (self.middle(*low), *n))
+    /// The count of the buckets whose midpoint is below or above an interval. `side` compares a number with it.
+    pub(crate) fn count_ends(&self, side: impl Fn(i64) -> Ordering) -> u64 {
+        let (below, rest) = self.buckets.split_at(self.buckets.partition_point(|it| side(self.middle(it.0)).is_lt()));
+        let above = &rest[rest.partition_point(|it| side(self.middle(it.0)).is_le())..];
+        below.iter().chain(above).map(|(_, n)| n).sum()
     }
 
     fn middle(&self, low: i64) -> i64 {

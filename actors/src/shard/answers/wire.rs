@@ -5,13 +5,15 @@ use std::fmt;
 use std::sync::Arc;
 
 use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::value::{CompactReading, PackedSlice};
 use serde::de::{DeserializeSeed, Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{AnswerRow, AnswerTable};
-use crate::shard::ViewReading;
+use super::AnswerTable;
+use crate::shard::read::{ReadingContext, ViewReading};
 
 struct RowsOf<'a>(&'a AnswerTable);
+struct ReadingsOf<'a>(PackedSlice<'a>);
 
 impl Serialize for AnswerTable {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -23,7 +25,18 @@ impl Serialize for AnswerTable {
 impl Serialize for RowsOf<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let rows = self.0.rows.iter().enumerate();
-        serializer.collect_seq(rows.map(|(at, row)| (self.0.row(at).to_reading(), row.token as usize)))
+        serializer.collect_seq(rows.map(|(at, row)| {
+            let ReadingContext { evaluation_time, edge, index, newest_event, range } = row.context;
+            // The fields of a `ViewReading`, without its allocation.
+            let reading = (evaluation_time, edge, ReadingsOf(self.0.row(at).readings), index, newest_event, range);
+            (reading, row.token as usize)
+        }))
+    }
+}
+
+impl Serialize for ReadingsOf<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.0.iter().map(CompactReading::to_reading))
     }
 }
 
@@ -73,10 +86,7 @@ impl<'de> Visitor<'de> for RowsVisitor {
             if token >= table.tokens.len() {
                 return Err(A::Error::custom("a row names a token that the reply lacks"));
             }
-            let (context, readings) = reading.into_parts();
-            let first = table.next_reading();
-            readings.into_iter().for_each(|reading| table.readings.push(reading));
-            table.rows.push(AnswerRow { context, readings: first..table.next_reading(), token: token as u32 });
+            table.push_with_token(reading, token as u32);
         }
         Ok(table)
     }

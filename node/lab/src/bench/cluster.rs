@@ -72,6 +72,7 @@ pub async fn measure(settings: &ClusterBenchSettings, folder: &Path) -> anyhow::
             json!({ "cpu_us_per_event": round(events, 2), "cpu_us_per_read": round(reads, 1) });
         if nodes == NODES {
             report["read_ms"] = bench.read_latencies(&cluster).await?;
+            report["large_read_ms"] = bench.large_read_latencies(&cluster).await?;
             report["join"] = join(&mut cluster).await?;
             let (detection, takeover) = kill_node(&mut cluster).await?;
             report["detection_ms"] = round(detection.as_secs_f64() * 1e3, 0).into();
@@ -161,6 +162,33 @@ impl ClusterBench<'_> {
         }
         let [held, forwarded, routed] = [held, forwarded, routed].map(LatencyPercentiles::of);
         Ok(json!({ "at_a_holder": held, "one_hop": forwarded, "smart_client": routed }))
+    }
+
+    /// The latency of reading 1000 entities x 10 features at a node that has a replica of each key, or of none.
+    async fn large_read_latencies(&self, cluster: &LocalCluster) -> anyhow::Result<Value> {
+        let address = cluster.addresses().swap_remove(0);
+        let placed = ranges(&address).await?;
+        let mut node: FeatureGridClient<_> = client::connect(&address, Duration::ZERO).await?;
+        let all = node.get_features(read_request(0)).await?.into_inner().features;
+        let features: Vec<String> = all.iter().take(10).map(|it| format!("{}:{}", it.view, it.feature)).collect();
+        let is_held = |request: &GetFeaturesRequest| {
+            placed.get(&range_of(request)).is_some_and(|it| it.placed.contains(&name(1)))
+        };
+        let mut latencies = [Vec::new(), Vec::new()];
+        let mut requests = (0..).map(read_request);
+        let begin = Instant::now();
+        while begin.elapsed() < self.settings.duration {
+            for (wanted, latencies) in [true, false].into_iter().zip(&mut latencies) {
+                let own = requests.by_ref().take(100_000).filter(|request| is_held(request) == wanted).take(1000);
+                let entities = own.flat_map(|request| request.entities).collect();
+                let request = GetFeaturesRequest { entities, features: features.clone(), ..Default::default() };
+                let sent = Instant::now();
+                node.get_features(request).await?;
+                latencies.push(sent.elapsed());
+            }
+        }
+        let [held, forwarded] = latencies.map(LatencyPercentiles::of);
+        Ok(json!({ "at_a_holder": held, "one_hop": forwarded }))
     }
 }
 

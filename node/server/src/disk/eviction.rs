@@ -3,6 +3,8 @@
 //! Its content can be rebuilt from snapshots and the log, so the file is unlinked, starts empty and is never synced.
 //! Any error stops the shard, which restarts with a new file.
 
+mod blocks;
+
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt as _;
@@ -11,11 +13,11 @@ use std::sync::Arc;
 
 use featuregrid_actors::shard::EvictionStore;
 use featuregrid_base::clock;
-use redb::{Builder, Database, ReadableDatabase as _, StorageBackend, TableDefinition};
+use redb::{Builder, StorageBackend};
 
+use self::blocks::RecordBlocks;
 use crate::telemetry::{NodeMetrics, PipelineStage};
 
-const RECORDS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("records");
 /// Largest size of redb's page cache for one shard; the OS caches the rest.
 const CACHE_BYTES_MAX: usize = 8 << 20;
 /// Disk space that eviction leaves free for other writers.
@@ -33,11 +35,9 @@ pub struct EvictionFolder {
 
 #[derive(Debug)]
 struct EvictionFile {
-    database: Database,
+    blocks: RecordBlocks,
     folder: EvictionFolder,
     metrics: Arc<NodeMetrics>,
-    /// Total size of the stored records.
-    bytes: u64,
 }
 
 impl EvictionFolder {
@@ -56,59 +56,29 @@ impl EvictionFolder {
 impl EvictionFile {
     fn new(file: impl StorageBackend, folder: EvictionFolder, metrics: Arc<NodeMetrics>) -> io::Result<Self> {
         let opened = Builder::new().set_cache_size(folder.cache_bytes.min(CACHE_BYTES_MAX)).create_with_backend(file);
-        Ok(Self { database: opened.map_err(io::Error::other)?, folder, metrics, bytes: 0 })
+        Ok(Self { blocks: RecordBlocks::new(opened.map_err(io::Error::other)?), folder, metrics })
     }
 }
 
 impl EvictionStore for EvictionFile {
     fn has_room(&mut self) -> bool {
-        self.bytes < self.folder.bytes && super::free_bytes(&self.folder.path).is_ok_and(|free| free > FREE_BYTES_MIN)
+        self.bytes() < self.folder.bytes && super::free_bytes(&self.folder.path).is_ok_and(|free| free > FREE_BYTES_MIN)
     }
 
     fn bytes(&self) -> u64 {
-        self.bytes
+        self.blocks.bytes()
     }
 
     fn write(&mut self, records: &[(u64, Vec<u8>)], gone: &[u64]) -> io::Result<()> {
-        self.bytes = write_records(&self.database, self.bytes, records, gone).map_err(io::Error::other)?;
-        Ok(())
+        self.blocks.write(records, gone).map_err(io::Error::other)
     }
 
     fn read(&mut self, numbers: &[u64]) -> io::Result<Vec<Vec<u8>>> {
         let begin = clock::monotonic();
-        let records = read_records(&self.database, numbers).map_err(io::Error::other)?;
+        let records = self.blocks.read(numbers).map_err(io::Error::other)?;
         self.metrics.record_stage(PipelineStage::Activate, clock::monotonic() - begin);
-        records.into_iter().map(|record| record.ok_or_else(|| io::ErrorKind::NotFound.into())).collect()
+        records.ok_or_else(|| io::ErrorKind::NotFound.into())
     }
-}
-
-/// Writes and removes records in one transaction, and returns the new total size.
-fn write_records(
-    database: &Database,
-    before: u64,
-    records: &[(u64, Vec<u8>)],
-    gone: &[u64],
-) -> Result<u64, redb::Error> {
-    let mut bytes = before;
-    let writing = database.begin_write()?;
-    {
-        let mut table = writing.open_table(RECORDS)?;
-        for (number, record) in records {
-            table.insert(number, &**record)?;
-            bytes += record.len() as u64;
-        }
-        for number in gone {
-            bytes -= table.remove(number)?.map_or(0, |record| record.value().len() as u64);
-        }
-    }
-    writing.commit()?;
-    Ok(bytes)
-}
-
-fn read_records(database: &Database, numbers: &[u64]) -> Result<Vec<Option<Vec<u8>>>, redb::Error> {
-    let table = database.begin_read()?.open_table(RECORDS)?;
-    let read = |number| Ok(table.get(number)?.map(|record| record.value().to_vec()));
-    numbers.iter().map(read).collect()
 }
 
 /// A redb backend that never syncs.
@@ -189,7 +159,7 @@ mod tests {
         file.write(&[record(4)], &[0, 1, 2]).unwrap();
         assert!(file.has_room());
         assert_eq!((file.bytes(), file.read(&[4]).unwrap()), (2000, vec![record(4).1]));
-        assert_eq!(file.read(&[3, 1]).unwrap_err().kind(), io::ErrorKind::NotFound);
+        assert_eq!(file.read(&[1, 3]).unwrap_err().kind(), io::ErrorKind::NotFound);
         assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0, "nothing is left behind");
     }
 }

@@ -158,14 +158,17 @@ impl ReadRouter {
         read: &RoutedRead,
         accepts: ReadConsistency,
     ) -> Result<ReadAnswers, ReadError> {
+        let mut by_range: Vec<(RangeId, usize)> =
+            read.entities.iter().enumerate().map(|(row, EntityLookup { key, .. })| (self.range_of(key), row)).collect();
+        by_range.sort_unstable();
         let mut groups: BTreeMap<Vec<NodeId>, Vec<usize>> = BTreeMap::new();
-        for (row, EntityLookup { key, .. }) in read.entities.iter().enumerate() {
-            let range = self.range_of(key);
+        for rows in by_range.chunk_by(|one, other| one.0 == other.0) {
+            let range = rows[0].0;
             let mut nodes = holders(view, remote_reads, range);
             if nodes.is_empty() && accepts.max_staleness().is_some() && view.state(range) == ReplicaState::Absent {
                 nodes = remote_reads.placed(range);
             }
-            groups.entry(nodes).or_default().push(row);
+            groups.entry(nodes).or_default().extend(rows.iter().map(|(_, row)| row));
         }
         let local_rows = groups.remove(&Vec::new()).unwrap_or_default();
         let plan = self.plan();

@@ -131,7 +131,8 @@ impl RemoteQuery {
 
 impl RemoteReply {
     fn readings(answers: &ReadAnswers) -> Self {
-        let mut table = AnswerTable::default();
+        let readings = answers.iter().map(|answer| answer.readings.iter().len()).sum();
+        let mut table = AnswerTable::with_capacity(answers.iter().count(), readings);
         answers.iter().for_each(|answer| table.push_answer(answer));
         Self::Readings(table)
     }

@@ -26,9 +26,14 @@ pub(super) fn response(
     selections: &[ResultSelection],
     answers: &[Vec<ViewAnswer<'_>>],
 ) -> v1::GetFeaturesResponse {
+    let names = |selection: &ResultSelection| {
+        let view = plan.readable(selection.view);
+        (view.name(), view.results().collect())
+    };
+    let names: Vec<(&str, Vec<&str>)> = selections.iter().map(names).collect();
     let places = requested.results.iter().filter_map(|ServiceResult { view, result }| {
         let selection = selections.iter().position(|selection| selection.view == *view)?;
-        Some((selection, selections[selection].index_of(*result)?, plan.readable(*view).results().nth(*result)?))
+        Some((selection, selections[selection].index_of(*result)?, *names[selection].1.get(*result)?))
     });
     node.health.sampler.sample_read((plan, &node.progress), &requested.results, selections, answers);
     let counters = node.metrics.feature_status(plan);
@@ -48,7 +53,7 @@ pub(super) fn response(
             .unzip();
         feature_status::add(&counters, view, counts);
         v1::FeatureColumn {
-            view: plan.readable(view).name().to_owned(),
+            view: names[selection].0.to_owned(),
             feature: feature.to_owned(),
             values: Values::of(readings().map(|reading| reading.value)),
             statuses: collapse_if_uniform(statuses),

@@ -115,7 +115,8 @@ impl FeatureGridService {
                 Err(status) if status.code() == Code::Aborted && Instant::now() + RETRY_INTERVAL < deadline => {
                     tokio::time::sleep(RETRY_INTERVAL).await;
                 }
-                answer if request.packed_vectors => return answer,
+                // Only tables have vectors.
+                answer if request.packed_vectors || plan.tables().next().is_none() => return answer,
                 answer => return answer.map(with_plain_vectors),
             }
         }

@@ -1,0 +1,163 @@
+//! Packs evicted records into blocks of about one page, because the cost of redb is per value, not per byte.
+//!
+//! Removing a record only marks it in memory. A block is rewritten when half of its records are removed, so removed
+//! records never outnumber the others.
+
+use std::collections::BTreeMap;
+
+use redb::{Database, ReadableDatabase as _, ReadableTable as _, Table, TableDefinition};
+
+/// By the number of its first record. Each record has its length before it; a removed one may have the length 0.
+const BLOCKS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("blocks");
+/// Leaves room for the headers in a page of redb.
+const BLOCK_BYTES: usize = 4000;
+const LENGTH_BYTES: usize = size_of::<u32>();
+
+/// Bit `n` stands for record `n` of the block.
+#[derive(Clone, Copy, Debug)]
+struct BlockRecords {
+    stored: u64,
+    live: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct RecordBlocks {
+    database: Database,
+    blocks: BTreeMap<u64, BlockRecords>,
+    bytes: u64,
+}
+
+impl RecordBlocks {
+    pub(super) fn new(database: Database) -> Self {
+        Self { database, blocks: BTreeMap::new(), bytes: 0 }
+    }
+
+    /// The size of the stored records, with the removed ones that still take space.
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Adds records with consecutive numbers, and removes others.
+    pub(super) fn write(&mut self, records: &[(u64, Vec<u8>)], removed: &[u64]) -> Result<(), redb::Error> {
+        let writing = self.database.begin_write()?;
+        let mut table = writing.open_table(BLOCKS)?;
+        let mut records = records.iter().peekable();
+        let mut block = Vec::new();
+        while let Some(&&(first, _)) = records.peek() {
+            block.clear();
+            let mut live = 0;
+            while let Some((number, record)) = records.next_if(|(number, record)| {
+                live == 0
+                    || number - first < u64::BITS.into() && block.len() + LENGTH_BYTES + record.len() <= BLOCK_BYTES
+            }) {
+                append(&mut block, record);
+                live |= 1 << (number - first);
+                self.bytes += record.len() as u64;
+            }
+            table.insert(first, &*block)?;
+            self.blocks.insert(first, BlockRecords { stored: live, live });
+        }
+        removed.iter().try_for_each(|number| self.remove(&mut table, *number))?;
+        drop(table);
+        Ok(writing.commit()?)
+    }
+
+    fn remove(&mut self, table: &mut Table<'_, u64, &[u8]>, number: u64) -> Result<(), redb::Error> {
+        let Some((first, records)) = self.find(number) else { return Ok(()) };
+        let live = records.live & !(1 << (number - first));
+        if 2 * live.count_ones() > records.stored.count_ones() {
+            self.blocks.insert(first, BlockRecords { live, ..records });
+            return Ok(());
+        }
+        let mut smaller = Vec::new();
+        if let Some(block) = table.get(first)? {
+            for (at, record) in split(block.value()).enumerate() {
+                let stays = live >> at & 1 == 1;
+                append(&mut smaller, if stays { record } else { &[] });
+                self.bytes -= if stays { 0 } else { record.len() as u64 };
+            }
+        }
+        if live == 0 {
+            table.remove(first)?;
+            self.blocks.remove(&first);
+        } else {
+            table.insert(first, &*smaller)?;
+            self.blocks.insert(first, BlockRecords { stored: live, live });
+        }
+        Ok(())
+    }
+
+    /// The records with these ascending numbers; `None` if one is missing.
+    pub(super) fn read(&self, numbers: &[u64]) -> Result<Option<Vec<Vec<u8>>>, redb::Error> {
+        let table = self.database.begin_read()?.open_table(BLOCKS)?;
+        let located = numbers.iter().map(|number| self.find(*number).map(|(first, _)| (first, number - first)));
+        let Some(located) = located.collect::<Option<Vec<_>>>() else { return Ok(None) };
+        let mut records = Vec::with_capacity(numbers.len());
+        for neighbours in located.chunk_by(|one, other| one.0 == other.0) {
+            let Some(block) = table.get(neighbours[0].0)? else { return Ok(None) };
+            let found = neighbours.iter().filter_map(|(_, at)| split(block.value()).nth(*at as usize));
+            records.extend(found.map(<[u8]>::to_vec));
+        }
+        Ok(Some(records).filter(|records| records.len() == numbers.len()))
+    }
+
+    /// The block of a record that is not removed.
+    fn find(&self, number: u64) -> Option<(u64, BlockRecords)> {
+        let (first, records) = self.blocks.range(..=number).next_back()?;
+        let is_live = number - first < u64::BITS.into() && records.live >> (number - first) & 1 == 1;
+        is_live.then_some((*first, *records))
+    }
+}
+
+fn append(block: &mut Vec<u8>, record: &[u8]) {
+    block.extend_from_slice(&(record.len() as u32).to_le_bytes());
+    block.extend_from_slice(record);
+}
+
+fn split(mut block: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let (length, rest) = block.split_first_chunk()?;
+        let (record, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+        block = rest;
+        Some(record)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use redb::backends::InMemoryBackend;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(32))]
+        #[test]
+        fn blocks_behave_like_a_map_and_free_their_space(
+            turns in prop::collection::vec(
+                (prop::collection::vec(prop_oneof![9 => 1..90_usize, 1 => 1..6000_usize], 0..150), any::<u64>()),
+                1..6,
+            ),
+        ) {
+            let database = Database::builder().create_with_backend(InMemoryBackend::new()).unwrap();
+            let mut blocks = RecordBlocks::new(database);
+            let mut model = BTreeMap::new();
+            let mut next = 0..;
+            for (sizes, choice) in turns {
+                let record = |(size, number): (usize, u64)| (number, vec![number as u8; size]);
+                let added: Vec<_> = sizes.into_iter().zip(&mut next).map(record).collect();
+                model.extend(added.iter().cloned());
+                let removed = model.extract_if(.., |number, _| choice >> (number % 64) & 1 == 1);
+                let removed: Vec<u64> = removed.map(|(number, _)| number).collect();
+                blocks.write(&added, &removed).unwrap();
+                let (numbers, records): (Vec<u64>, Vec<Vec<u8>>) = model.clone().into_iter().unzip();
+                prop_assert_eq!(blocks.read(&numbers).unwrap(), Some(records));
+                prop_assert!(removed.iter().all(|number| blocks.read(&[*number]).unwrap().is_none()));
+                let stored: u32 = blocks.blocks.values().map(|block| block.stored.count_ones()).sum();
+                prop_assert!(stored as usize <= 2 * model.len());
+            }
+            blocks.write(&[], &model.into_keys().collect::<Vec<_>>()).unwrap();
+            prop_assert_eq!((blocks.bytes(), blocks.blocks.len()), (0, 0));
+        }
+    }
+}

@@ -69,7 +69,6 @@ pub use self::apply::AppliedFrame;
 use self::eviction::EvictionState;
 use self::frontier::FrontierTable;
 use self::layout::{PlanLayout, ViewBoundsCache};
-pub(crate) use self::lookahead::L1;
 use self::range::RangeState;
 use self::router::{RangeLookup, RangeLookupTable};
 use self::scan::GenerationStarts;

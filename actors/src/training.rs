@@ -1,26 +1,34 @@
 //! Training sets: computes the results of past reads from logged events, with the same shard code as serving.
 //!
-//! - `queries`: the reads that the spine requests.
-//! - `history`: decodes the records of all partitions, in offset order. `drafts` does most of that in parallel.
-//! - `retention`: selects the rows to retain. `unsorted` finds duplicates among records that are in no order.
-//! - `rows`, `visibility`: the retained rows, and the partition positions visible to each query.
-//! - `replay`: replays one entity at a time through a shard and evaluates its queries.
+//! There are two steps, which may run on different machines. `queries` has the reads that the spine requests.
 //!
-//! *As known*, the shard gets the rows below each query's offsets, so T, tiling, rounding and rejections match those of
-//! the serving node. *As happened*, it gets all events before the evaluation time, regardless of arrival, and T is just
-//! before that time, so no read is out of range or rounded.
+//! 1. `history` decodes the records of each partition in offset order, and `drafts` does most of that in parallel. The
+//!    rows that pass the `filter` go into the buckets of `rows`, and the rest is summed up in `facts`.
+//! 2. `replay` takes one bucket. It drops the `duplicates`, orders the rows by the `schedule` of their queries, and
+//!    passes one entity at a time through a shard. `in_memory` joins both steps for small inputs.
+//!
+//! *As known*, the shard gets the rows that were visible to each query, and the T that `clocks` finds for it. So tiling,
+//! rounding and rejections match those of the serving node. *As happened*, it gets all events before the evaluation
+//! time, regardless of arrival, and T is just before that time, so no read is out of range or rounded.
 
+mod clocks;
 mod drafts;
+mod duplicates;
+mod facts;
+mod filter;
 mod history;
+mod in_memory;
 mod queries;
-mod retention;
-mod rows;
-mod unsorted;
-mod visibility;
 mod replay;
+mod rows;
+mod schedule;
 
+pub use clocks::{ClockAdvance, PartitionCutoff, QueryClocks};
 pub use drafts::{DraftBatch, RecordDrafter, RecordOrigin};
-pub use history::{AcceptedDrafts, EventOrder, TrainingHistory, TrainingHistoryError};
-pub use queries::{QueryHandler, TrainingMode, TrainingQueries, VisibilityCutoff};
-pub use replay::{ReplayShard, TrainingPart};
-pub use retention::ViewEvents;
+pub use facts::{HistoryFacts, PartitionSpan, ViewEvents};
+pub use filter::KeyFilter;
+pub use history::{AcceptedDrafts, EventOrder, PartitionStart, TrainingHistory, TrainingHistoryError};
+pub use in_memory::MemorySpillFile;
+pub use queries::{QueryHandler, QueryScope, TrainingMode, TrainingQueries, VisibilityCutoff};
+pub use replay::{ReplayCounts, ReplayShard, TrainingPart, TrainingReplay};
+pub use rows::{EventChunk, KeyBuckets, RowBuckets, SpillFile};

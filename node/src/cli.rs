@@ -22,6 +22,7 @@ mod explain;
 mod feast;
 mod get;
 mod health;
+mod bucket_files;
 mod huge_pages;
 mod import;
 mod init;
@@ -281,7 +282,10 @@ fn run(command: CliCommand) -> anyhow::Result<ExitCode> {
         CliCommand::Schema => Ok(definitions::schema()),
         CliCommand::Config(command) => config::run(&command),
         CliCommand::Sim(command) => sim::run(&command),
-        CliCommand::TrainingSet(arguments) => training_set::run(&arguments),
+        CliCommand::TrainingSet(arguments) => {
+            HugePages::defer().enable_when_process_is_large();
+            training_set::run(&arguments)
+        }
         CliCommand::Serve(arguments) => block_on(serve::run(arguments, HugePages::defer())),
         CliCommand::Doctor(arguments) => block_on(doctor::run(arguments)),
         CliCommand::Ops(arguments) => block_on(ops::run(arguments)),

@@ -261,6 +261,23 @@ pub fn decode_body<'a, T: Deserialize<'a>>(body: &'a [u8], name: &'static str) -
     if rest.is_empty() { Ok(value) } else { Err(CodecError::Body(name)) }
 }
 
+/// Like [`encode_body`], without a limit. It is for temporary data that only this release of the program reads.
+///
+/// # Errors
+/// [`CodecError::Body`] if the type has no such encoding.
+pub fn encode_unbounded(value: &impl Serialize, name: &'static str) -> Result<Vec<u8>, CodecError> {
+    bincode::serde::encode_to_vec(value, config::standard()).map_err(|_| CodecError::Body(name))
+}
+
+/// The inverse of [`encode_unbounded`].
+///
+/// # Errors
+/// [`CodecError::Body`] unless `body` is exactly one value.
+pub fn decode_unbounded<T: DeserializeOwned>(body: &[u8], name: &'static str) -> Result<T, CodecError> {
+    let decoded = bincode::serde::decode_from_slice(body, config::standard()).ok();
+    decoded.filter(|(_, used)| *used == body.len()).map(|(value, _)| value).ok_or(CodecError::Body(name))
+}
+
 /// The first value, and the bytes after it.
 fn decode_prefix<'a, T: Deserialize<'a>>(body: &'a [u8], name: &'static str) -> Result<(T, &'a [u8]), CodecError> {
     let decoded = bincode::serde::borrow_decode_from_slice(body, config::standard().with_limit::<OBJECT_BYTES_MAX>());

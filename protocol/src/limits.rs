@@ -298,9 +298,6 @@ pub const FEAST_REQUESTS_MAX: usize = 32;
 pub const FEAST_REQUEST_TIME_MAX: Span = Span::seconds(5);
 /// Longest line of a file: the largest payload with each byte escaped as six characters, plus metadata.
 pub const FILE_LINE_BYTES_MAX: usize = 7 * RECORD_BYTES_MAX;
-/// Maximum passes over the events when a training set does not fit in memory and is split by key. Beyond that, a larger
-/// machine is cheaper than the time.
-pub const TRAINING_PARTS_MAX: u64 = 64;
 
 /// Length of the delimiter of a CSV source.
 pub const CSV_DELIMITER_BYTES_MAX: usize = 8;

@@ -238,7 +238,7 @@ impl ScriptRunner {
             key::encode([*user], &mut bytes);
             questions.push(0, &bytes, *as_of, knowledge);
         }
-        let mut history = TrainingHistory::new(questions, usize::MAX);
+        let mut history = TrainingHistory::in_memory(&questions, usize::MAX);
         for logged in &self.log {
             let LoggedRecord { partition, offset, log_timestamp, admit, ref payload } = *logged;
             let payload = payload.as_deref().map(str::as_bytes);
@@ -247,7 +247,7 @@ impl ScriptRunner {
         }
         let mut answers = BTreeMap::new();
         history
-            .evaluate(|question, reading| drop(answers.insert(question, reading)))
+            .evaluate(questions, |question, reading| drop(answers.insert(question, reading)))
             .map_err(|error| error.to_string())?;
         Ok(answers.into_values().collect())
     }

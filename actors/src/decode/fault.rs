@@ -16,7 +16,7 @@ pub struct FieldFault {
     pub(super) may_be_uuid: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum FaultKind {
     EventTime,
     EventId,

@@ -2,9 +2,10 @@
 
 use featuregrid_protocol::number::SCALE_MAX;
 use featuregrid_protocol::plan::{FieldPlan, FieldSlot, SourcePlan};
+use serde::{Deserialize, Serialize};
 
 /// The numbers of one source that views have used.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct RoundingTally {
     /// By slot.
     fields: Vec<FieldRounding>,
@@ -12,7 +13,7 @@ pub struct RoundingTally {
     event: u64,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 struct FieldRounding {
     last_event: u64,
     values: u64,

@@ -6,13 +6,12 @@ use std::sync::Arc;
 
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::ids::{Offset, PartitionId};
-use featuregrid_protocol::plan::FieldSlot;
+use featuregrid_protocol::plan::{FieldSlot, Plan};
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::row::RowBatch;
 use featuregrid_protocol::time::Timestamp;
 
 use super::history::EventOrder;
-use super::queries::{QueryMatch, TrainingQueries};
 use crate::decode::RoundingTally;
 use crate::decode::{DraftTimes, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
 
@@ -43,8 +42,6 @@ pub(super) struct DraftRecord {
 pub struct DraftBatch {
     pub(super) records: Vec<DraftRecord>,
     pub(super) rows: RowBatch,
-    /// The queried entity of each row.
-    pub(super) entities: Vec<Option<QueryMatch>>,
     /// For each partition, the slots whose path is in none of its records.
     pub(super) unseen: BTreeMap<PartitionId, Vec<FieldSlot>>,
     /// Of all its records, with or without a draft.
@@ -54,16 +51,16 @@ pub struct DraftBatch {
 /// Builds one [`DraftBatch`] after the other, for [`TrainingHistory::add_batch`](super::TrainingHistory::add_batch).
 #[derive(Debug)]
 pub struct RecordDrafter {
-    queries: Arc<TrainingQueries>,
-    decoders: BTreeMap<PartitionId, RecordDecoder>,
+    decoders: DraftDecoders,
     order: EventOrder,
     batch: DraftBatch,
 }
 
 impl RecordDrafter {
     #[must_use]
-    pub fn new(queries: Arc<TrainingQueries>) -> Self {
-        Self { queries, decoders: BTreeMap::new(), order: EventOrder::Arrival, batch: DraftBatch::default() }
+    pub fn new(plan: Arc<Plan>) -> Self {
+        let decoders = DraftDecoders { plan, used: BTreeMap::new(), idle: BTreeMap::new() };
+        Self { decoders, order: EventOrder::Arrival, batch: DraftBatch::default() }
     }
 
     /// Must be the order that the history has when the batch is added.
@@ -73,7 +70,7 @@ impl RecordDrafter {
 
     /// The decoder, for loading the schemas of the next record. `None` if the plan lacks the partition's source.
     pub fn decoder_mut(&mut self, partition: PartitionId) -> Option<&mut RecordDecoder> {
-        decoder(&mut self.decoders, &self.queries, partition)
+        self.decoders.of(partition)
     }
 
     pub fn record(&mut self, origin: RecordOrigin, record: &RawRecord<'_>) {
@@ -96,7 +93,7 @@ impl RecordDrafter {
         (offset, log_timestamp, admit): (Offset, Timestamp, bool),
         decode: impl FnOnce(&mut RecordDecoder) -> Option<RecordOutcome>,
     ) {
-        let decoder = decoder(&mut self.decoders, &self.queries, origin.partition);
+        let decoder = self.decoders.of(origin.partition);
         let Some(decoder) = decoder.filter(|decoder| origin.has_offset || !decoder.reads_offset()) else { return };
         let first = self.batch.rows.len();
         if let Some(times) = decoder.draft(&mut self.batch.rows, decode) {
@@ -110,20 +107,28 @@ impl RecordDrafter {
         let records = Vec::with_capacity(self.batch.records.len());
         let next = DraftBatch { records, rows: self.batch.rows.empty_like(), ..DraftBatch::default() };
         let mut batch = std::mem::replace(&mut self.batch, next);
-        self.queries.find_all(&batch.rows, &mut batch.entities);
-        batch.rounding = self.decoders.iter_mut().map(|(id, decoder)| (id.source(), decoder.take_rounding())).collect();
-        batch.unseen = self.decoders.iter_mut().map(|(id, decoder)| (*id, decoder.take_unseen_slots())).collect();
+        while let Some((id, mut decoder)) = self.decoders.used.pop_first() {
+            batch.rounding.push((id.source(), decoder.take_rounding()));
+            batch.unseen.insert(id, decoder.take_unseen_slots());
+            self.decoders.idle.insert(id, decoder);
+        }
         batch
     }
 }
 
-#[inline]
-fn decoder<'d>(
-    decoders: &'d mut BTreeMap<PartitionId, RecordDecoder>,
-    queries: &TrainingQueries,
-    partition: PartitionId,
-) -> Option<&'d mut RecordDecoder> {
-    queries.plan.source(partition.source())?;
-    let new = || RecordDecoder::new(Arc::clone(&queries.plan), partition, PartitionPosition::start(0));
-    Some(decoders.entry(partition).or_insert_with(new))
+#[derive(Debug)]
+struct DraftDecoders {
+    plan: Arc<Plan>,
+    /// Those of the current batch.
+    used: BTreeMap<PartitionId, RecordDecoder>,
+    idle: BTreeMap<PartitionId, RecordDecoder>,
+}
+
+impl DraftDecoders {
+    #[inline]
+    fn of(&mut self, partition: PartitionId) -> Option<&mut RecordDecoder> {
+        self.plan.source(partition.source())?;
+        let new = || RecordDecoder::new(Arc::clone(&self.plan), partition, PartitionPosition::start(0));
+        Some(self.used.entry(partition).or_insert_with(|| self.idle.remove(&partition).unwrap_or_else(new)))
+    }
 }

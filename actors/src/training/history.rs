@@ -1,26 +1,27 @@
-//! Decodes the records of all partitions with the serving decoder and retains the rows of the requested entities.
+//! Decodes the records of all partitions with the serving decoder, and puts the rows of queried keys into buckets.
 
 mod batch;
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::io;
 use std::sync::Arc;
 
-use featuregrid_protocol::ids::SourceId;
-use featuregrid_protocol::ids::{Offset, PartitionId};
-
-use featuregrid_protocol::position::{PartitionCounters, PartitionPosition};
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
+use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::position::{LogCursor, PartitionPosition};
+use featuregrid_protocol::row::Row;
 use featuregrid_protocol::time::Timestamp;
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 pub use self::batch::AcceptedDrafts;
-use super::queries::{QueryMatch, TrainingMode, TrainingQueries, VisibilityTimes};
-use super::retention::RowRetention;
-use super::retention::ViewEvents;
-use super::rows::RetainedRows;
-use super::visibility::{VisibilityCheckpoints, VisiblePosition};
-use crate::decode::RoundingTally;
-use crate::decode::{ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
-use crate::dedup::DedupHorizon;
+use super::clocks::ClockAdvance;
+use super::facts::{HistoryFacts, PartitionSpan, ViewEvents};
+use super::filter::KeyFilter;
+use super::queries::{QueryScope, TrainingMode};
+use super::rows::{DuplicateRule, RowBuckets, RowOrigin};
+use crate::decode::{ParsedRecord, RawRecord, RecordDecoder, RecordOutcome, RoundingTally};
 
 /// An error in reading the history or evaluating its queries.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -61,12 +62,15 @@ pub enum TrainingHistoryError {
     },
     #[error("`--order time` ignores when events arrived, which `--known as-known` needs; use `--known as-happened`")]
     ArrivalUnknown,
-    /// The memory budget is exceeded.
-    #[error("the events of the requested keys need more than {budget} bytes; request fewer keys at a time")]
-    TooLarge {
-        /// In bytes.
-        budget: usize,
-    },
+    /// With the message of the spill file.
+    #[error("{0}")]
+    Spill(String),
+}
+
+impl From<io::Error> for TrainingHistoryError {
+    fn from(error: io::Error) -> Self {
+        Self::Spill(error.to_string())
+    }
 }
 
 /// What the order of records means.
@@ -85,88 +89,155 @@ impl EventOrder {
     }
 }
 
+/// Where a history continues a partition whose earlier records another one has read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionStart {
+    pub cursor: LogCursor,
+    /// The offset from which those records were read.
+    pub first_offset: Option<Offset>,
+}
+
 #[derive(Debug)]
 struct HistoryPartition {
-    interpreter: RecordDecoder,
-    checkpoints: VisibilityCheckpoints,
-
+    decoder: RecordDecoder,
+    span: PartitionSpan,
     first_offset: Option<Offset>,
-    first_applied_at: Option<Timestamp>,
-    /// The offsets in the current chunk, ascending, of replayed records whose original was read too.
-    repeated: Vec<Offset>,
+    /// The offset from which a record shows that the first load of a table is complete.
+    loaded_from: Offset,
+    /// Since they were last taken.
+    advances: Vec<ClockAdvance>,
+    /// For each record in the open chunk of the decoder: its offset, when it became visible, and whether it
+    /// is a replayed record whose original was read too.
+    open: Vec<(Offset, Timestamp, bool)>,
 }
 
 impl HistoryPartition {
-    /// Checks the offset and the visibility time of the next record, and notes the position before it. Idempotent.
+    /// Checks the offset and the visibility time of the next record, and returns that time.
     #[inline]
-    fn observe(&mut self, offset: Offset, applied_at: Option<Timestamp>) -> Result<(), TrainingHistoryError> {
-        let partition = self.interpreter.partition();
-        let PartitionPosition { next, max, .. } = *self.interpreter.position();
-        if offset < next {
-            return Err(TrainingHistoryError::OutOfOrder { partition, offset, next });
+    fn check(
+        &self,
+        offset: Offset,
+        applied_at: Option<Timestamp>,
+        is_needed: bool,
+    ) -> Result<Timestamp, TrainingHistoryError> {
+        let partition = self.decoder.partition();
+        let next = self.decoder.position().next;
+        let before = self.span.last_applied_at;
+        match applied_at.unwrap_or(Timestamp::MIN) {
+            _ if offset < next => Err(TrainingHistoryError::OutOfOrder { partition, offset, next }),
+            _ if applied_at.is_none() && is_needed => Err(TrainingHistoryError::NoAppliedAt { partition, offset }),
+            applied_at if applied_at < before => {
+                Err(TrainingHistoryError::AppliedOutOfOrder { partition, offset, applied_at, before })
+            }
+            applied_at => Ok(applied_at),
         }
-        if applied_at.is_none() && self.checkpoints.needs_applied_at() {
-            return Err(TrainingHistoryError::NoAppliedAt { partition, offset });
-        }
-        self.first_applied_at = self.first_applied_at.or(applied_at);
+    }
+
+    /// Notes the record that the decoder has just processed.
+    #[inline]
+    fn note(&mut self, offset: Offset, applied_at: Option<Timestamp>, known: TrainingMode) {
+        let span = &mut self.span;
+        span.first_applied_at = span.first_applied_at.or(applied_at);
         let applied_at = applied_at.unwrap_or(Timestamp::MIN);
-        self.checkpoints.observe(VisiblePosition { next, max }, offset, applied_at).map_err(|unordered| {
-            TrainingHistoryError::AppliedOutOfOrder { partition, offset, applied_at, before: unordered.before }
-        })?;
+        span.first.get_or_insert((offset, applied_at));
+        span.last_applied_at = applied_at;
         self.first_offset.get_or_insert(offset);
-        Ok(())
+        if offset >= self.loaded_from {
+            span.loaded_at.get_or_insert(applied_at);
+        }
+        let PartitionPosition { next, max, .. } = *self.decoder.position();
+        if max > span.end.max && known == TrainingMode::AsKnown {
+            self.advances.push(ClockAdvance { offset, applied_at, max });
+        }
+        span.end = LogCursor { next, max };
     }
 }
 
-/// The queries of a training set and the rows needed to evaluate them.
+/// Decides which decoded rows go into the buckets.
+#[derive(Debug)]
+struct RowRetention {
+    order: EventOrder,
+    filter: Option<KeyFilter>,
+    views: Vec<ViewEvents>,
+    rows: RowBuckets,
+}
+
+impl RowRetention {
+    /// `is_repeated` marks a replayed record whose original was read too.
+    #[inline]
+    fn add(
+        &mut self,
+        (partition, source): (PartitionId, &SourcePlan),
+        row: &Row<'_>,
+        applied_at: Timestamp,
+        is_repeated: bool,
+    ) {
+        self.views[usize::from(row.head.view)].add_row(row);
+        if self.filter.as_ref().is_some_and(|filter| !filter.contains(KeyFilter::hash(row.head.view, row.head.hash))) {
+            return;
+        }
+        let is_replaced = source.is_replaced(partition, row.head.ts);
+        let rule = match self.order {
+            _ if is_repeated => DuplicateRule::Always,
+            EventOrder::Arrival if is_replaced => DuplicateRule::AlwaysWithId,
+            EventOrder::Arrival => DuplicateRule::FirstToArrive,
+            EventOrder::Time if is_replaced => DuplicateRule::Always,
+            EventOrder::Time => DuplicateRule::Earliest,
+        };
+        self.rows.push(RowOrigin { partition, applied_at, rule }, row);
+    }
+}
+
+/// The first step of a training set, for all records or for a group of files.
 #[derive(Debug)]
 pub struct TrainingHistory {
-    pub(super) queries: Arc<TrainingQueries>,
-    pub(super) visibility_times: VisibilityTimes,
+    plan: Arc<Plan>,
+    known: TrainingMode,
+    needs_applied_at: bool,
+    /// The offset of the first record of a partition, if its records have none.
+    first_offset: Offset,
     partitions: BTreeMap<PartitionId, HistoryPartition>,
     retention: RowRetention,
-    /// Reused buffer: the entity of each row of the current chunk.
-    found: Vec<Option<QueryMatch>>,
-    budget: usize,
     /// That of the drafters, which have seen each record one time.
     rounding: BTreeMap<SourceId, RoundingTally>,
 }
 
 impl TrainingHistory {
-    /// An empty history that retains only what the queries need. Queries and rows may use about `budget` bytes.
+    /// An empty history. Without a filter, it retains the rows of all keys.
     #[must_use]
-    pub fn new(queries: TrainingQueries, budget: usize) -> Self {
+    pub fn new(plan: Arc<Plan>, scope: &QueryScope, filter: Option<KeyFilter>, rows: RowBuckets) -> Self {
+        let views = vec![ViewEvents::default(); plan.views.len()];
         Self {
-            visibility_times: queries.visibility_times(),
-            retention: RowRetention::new(&queries),
-            found: Vec::new(),
-            queries: Arc::new(queries),
+            known: scope.known,
+            needs_applied_at: scope.needs_applied_at(&plan),
+            plan,
+            first_offset: 0,
             partitions: BTreeMap::new(),
-            budget,
+            retention: RowRetention { order: EventOrder::Arrival, filter, views, rows },
             rounding: BTreeMap::new(),
         }
     }
 
     #[must_use]
-    pub fn queries(&self) -> &Arc<TrainingQueries> {
-        &self.queries
+    pub fn plan(&self) -> &Arc<Plan> {
+        &self.plan
     }
 
-    /// Also counts the duplicates of keys that are not queried, if their hash modulo `parts` is `part`.
-    pub fn count_all_duplicates(&mut self, part: u64, parts: u64) {
-        self.retention.counted_keys = Some((part, parts));
+    /// Numbers records without an offset from this one on. No record may precede.
+    pub fn number_from(&mut self, offset: Offset) {
+        self.first_offset = offset;
     }
 
     /// Sets the order of the records that follow. The default is [`EventOrder::Arrival`].
     ///
     /// # Errors
-    /// [`TrainingHistoryError::ArrivalUnknown`] and [`TrainingHistoryError::TooLarge`].
+    /// [`TrainingHistoryError::ArrivalUnknown`].
     pub fn set_order(&mut self, order: EventOrder) -> Result<(), TrainingHistoryError> {
-        if order == EventOrder::Time && self.queries.known == TrainingMode::AsKnown {
+        if order == EventOrder::Time && self.known == TrainingMode::AsKnown {
             return Err(TrainingHistoryError::ArrivalUnknown);
         }
         if order != self.retention.order {
-            self.flush_all()?;
+            self.flush_all();
             self.retention.order = order;
         }
         Ok(())
@@ -174,20 +245,49 @@ impl TrainingHistory {
 
     #[must_use]
     pub fn decoder(&self, partition: PartitionId) -> Option<&RecordDecoder> {
-        self.partitions.get(&partition).map(|partition| &partition.interpreter)
+        self.partitions.get(&partition).map(|partition| &partition.decoder)
     }
 
     /// The decoder, for loading the schemas of the next record.
     pub fn decoder_mut(&mut self, partition: PartitionId) -> Option<&mut RecordDecoder> {
-        self.partitions.get_mut(&partition).map(|partition| &mut partition.interpreter)
+        self.partitions.get_mut(&partition).map(|partition| &mut partition.decoder)
     }
 
     /// Registers a partition, so that tokens may name it even if it has no records.
     ///
     /// # Errors
-    /// [`TrainingHistoryError::UnknownSource`] and [`TrainingHistoryError::TooLarge`].
+    /// [`TrainingHistoryError::UnknownSource`].
     pub fn register_partition(&mut self, partition: PartitionId) -> Result<(), TrainingHistoryError> {
-        if self.partitions.contains_key(&partition) { Ok(()) } else { self.open(partition) }
+        self.start_partition(
+            partition,
+            PartitionStart { cursor: LogCursor::start(self.first_offset), first_offset: None },
+        )
+    }
+
+    /// Like [`Self::register_partition`], in the middle of a partition. It has no effect on one that is registered.
+    ///
+    /// # Errors
+    /// [`TrainingHistoryError::UnknownSource`].
+    pub fn start_partition(&mut self, id: PartitionId, start: PartitionStart) -> Result<(), TrainingHistoryError> {
+        let Entry::Vacant(entry) = self.partitions.entry(id) else { return Ok(()) };
+        let source = self.plan.source(id.source()).ok_or(TrainingHistoryError::UnknownSource(id))?;
+        let PartitionStart { cursor, first_offset } = start;
+        entry.insert(HistoryPartition {
+            decoder: RecordDecoder::new(Arc::clone(&self.plan), id, cursor.into()),
+            span: PartitionSpan {
+                start: cursor,
+                end: cursor,
+                first: None,
+                first_applied_at: None,
+                last_applied_at: Timestamp::MIN,
+                loaded_at: None,
+            },
+            first_offset,
+            loaded_from: source.past.first_load_end.map_or(Offset::MAX, |end| end.saturating_sub(2)),
+            advances: Vec::new(),
+            open: Vec::new(),
+        });
+        Ok(())
     }
 
     /// Adds the next record of a partition, with its visibility time if known.
@@ -201,14 +301,11 @@ impl TrainingHistory {
         record: &RawRecord<'_>,
         applied_at: Option<Timestamp>,
     ) -> Result<RecordOutcome, TrainingHistoryError> {
-        if let Some(original) = record.headers.rejected_offset()
-            && let Some(state) = self.partitions.get_mut(&partition)
-            && state.first_offset.is_some_and(|first| first <= original)
-        {
-            state.repeated.push(record.offset);
-        }
+        let first = || self.partitions.get(&partition)?.first_offset;
+        let is_repeated =
+            record.headers.rejected_offset().is_some_and(|original| first().is_some_and(|it| it <= original));
         let record = RawRecord { admit: self.retention.order.admits(record.admit), ..*record };
-        self.read(partition, record.offset, applied_at, |interpreter| interpreter.record(&record))
+        self.read(partition, (record.offset, applied_at, is_repeated), |decoder| decoder.record(&record))
     }
 
     /// Like [`TrainingHistory::record`], for an already parsed record.
@@ -222,151 +319,86 @@ impl TrainingHistory {
         applied_at: Option<Timestamp>,
     ) -> Result<RecordOutcome, TrainingHistoryError> {
         let event = ParsedRecord { admit: self.retention.order.admits(event.admit), ..*event };
-        self.read(partition, event.offset, applied_at, |interpreter| interpreter.event(&event))
+        self.read(partition, (event.offset, applied_at, false), |decoder| decoder.event(&event))
     }
 
     /// The offset after the last record of a partition.
     #[must_use]
     pub fn next(&self, partition: PartitionId) -> Offset {
-        self.partitions.get(&partition).map_or(0, |partition| partition.interpreter.position().next)
+        self.partitions.get(&partition).map_or(self.first_offset, |partition| partition.decoder.position().next)
     }
 
     fn read(
         &mut self,
         id: PartitionId,
-        offset: Offset,
-        applied_at: Option<Timestamp>,
+        (offset, applied_at, is_repeated): (Offset, Option<Timestamp>, bool),
         read: impl FnOnce(&mut RecordDecoder) -> Option<RecordOutcome>,
     ) -> Result<RecordOutcome, TrainingHistoryError> {
         self.register_partition(id)?;
         let Some(partition) = self.partitions.get_mut(&id) else { return Err(TrainingHistoryError::UnknownSource(id)) };
-        let next = partition.interpreter.position().next;
-        let source = partition.interpreter.source_plan();
+        let next = partition.decoder.position().next;
+        let source = partition.decoder.source_plan();
         let counts_as_happened = source.table.is_some() && source.past.first_load_end.is_none();
         let applied_at = if counts_as_happened { Some(Timestamp::MIN) } else { applied_at };
-        partition.observe(offset, applied_at)?;
-        let outcome = read(&mut partition.interpreter);
-        if partition.interpreter.is_full() {
+        let visible_from = partition.check(offset, applied_at, self.needs_applied_at)?;
+        let outcome =
+            read(&mut partition.decoder).ok_or(TrainingHistoryError::OutOfOrder { partition: id, offset, next })?;
+        partition.note(offset, applied_at, self.known);
+        partition.open.push((offset, visible_from, is_repeated));
+        if partition.decoder.is_full() {
             self.flush(id);
-            self.check_budget()?;
+            self.spill_if_full()?;
         }
-        outcome.ok_or(TrainingHistoryError::OutOfOrder { partition: id, offset, next })
+        Ok(outcome)
     }
 
-    fn open(&mut self, id: PartitionId) -> Result<(), TrainingHistoryError> {
-        let plan = &self.queries.plan;
-        plan.source(id.source()).ok_or(TrainingHistoryError::UnknownSource(id))?;
-        let partition = HistoryPartition {
-            first_offset: None,
-            first_applied_at: None,
-            repeated: Vec::new(),
-            interpreter: RecordDecoder::new(Arc::clone(plan), id, PartitionPosition::start(0)),
-            checkpoints: VisibilityCheckpoints::new(
-                self.queries.offsets(id),
-                Arc::clone(&self.visibility_times.distinct),
-            ),
-        };
-        self.partitions.insert(id, partition);
-        self.check_budget()
-    }
-
-    /// Deduplicates and stores the requested rows decoded since the last call.
+    /// Retains the rows that were decoded since the last call.
     fn flush(&mut self, id: PartitionId) {
         let Some(partition) = self.partitions.get_mut(&id) else { return };
-        let Some(chunk) = partition.interpreter.cut() else { return };
-        let repeated = std::mem::take(&mut partition.repeated);
-        let source = partition.interpreter.source_plan();
-        self.queries.find_all(&chunk.rows, &mut self.found);
-        for (row, found) in chunk.rows.iter().zip(&self.found) {
-            let is_repeated = repeated.binary_search(&row.head.place.offset()).is_ok();
-            self.retention.add((id, source), &row, *found, is_repeated);
+        let Some(chunk) = partition.decoder.cut() else { return };
+        let mut records = partition.open.drain(..).peekable();
+        for row in &chunk.rows {
+            while records.next_if(|(offset, ..)| *offset < row.head.place.offset()).is_some() {}
+            let Some(&(_, applied_at, is_repeated)) = records.peek() else { unreachable!("each row has a record") };
+            self.retention.add((id, partition.decoder.source_plan()), &row, applied_at, is_repeated);
         }
-        self.retention.known.expire(id, |_| DedupHorizon::of(chunk.max_after, chunk.to, source.id_rules(id)));
     }
 
-    fn flush_all(&mut self) -> Result<(), TrainingHistoryError> {
+    fn flush_all(&mut self) {
         let ids: Vec<PartitionId> = self.partitions.keys().copied().collect();
         ids.into_iter().for_each(|id| self.flush(id));
-        self.check_budget()
     }
 
+    /// Moves the rows to the spill file if they exceed their memory.
+    ///
     /// # Errors
-    /// [`TrainingHistoryError::TooLarge`] if queries and rows need more memory than the budget.
-    pub fn check_budget(&self) -> Result<(), TrainingHistoryError> {
-        let checkpoints: usize = self.partitions.values().map(|partition| partition.checkpoints.bytes()).sum();
-        let bytes = self.queries.bytes() + checkpoints + self.retention.bytes();
-        if bytes > self.budget { Err(TrainingHistoryError::TooLarge { budget: self.budget }) } else { Ok(()) }
+    /// [`TrainingHistoryError::Spill`].
+    pub fn spill_if_full(&mut self) -> Result<(), TrainingHistoryError> {
+        Ok(self.retention.rows.rows.spill_if_full()?)
     }
 
-    /// Flushes all partitions and resolves the remaining checkpoints. No record may follow.
-    pub(super) fn finish(&mut self) -> Result<(), TrainingHistoryError> {
-        self.flush_all()?;
-        for partition in self.partitions.values_mut() {
-            let position = partition.interpreter.position();
-            partition.checkpoints.finish(VisiblePosition { next: position.next, max: position.max });
-        }
-        let known = self.queries.partitions();
-        let missing = known.iter().find(|(partition, _)| !self.partitions.contains_key(partition));
-        match (self.queries.known, missing) {
-            (TrainingMode::AsKnown, Some((partition, offset))) => {
-                Err(TrainingHistoryError::UnknownPartition { partition: *partition, offset: *offset })
-            }
-            _ => Ok(()),
-        }
+    /// As known, the records since the last call that have advanced the event time of their partition.
+    pub fn take_advances(&mut self) -> impl Iterator<Item = (PartitionId, Vec<ClockAdvance>)> {
+        let advanced = self.partitions.iter_mut().filter(|(_, partition)| !partition.advances.is_empty());
+        advanced.map(|(id, partition)| (*id, std::mem::take(&mut partition.advances)))
     }
 
-    /// Every row, in order of offset for each partition.
-    pub(super) fn retained_rows(&self) -> &RetainedRows {
-        &self.retention.rows
-    }
-
-    pub(super) fn checkpoints(&self) -> impl Iterator<Item = (PartitionId, &VisibilityCheckpoints)> {
-        self.partitions.iter().map(|(id, partition)| (*id, &partition.checkpoints))
-    }
-
-    /// The number of rows of queried entities, without duplicates. Final after the queries were evaluated.
-    #[must_use]
-    pub fn rows(&self) -> usize {
-        self.retention.matched
-    }
-
-    /// Final after the queries were evaluated.
-    #[must_use]
-    pub fn events_of(&self, view: usize) -> &ViewEvents {
-        &self.retention.views[view].events
-    }
-
-    /// When the first record of a source became visible, if its records tell.
-    #[must_use]
-    pub fn first_applied_at(&self, source: SourceId) -> Option<Timestamp> {
-        self.partitions.iter().filter(|(id, _)| id.source() == source).filter_map(|(_, it)| it.first_applied_at).min()
-    }
-
-    /// One line for each field whose values were rounded.
-    pub fn take_rounding(&mut self) -> Vec<String> {
-        let mut tallies: BTreeMap<SourceId, RoundingTally> = BTreeMap::new();
-        for (id, partition) in &mut self.partitions {
-            tallies.entry(id.source()).or_default().add(&partition.interpreter.take_rounding());
+    /// Ends the reading of records.
+    ///
+    /// # Errors
+    /// [`TrainingHistoryError::Spill`].
+    pub fn finish(mut self) -> Result<(RowBuckets, HistoryFacts), TrainingHistoryError> {
+        self.flush_all();
+        self.spill_if_full()?;
+        let mut facts = HistoryFacts { views: self.retention.views, ..HistoryFacts::default() };
+        for (id, mut partition) in self.partitions {
+            *facts.counters.entry(id.source()).or_default() += &partition.decoder.position().counters;
+            facts.rounding.entry(id.source()).or_default().add(&partition.decoder.take_rounding());
+            facts.partitions.insert(id, partition.span);
         }
         // These decoders have seen only the records with something to report, unless none could be drafted.
-        tallies.extend(std::mem::take(&mut self.rounding).into_iter().filter(|(_, drafted)| !drafted.is_empty()));
-        tallies.iter().flat_map(|(id, tally)| tally.lines(&self.queries.plan.sources[usize::from(id.0)])).collect()
-    }
-
-    /// The number of duplicate rows of the requested entities.
-    #[must_use]
-    pub fn duplicates(&self) -> u64 {
-        self.retention.duplicates
-    }
-
-    /// The record counters, summed over all partitions.
-    #[must_use]
-    pub fn counters(&self) -> PartitionCounters {
-        let mut counters = PartitionCounters::default();
-        for partition in self.partitions.values() {
-            counters += &partition.interpreter.position().counters;
-        }
-        counters
+        facts.rounding.extend(self.rounding.into_iter().filter(|(_, drafted)| !drafted.is_empty()));
+        Ok((self.retention.rows, facts))
     }
 }
 

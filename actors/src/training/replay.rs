@@ -1,252 +1,225 @@
-//! Evaluates training queries by replaying one entity at a time through a shard, up to each of its queries.
+//! Evaluates the queries of a bucket by replaying one entity at a time through a shard, up to each of its queries.
+//!
+//! The rows are ordered by their step with a counting sort. If they do not fit into memory, they are first distributed
+//! to windows of consecutive steps in the spill file. A step may span windows, so one key may have any number of rows.
 
-use std::ops::Range;
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::io;
+use std::ops::{AddAssign, Deref};
 use std::sync::Arc;
 
 use featuregrid_protocol::frame::{DecodedChunk, Frame};
-use featuregrid_protocol::ids::{Offset, PartitionId};
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::position::{PartitionCounters, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
-use featuregrid_protocol::row::{RowBatch, RowHead};
-
+use featuregrid_protocol::row::{Row, RowBatch};
 use featuregrid_protocol::time::{Span, Timestamp};
+use serde::{Deserialize, Serialize};
 
-use super::history::{TrainingHistory, TrainingHistoryError};
-use super::queries::{InternedCutoff, QueriedEntity, QueryHandler, TrainingMode, TrainingQuery};
-use super::rows::{RetainedRow, RowBucket};
-use super::visibility::VisiblePosition;
+use super::duplicates::DuplicateRows;
+use super::queries::{QueryHandler, TrainingQueries};
+use super::rows::{DuplicateRule, RowBuckets, RowChunk, RowLists, RowOrigin, row_bytes};
+use super::schedule::{QuerySlice, ReplaySchedule, ReplayStep, VisibleRows};
 use crate::shard::Shard;
 use crate::window::AsOf;
 
 /// A slice with fewer queries saves less than the replay of the rows before it costs.
 const SLICE_QUERIES_MIN: usize = 1024;
+/// Bounds the copy of a long step.
+const FRAME_ROWS: usize = 1024;
 
-/// Queries of some entities, with their rows.
+/// The step of a row, and its partition.
+type RowStep = (u32, PartitionId);
+/// The memory that sorting a row takes.
+const SORT_BYTES: usize = size_of::<(RowStep, Row<'_>)>() + 2 * size_of::<u32>();
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplayCounts {
+    /// The rows of queried entities, without duplicates.
+    pub applied: usize,
+    pub duplicates: u64,
+    /// The duplicates of entities that are not queried. Only meaningful if the rows were not filtered.
+    pub other_duplicates: u64,
+    /// The views in which a queried entity has a row.
+    pub matched_views: BTreeSet<u16>,
+}
+
+impl AddAssign for ReplayCounts {
+    fn add_assign(&mut self, other: Self) {
+        self.applied += other.applied;
+        self.duplicates += other.duplicates;
+        self.other_duplicates += other.other_duplicates;
+        self.matched_views.extend(other.matched_views);
+    }
+}
+
+/// Queries with their clocks, and the rows of their keys.
+pub struct TrainingReplay<'a> {
+    queries: &'a TrainingQueries,
+    rows: &'a RowBuckets,
+    threads: usize,
+    entities_by_bucket: IndexGroups,
+    queries_by_entity: IndexGroups,
+}
+
+impl<'a> TrainingReplay<'a> {
+    /// This many threads share the memory of the replay.
+    #[must_use]
+    pub fn new(queries: &'a TrainingQueries, rows: &'a RowBuckets, threads: usize) -> Self {
+        let buckets = queries.entities.iter().map(|entity| rows.buckets.of(entity.hash));
+        let entities = queries.list.iter().map(|query| query.entity as usize);
+        let entities_by_bucket = IndexGroups::new(rows.buckets.count(), buckets);
+        let queries_by_entity = IndexGroups::new(queries.entities.len(), entities);
+        Self { queries, rows, threads, entities_by_bucket, queries_by_entity }
+    }
+
+    /// One for each bucket, and several for a bucket that would occupy one thread for long.
+    pub fn parts(&self) -> impl Iterator<Item = TrainingPart<'_>> {
+        let most = (self.queries.list.len() / (2 * self.threads)).max(SLICE_QUERIES_MIN);
+        (0..self.rows.buckets.count()).flat_map(move |bucket| {
+            let queries: usize = self.entities(bucket).map(|(_, queries)| queries.len()).sum();
+            let count = queries.div_ceil(most).clamp(1, self.threads);
+            (0..count).map(move |number| TrainingPart { replay: self, bucket, slice: QuerySlice { number, count } })
+        })
+    }
+
+    /// The shard of one thread.
+    #[must_use]
+    pub fn new_shard(&self) -> ReplayShard {
+        let chunk = DecodedChunk {
+            index: self.queries.plan.index,
+            from: 0,
+            to: 0,
+            max_before: Timestamp::MIN,
+            max_after: Timestamp::MIN,
+            last_before: None,
+            last_after: None,
+            deltas: PartitionCounters::default(),
+            rows: RowBatch::default(),
+        };
+        ReplayShard {
+            shard: Shard::new(Arc::clone(&self.queries.plan)),
+            ranges: RangeSet::from_iter([RangeId::WHOLE]),
+            frame: chunk.into_local_frame(PartitionId::default()),
+        }
+    }
+
+    fn entities(&self, bucket: usize) -> impl ExactSizeIterator<Item = (u32, &[u32])> {
+        self.entities_by_bucket.of(bucket).iter().map(|entity| (*entity, self.queries_by_entity.of(*entity as usize)))
+    }
+}
+
+/// Queries of the entities of one bucket.
 pub struct TrainingPart<'a> {
-    history: &'a TrainingHistory,
-    bucket: &'a RowBucket,
-    queried: Arc<IndexesByEntity>,
+    replay: &'a TrainingReplay<'a>,
+    bucket: usize,
     slice: QuerySlice,
 }
 
-/// One of several equal shares of each entity's queries, in the order of their replay.
-#[derive(Clone, Copy)]
-struct QuerySlice {
-    number: usize,
-    count: usize,
-}
-
-impl QuerySlice {
-    fn of<T>(self, queries: &[T]) -> &[T] {
-        &queries[queries.len() * self.number / self.count..queries.len() * (self.number + 1) / self.count]
-    }
-}
-
 impl TrainingPart<'_> {
-    /// Evaluates its queries, entity by entity.
-    pub fn evaluate(self, replay: &mut ReplayShard, handler: &mut impl QueryHandler) {
-        let Self { history, bucket, queried, slice } = self;
-        let rows = IndexesByEntity::new(bucket.entities.clone(), bucket.iter().map(|held| held.entity));
-        let mut held = Vec::new();
-        for number in bucket.entities.clone() {
-            held.clear();
-            held.extend(rows.of(number).iter().map(|row| bucket.get(*row as usize)));
-            let entity = &history.queries.entities[number];
-            let queries = queried.of(number).to_vec();
-            match history.queries.known {
-                TrainingMode::AsHappened => {
-                    history.replay_as_happened(entity, &mut held, (queries, slice), replay, handler)
-                }
-                TrainingMode::AsKnown => {
-                    let (early, known) =
-                        queries.into_iter().partition(|query| history.precedes_first_load(entity, *query));
-                    history.replay_as_known(entity, &mut held, (known, slice), replay, handler);
-                    if !Vec::is_empty(&early) {
-                        history.replay_as_happened(entity, &mut held, (early, slice), replay, handler);
+    /// Evaluates its queries. The counts of all parts add up.
+    ///
+    /// # Errors
+    /// That of the spill file.
+    pub fn evaluate(self, shard: &mut ReplayShard, handler: &mut impl QueryHandler) -> io::Result<ReplayCounts> {
+        let TrainingReplay { queries, rows, threads, .. } = *self.replay;
+        let list = &rows.rows.lists[self.bucket];
+        let file = &rows.rows.file;
+        let memory = rows.replay_memory / threads;
+        let schedule = ReplaySchedule::new(queries, self.replay.entities(self.bucket), self.slice);
+        let mut run = ReplayRun { queries, steps: &schedule.steps, begun: 0, shard, handler };
+        let mut counts = ReplayCounts::default();
+        let mut is_done = false;
+        if list.bytes + list.rows * SORT_BYTES <= memory {
+            let chunks = list.chunks(&**file).collect::<io::Result<Vec<_>>>()?;
+            let duplicates = DuplicateRows::find(&queries.plan, (list, memory), || chunks.iter().map(|it| Ok(&**it)))?;
+            let mut placer = RowPlacer::new(&schedule, &duplicates);
+            let mut placed = Vec::with_capacity(list.rows);
+            // A row is placed for each chain of its entity.
+            is_done = chunks.iter().all(|chunk| {
+                placer.place(chunk, |step, row| placed.push((step, row)));
+                placed.len() * SORT_BYTES <= memory
+            });
+            if is_done {
+                run.apply(&placed);
+                counts = placer.counts;
+            }
+        }
+        if !is_done {
+            let duplicates = DuplicateRows::find(&queries.plan, (list, memory), || list.chunks(&**file))?;
+            let window_bytes = (memory / 2).max(1);
+            let bytes = |row: &Row<'_>| row_bytes::<RowStep>(row) + SORT_BYTES;
+            let mut positions = vec![0; schedule.steps.len()];
+            counts = RowPlacer::new(&schedule, &duplicates).place_all(list.chunks(&**file), |(step, _), row| {
+                positions[step as usize] += bytes(&row);
+                Ok(())
+            })?;
+            let total = positions.iter_mut().fold(0, |start, bytes| start + std::mem::replace(bytes, start));
+            let mut windows = RowLists::new(total.div_ceil(window_bytes), window_bytes, Arc::clone(file));
+            RowPlacer::new(&schedule, &duplicates).place_all(list.chunks(&**file), |step, row| {
+                let position = &mut positions[step.0 as usize];
+                windows.push(*position / window_bytes, step, &Row { id: None, ..row });
+                *position += bytes(&row);
+                windows.spill_if_full()
+            })?;
+            for window in &windows.lists {
+                let chunks: Vec<Cow<'_, RowChunk<RowStep>>> = window.chunks(&**file).collect::<io::Result<_>>()?;
+                run.apply(&chunks.iter().flat_map(|chunk| chunk.iter()).collect::<Vec<_>>());
+            }
+        }
+        run.advance_to(schedule.steps.len());
+        Ok(if self.slice.number == 0 { counts } else { ReplayCounts::default() })
+    }
+}
+
+/// Takes the rows of a bucket in order, and finds their steps.
+struct RowPlacer<'a> {
+    schedule: &'a ReplaySchedule<'a>,
+    duplicates: &'a DuplicateRows,
+    index: usize,
+    counts: ReplayCounts,
+}
+
+impl<'a> RowPlacer<'a> {
+    fn new(schedule: &'a ReplaySchedule<'a>, duplicates: &'a DuplicateRows) -> Self {
+        Self { schedule, duplicates, index: 0, counts: ReplayCounts::default() }
+    }
+
+    #[inline]
+    fn place<'r>(&mut self, chunk: &'r RowChunk<RowOrigin>, mut take: impl FnMut(RowStep, Row<'r>)) {
+        let mut matched = None;
+        for (origin, row) in chunk.iter() {
+            let is_duplicate = matches!(origin.rule, DuplicateRule::Always | DuplicateRule::AlwaysWithId)
+                || self.duplicates.contains(self.index);
+            self.index += 1;
+            match self.schedule.steps_of(origin, &row) {
+                None => self.counts.other_duplicates += u64::from(is_duplicate),
+                Some(_) if is_duplicate => self.counts.duplicates += 1,
+                Some(steps) => {
+                    self.counts.applied += 1;
+                    if matched.replace(row.head.view) != Some(row.head.view) {
+                        self.counts.matched_views.insert(row.head.view);
                     }
+                    steps.for_each(|step| take((step, origin.partition), row));
                 }
             }
         }
     }
-}
 
-impl TrainingHistory {
-    /// Evaluates all queries on this thread.
-    ///
-    /// # Errors
-    /// As [`Self::parts`], before any result is delivered.
-    pub fn evaluate(&mut self, mut handler: impl QueryHandler) -> Result<(), TrainingHistoryError> {
-        let mut replay = self.replay_shards()();
-        self.parts(1)?.for_each(|part| part.evaluate(&mut replay, &mut handler));
-        Ok(())
-    }
-
-    /// Returns a function that creates the shard of a thread.
-    pub fn replay_shards(&self) -> impl Fn() -> ReplayShard + use<> {
-        let plan = Arc::clone(&self.queries.plan);
-        move || ReplayShard::new(Arc::clone(&plan))
-    }
-
-    /// Ends the reading of records, and splits the queries into parts for this many threads. The queries of an entity
-    /// that would occupy one thread for long are split too: a slice applies the rows before it without reading.
-    ///
-    /// # Errors
-    /// [`TrainingHistoryError::UnknownPartition`] or [`TrainingHistoryError::TooLarge`].
-    pub fn parts(&mut self, threads: usize) -> Result<impl Iterator<Item = TrainingPart<'_>>, TrainingHistoryError> {
-        self.finish()?;
-        let history = &*self;
-        let entities = history.queries.list.iter().map(|query| query.entity);
-        let queried = Arc::new(IndexesByEntity::new(0..history.queries.entities.len(), entities));
-        let buckets = history.retained_rows().buckets().iter();
-        let most = (history.queries.list.len() / (2 * threads)).max(SLICE_QUERIES_MIN);
-        Ok(buckets.flat_map(move |bucket| {
-            let queried = Arc::clone(&queried);
-            let queries: usize = bucket.entities.clone().map(|entity| queried.of(entity).len()).sum();
-            let count = queries.div_ceil(most).clamp(1, threads);
-            (0..count).map(move |number| TrainingPart {
-                history,
-                bucket,
-                queried: Arc::clone(&queried),
-                slice: QuerySlice { number, count },
-            })
-        }))
-    }
-
-    /// Replays events in event time order. T is one tick before each evaluation time, so that features with and without
-    /// the current event are in range for any slack.
-    fn replay_as_happened(
-        &self,
-        entity: &QueriedEntity,
-        held: &mut [RetainedRow],
-        (mut queries, slice): (Vec<u32>, QuerySlice),
-        replay: &mut ReplayShard,
-        handler: &mut impl QueryHandler,
-    ) {
-        held.sort_unstable_by_key(|row| (row.ts, row.partition, row.place));
-        queries.sort_by_key(|query| self.query(*query).as_of);
-        replay.reset();
-        let is_table = self.queries.plan.views[usize::from(entity.view)].table.is_some();
-        let mut at = 0;
-        for &query in slice.of(&queries) {
-            let as_of = self.query(query).as_of;
-            // Few rows lie between two queries, so a binary search of all would be slower.
-            let is_due = |row: &&RetainedRow| row.ts < as_of || is_table && row.ts == as_of;
-            let until = at + held[at..].iter().take_while(is_due).count();
-            let due = &mut held[at..until];
-            due.sort_unstable_by_key(|row| (row.partition, row.place));
-            for rows in due.chunk_by(|a, b| a.partition == b.partition) {
-                let next = rows.last().map_or(0, |row| row.place.offset() + 1);
-                replay.apply(self, entity, rows, rows[0].partition, VisiblePosition { next, max: as_of - Span::TICK });
-            }
-            at = until;
-            replay.read(entity, query, as_of, handler);
+    fn place_all(
+        mut self,
+        chunks: impl Iterator<Item = io::Result<impl Deref<Target = RowChunk<RowOrigin>>>>,
+        mut take: impl FnMut(RowStep, Row<'_>) -> io::Result<()>,
+    ) -> io::Result<ReplayCounts> {
+        for chunk in chunks {
+            let mut taken = Ok(());
+            self.place(&*chunk?, |step, row| {
+                taken = std::mem::replace(&mut taken, Ok(())).and_then(|()| take(step, row))
+            });
+            taken?;
         }
-    }
-
-    /// Replays events in offset order, up to each query's offsets. Starts over if an offset is below the previous
-    /// query's, as with tokens from another replica or after a restart.
-    fn replay_as_known(
-        &self,
-        entity: &QueriedEntity,
-        held: &mut [RetainedRow],
-        (queries, slice): (Vec<u32>, QuerySlice),
-        replay: &mut ReplayShard,
-        handler: &mut impl QueryHandler,
-    ) {
-        held.sort_unstable_by_key(|row| (row.partition, row.place));
-        let mut ordered: Vec<(u32, Vec<(PartitionId, VisiblePosition)>)> =
-            queries.into_iter().map(|query| (query, self.positions(query))).collect();
-        // Sorting by the sum of offsets orders all comparable vectors correctly.
-        ordered.sort_by_key(|(_, positions)| {
-            positions.iter().map(|(_, position)| u128::from(position.next)).sum::<u128>()
-        });
-        replay.reset();
-        let mut applied: Vec<Offset> = Vec::new();
-        for &(query, ref positions) in slice.of(&ordered) {
-            if positions.iter().zip(&applied).any(|((_, position), before)| position.next < *before) {
-                replay.reset();
-                applied.clear();
-            }
-            applied.resize(positions.len(), 0);
-            for (&(partition, position), before) in positions.iter().zip(&mut applied) {
-                if position.next <= *before {
-                    continue;
-                }
-                let from = held.partition_point(|row| (row.partition, row.place.offset()) < (partition, *before));
-                let to = held.partition_point(|row| (row.partition, row.place.offset()) < (partition, position.next));
-                replay.apply(self, entity, &held[from..to], partition, position);
-                *before = position.next;
-            }
-            replay.read(entity, query, self.query(query).as_of, handler);
-        }
-    }
-
-    /// Whether the query is about a table that could not have answered it, or whose loads are not known.
-    fn precedes_first_load(&self, entity: &QueriedEntity, query: u32) -> bool {
-        let view = &self.queries.plan.views[usize::from(entity.view)];
-        let is_loaded = |end: Offset| {
-            let mut positions = self.positions(query).into_iter();
-            positions.any(|(partition, at)| partition == PartitionId::of_table(view.source) && at.next + 1 >= end)
-        };
-        view.table.is_some() && !self.queries.plan.source_of(view).past.first_load_end.is_some_and(is_loaded)
-    }
-
-    fn query(&self, number: u32) -> TrainingQuery {
-        self.queries.list[number as usize]
-    }
-
-    /// The positions of all partitions at the cutoff of a query, in a fixed order.
-    fn positions(&self, query: u32) -> Vec<(PartitionId, VisiblePosition)> {
-        let position = |(partition, marks): (PartitionId, &super::visibility::VisibilityCheckpoints)| {
-            let position = match self.query(query).cutoff {
-                InternedCutoff::Nothing => VisiblePosition { next: 0, max: Timestamp::MIN },
-                InternedCutoff::Token(token) if !partition.is_import() => {
-                    marks.at_offset(self.queries.tokens[token as usize].get(partition))
-                }
-                InternedCutoff::At(_) | InternedCutoff::Token(_) => {
-                    marks.at_time(self.visibility_times.index_by_query[query as usize] as usize)
-                }
-            };
-            (partition, position)
-        };
-        self.checkpoints().map(position).collect()
-    }
-}
-
-/// Item indexes grouped by entity, in their original order.
-struct IndexesByEntity {
-    first: usize,
-    starts: Vec<u32>,
-    numbers: Vec<u32>,
-}
-
-impl IndexesByEntity {
-    fn new(entities: Range<usize>, of: impl Iterator<Item = u32> + Clone) -> Self {
-        let first = entities.start;
-        let of = of.map(|entity| entity as usize - first);
-        let mut starts = vec![0u32; entities.len() + 1];
-        for entity in of.clone() {
-            starts[entity + 1] += 1;
-        }
-        let mut sum = 0;
-        for start in &mut starts {
-            sum += *start;
-            *start = sum;
-        }
-        let mut numbers = vec![0; sum as usize];
-        let mut next = starts.clone();
-        for (number, entity) in (0..).zip(of) {
-            let at = &mut next[entity];
-            numbers[*at as usize] = number;
-            *at += 1;
-        }
-        Self { first, starts, numbers }
-    }
-
-    fn of(&self, entity: usize) -> &[u32] {
-        let entity = entity - self.first;
-        &self.numbers[self.starts[entity] as usize..self.starts[entity + 1] as usize]
+        Ok(self.counts)
     }
 }
 
@@ -257,58 +230,106 @@ pub struct ReplayShard {
     frame: Frame,
 }
 
-impl ReplayShard {
-    fn new(plan: Arc<Plan>) -> Self {
-        let shard = Shard::new(plan);
-        let frame = DecodedChunk {
-            index: shard.plan().index,
-            from: 0,
-            to: 0,
-            max_before: Timestamp::MIN,
-            max_after: Timestamp::MIN,
-            last_before: None,
-            last_after: None,
-            deltas: PartitionCounters::default(),
-            rows: RowBatch::default(),
+/// Walks through the steps of a schedule.
+struct ReplayRun<'a, H> {
+    queries: &'a TrainingQueries,
+    steps: &'a [ReplayStep],
+    /// The number of steps that have begun. The last of them may still get rows.
+    begun: usize,
+    shard: &'a mut ReplayShard,
+    handler: &'a mut H,
+}
+
+impl<H: QueryHandler> ReplayRun<'_, H> {
+    /// No row may be of a step before those of the last call.
+    fn apply(&mut self, rows: &[(RowStep, Row<'_>)]) {
+        let steps = rows.iter().map(|((step, _), _)| *step as usize);
+        let (Some(first), Some(last)) = (steps.clone().min(), steps.clone().max()) else { return };
+        let by_step = IndexGroups::new(last - first + 1, steps.map(|step| step - first));
+        for step in first..=last {
+            self.advance_to(step);
+            for index in by_step.of(step - first) {
+                let ((_, partition), row) = &rows[*index as usize];
+                if self.shard.frame.partition != *partition || self.shard.frame.chunk.rows.len() == FRAME_ROWS {
+                    self.flush();
+                    self.shard.frame.partition = *partition;
+                }
+                self.shard.frame.chunk.rows.copy(&Row { id: None, ..*row });
+            }
         }
-        .into_local_frame(PartitionId::default());
-        Self { shard, ranges: RangeSet::from_iter([RangeId::WHOLE]), frame }
     }
 
-    fn reset(&mut self) {
-        self.shard.add_range(RangeId::WHOLE, PartitionPositions::new());
-    }
-
-    /// Applies rows of one partition and advances it to `position`.
-    fn apply(
-        &mut self,
-        history: &TrainingHistory,
-        entity: &QueriedEntity,
-        rows: &[RetainedRow],
-        partition: PartitionId,
-        position: VisiblePosition,
-    ) {
-        let QueriedEntity { view, hash, ref key, .. } = *entity;
-        self.frame.partition = partition;
-        self.frame.chunk.to = position.next;
-        self.frame.chunk.max_after = position.max;
-        self.frame.chunk.rows.clear();
-        for held in rows {
-            let RetainedRow { ts, place, present, bad, .. } = *held;
-            let head = RowHead { hash, ts, place, present, bad, view, key_len: 0, number_len: 0 };
-            self.frame.chunk.rows.push(head, key, history.retained_rows().numbers(held));
-            self.frame.chunk.rows.set_texts(history.retained_rows().texts(held));
+    fn flush(&mut self) {
+        let ReplayShard { shard, ranges, frame } = self.shard;
+        if !frame.chunk.rows.is_empty() {
+            shard.apply(frame, ranges);
+            frame.chunk.rows.clear();
         }
-        self.shard.apply(&self.frame, &self.ranges);
     }
 
-    fn read(&mut self, entity: &QueriedEntity, query: u32, as_of: Timestamp, handler: &mut impl QueryHandler) {
+    /// Evaluates the queries before `step`, and begins it.
+    fn advance_to(&mut self, step: usize) {
+        while self.begun <= step {
+            if let Some(ended) = self.begun.checked_sub(1) {
+                self.read(self.steps[ended]);
+            }
+            if let Some(&ReplayStep { query, visible, begins_chain }) = self.steps.get(self.begun) {
+                if begins_chain {
+                    self.shard.shard.add_range(RangeId::WHOLE, PartitionPositions::new());
+                }
+                let query = &self.queries.list[query as usize];
+                self.shard.frame.chunk.max_after = match visible {
+                    // So features with and without the current event are in range for any slack.
+                    VisibleRows::HappenedBefore(_) => query.as_of - Span::TICK,
+                    VisibleRows::AppliedBy(_) | VisibleRows::Token(..) => query.clock,
+                };
+            }
+            self.begun += 1;
+        }
+    }
+
+    fn read(&mut self, ReplayStep { query: number, visible, .. }: ReplayStep) {
+        let query = &self.queries.list[number as usize];
+        let ReplayShard { shard, ranges, frame } = self.shard;
+        if frame.chunk.rows.is_empty() && !matches!(visible, VisibleRows::HappenedBefore(_)) {
+            // A frame of any partition of the source advances T.
+            frame.partition = PartitionId::of_table(self.queries.view_of(query).source);
+            shard.apply(frame, ranges);
+        }
+        self.flush();
+        let entity = &self.queries.entities[query.entity as usize];
+        let sent = self.handler.request_values(number as usize);
         // Always succeeds: the single range holds every key, and queries name views of the plan.
-        let sent = handler.request_values(query as usize);
-        let view = usize::from(entity.view);
-        let as_of = AsOf::At(as_of);
-        if let Some(reading) = self.shard.read_with(view, &entity.key, as_of, sent.row(0)) {
-            handler.on_result(query as usize, reading);
+        if let Some(reading) =
+            self.shard.shard.read_with(entity.view.into(), &entity.key, AsOf::At(query.as_of), sent.row(0))
+        {
+            self.handler.on_result(number as usize, reading);
         }
+    }
+}
+
+/// The indexes of items by group, in their original order.
+struct IndexGroups {
+    starts: Vec<u32>,
+    indexes: Vec<u32>,
+}
+
+impl IndexGroups {
+    /// `of` has the group of each item.
+    fn new(groups: usize, of: impl Iterator<Item = usize> + Clone) -> Self {
+        let mut starts = vec![0u32; groups + 1];
+        of.clone().for_each(|group| starts[group] += 1);
+        let items = starts.iter_mut().fold(0, |start, count| start + std::mem::replace(count, start));
+        let mut indexes = vec![0; items as usize];
+        let mut next = starts.clone();
+        for (index, group) in (0..).zip(of) {
+            indexes[next[group] as usize] = index;
+            next[group] += 1;
+        }
+        Self { starts, indexes }
+    }
+
+    fn of(&self, group: usize) -> &[u32] {
+        &self.indexes[self.starts[group] as usize..self.starts[group + 1] as usize]
     }
 }

@@ -1,193 +1,240 @@
-//! Stores the rows of the queried entities in buckets of consecutive entities, for locality during replay.
+//! Lists of decoded rows in order of arrival. They move to a file when they outgrow their memory.
 
-use std::ops::Range;
+use std::borrow::Cow;
+use std::fmt::Debug;
+use std::io;
+use std::sync::Arc;
 
+use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::PartitionId;
-use featuregrid_protocol::row::{PackedTexts, RowPlace};
+use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::row::{EventId, Row, RowBatch, RowHead};
 use featuregrid_protocol::time::Timestamp;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
-/// Small enough that the tails of all buckets stay in the CPU cache while rows are appended.
-const BUCKETS_MAX: usize = 256;
-/// Rows per chunk of a bucket. Chunks keep reallocation and unused capacity small.
-const CHUNK_ROWS: usize = 1 << 7;
+/// Chunks keep reallocation and unused capacity small.
+const CHUNK_BYTES: usize = 16 << 10;
+const CHUNK: &str = "chunk of rows";
 
-/// An accepted row of a queried entity.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct RetainedRow {
-    pub(super) ts: Timestamp,
-    pub(super) place: RowPlace,
-    pub(super) present: u64,
-    pub(super) bad: u64,
+/// A temporary file that only grows. Several threads use it at the same time.
+pub trait SpillFile: Debug + Send + Sync {
+    /// Returns the position of the bytes.
+    ///
+    /// # Errors
+    /// The disk is full or broken.
+    fn append(&self, bytes: &[u8]) -> io::Result<u64>;
+
+    /// Fills `bytes` from this position on.
+    ///
+    /// # Errors
+    /// The disk is broken.
+    fn read(&self, position: u64, bytes: &mut [u8]) -> io::Result<()>;
+}
+
+/// Assigns keys to buckets.
+#[derive(Clone, Copy, Debug)]
+pub struct KeyBuckets {
+    count: u32,
+    /// An odd factor, so that the keys of one bucket spread over all buckets of the other kind.
+    mixer: u64,
+}
+
+impl KeyBuckets {
+    /// Those of one process. So few that the ends of all lists stay in the CPU cache while rows are appended.
+    pub const LOCAL: Self = Self { count: 256, mixer: 0x9E37_79B9_7F4A_7C15 };
+
+    /// Those that different processes replay.
+    #[must_use]
+    pub fn distributed(count: u32) -> Self {
+        Self { count, mixer: 0xD6E8_FEB8_6659_FD93 }
+    }
+
+    #[must_use]
+    pub fn count(self) -> usize {
+        self.count as usize
+    }
+
+    #[inline]
+    #[must_use]
+    pub fn of(self, key: KeyHash) -> usize {
+        (((key.0.wrapping_mul(self.mixer) >> 32) * u64::from(self.count)) >> 32) as usize
+    }
+}
+
+/// How it is found out whether a row is a duplicate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum DuplicateRule {
+    /// As in serving.
+    FirstToArrive,
+    /// Of the rows with one id, the earliest counts.
+    Earliest,
+    /// It is one, and its id does not count.
+    Always,
+    /// It is one, because an import replaces it. As in serving, its id counts.
+    AlwaysWithId,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct RowOrigin {
     pub(super) partition: PartitionId,
-    pub(super) entity: u32,
-    /// The chunk that holds the row's numbers and texts. Their offsets follow.
-    chunk: u32,
-    numbers: u32,
-    texts: u32,
-    number_len: u16,
-    text_len: u16,
+    pub(super) applied_at: Timestamp,
+    pub(super) rule: DuplicateRule,
 }
 
-impl RetainedRow {
-    /// A row without its numbers and texts.
-    pub(super) fn new(partition: PartitionId, entity: u32, ts: Timestamp, place: RowPlace, marks: (u64, u64)) -> Self {
-        let (present, bad) = marks;
-        Self { ts, place, present, bad, partition, entity, ..Self::default() }
-    }
+/// Rows, each with a tag.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct RowChunk<T> {
+    rows: RowBatch,
+    tags: Vec<T>,
 }
 
-#[derive(Debug, Default)]
-struct RowChunk {
-    held: Vec<RetainedRow>,
-    numbers: Vec<i64>,
-    texts: String,
-}
-
-/// The rows of consecutive entities.
-#[derive(Debug)]
-pub(super) struct RowBucket {
-    pub(super) entities: Range<usize>,
-    chunks: Vec<RowChunk>,
-    len: usize,
-}
-
-#[derive(Debug)]
-pub(super) struct RetainedRows {
-    buckets: Vec<RowBucket>,
-    /// Entities of each bucket; the last may have fewer.
-    entities_per_bucket: usize,
-    len: usize,
-    numbers: usize,
-    text_bytes: usize,
-}
-
-impl RetainedRows {
-    pub(super) fn new(entities: usize) -> Self {
-        let entities_per_bucket = entities.div_ceil(BUCKETS_MAX).max(1);
-        let bucket = |first: usize| RowBucket {
-            entities: first..(first + entities_per_bucket).min(entities),
-            chunks: Vec::new(),
-            len: 0,
-        };
-        let buckets = (0..entities).step_by(entities_per_bucket).map(bucket).collect();
-        Self { buckets, entities_per_bucket, len: 0, numbers: 0, text_bytes: 0 }
-    }
-
-    pub(super) fn push(&mut self, held: RetainedRow, numbers: &[i64], texts: PackedTexts<'_>) {
-        let bucket = &mut self.buckets[held.entity as usize / self.entities_per_bucket];
-        if bucket.len.is_multiple_of(CHUNK_ROWS) {
-            // A bucket that has filled a chunk will probably fill another.
-            let like = bucket.chunks.last().map(|full| (full.held.len(), full.numbers.len(), full.texts.len()));
-            let (held, numbers, texts) = like.unwrap_or_default();
-            bucket.chunks.push(RowChunk {
-                held: Vec::with_capacity(held),
-                numbers: Vec::with_capacity(numbers),
-                texts: String::with_capacity(texts),
-            });
-        }
-        let chunk = bucket.chunks.len() as u32 - 1;
-        let Some(last) = bucket.chunks.last_mut() else { return };
-        let number_len = numbers.len() as u16;
-        let text_len = texts.packed().len() as u16;
-        let numbers_at = last.numbers.len() as u32;
-        let texts_at = last.texts.len() as u32;
-        last.numbers.extend_from_slice(numbers);
-        last.texts.push_str(texts.packed());
-        last.held.push(RetainedRow { chunk, numbers: numbers_at, texts: texts_at, number_len, text_len, ..held });
-        bucket.len += 1;
-        self.len += 1;
-        self.numbers += numbers.len();
-        self.text_bytes += texts.packed().len();
-    }
-
-    /// The index that the entity's next row gets in its bucket.
-    pub(super) fn next_index(&self, entity: u32) -> usize {
-        self.buckets[entity as usize / self.entities_per_bucket].len
-    }
-
-    /// Moves a row past every evaluation time, so that a replay in order of time never reaches it.
-    pub(super) fn discard(&mut self, entity: u32, index: usize) {
-        let bucket = &mut self.buckets[entity as usize / self.entities_per_bucket];
-        bucket.chunks[index / CHUNK_ROWS].held[index % CHUNK_ROWS].ts = Timestamp::MAX;
-    }
-
-    /// Memory use, including the sort indexes.
-    pub(super) fn bytes(&self) -> usize {
-        self.len * (size_of::<RetainedRow>() + size_of::<u32>()) + self.numbers * size_of::<i64>() + self.text_bytes
-    }
-
-    /// In entity order.
-    pub(super) fn buckets(&self) -> &[RowBucket] {
-        &self.buckets
-    }
-
-    pub(super) fn numbers(&self, held: &RetainedRow) -> &[i64] {
-        let from = held.numbers as usize;
-        &self.chunk(held).numbers[from..from + usize::from(held.number_len)]
-    }
-
-    pub(super) fn texts(&self, held: &RetainedRow) -> PackedTexts<'_> {
-        let from = held.texts as usize;
-        PackedTexts::of(&self.chunk(held).texts[from..from + usize::from(held.text_len)])
-    }
-
-    fn chunk(&self, held: &RetainedRow) -> &RowChunk {
-        &self.buckets[held.entity as usize / self.entities_per_bucket].chunks[held.chunk as usize]
+impl<T: Copy> RowChunk<T> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (T, Row<'_>)> {
+        self.tags.iter().copied().zip(&self.rows)
     }
 }
 
-impl RowBucket {
-    /// In the order they were appended.
-    pub(super) fn iter(&self) -> impl Iterator<Item = &RetainedRow> + Clone {
-        self.chunks.iter().flat_map(|chunk| &chunk.held)
-    }
-
-    /// The row at index `at`, in append order.
-    pub(super) fn get(&self, at: usize) -> RetainedRow {
-        self.chunks[at / CHUNK_ROWS].held[at % CHUNK_ROWS]
-    }
+#[derive(Clone, Debug)]
+enum StoredChunk<T> {
+    Held(RowChunk<T>),
+    Spilled { position: u64, len: usize },
 }
 
-#[cfg(test)]
-mod tests {
-    use featuregrid_protocol::row::TextBuffer;
+#[derive(Clone, Debug)]
+pub(super) struct RowList<T> {
+    chunks: Vec<StoredChunk<T>>,
+    /// The bytes that the last chunk may still take.
+    room: usize,
+    pub(super) rows: usize,
+    /// The rows with an event id.
+    pub(super) ids: usize,
+    /// The memory that all rows would need.
+    pub(super) bytes: usize,
+}
 
-    use super::*;
-
-    #[test]
-    fn rows_keep_order_and_values_across_chunks_and_buckets() {
-        for entities in [1, 2, BUCKETS_MAX - 1, BUCKETS_MAX, BUCKETS_MAX + 1, 3 * BUCKETS_MAX + 7] {
-            let mut rows = RetainedRows::new(entities);
-            let count = 3 * CHUNK_ROWS.max(entities) + 3;
-            let mut text = TextBuffer::default();
-            for at in 0..count {
-                let held = RetainedRow::new(
-                    PartitionId(1),
-                    (at % entities) as u32,
-                    Timestamp(at as i64),
-                    RowPlace::of(0),
-                    (1, 0),
-                );
-                text.clear();
-                (0..at % 2).for_each(|_| text.push(&at.to_string()));
-                rows.push(held, &[at as i64, -1][..usize::from(at.is_multiple_of(3)) * 2], text.texts());
+impl<T: Copy + DeserializeOwned> RowList<T> {
+    /// Reads the spilled ones.
+    pub(super) fn chunks<'a>(
+        &'a self,
+        file: &'a dyn SpillFile,
+    ) -> impl Iterator<Item = io::Result<Cow<'a, RowChunk<T>>>> {
+        let mut bytes = Vec::new();
+        self.chunks.iter().map(move |chunk| match *chunk {
+            StoredChunk::Held(ref chunk) => Ok(Cow::Borrowed(chunk)),
+            StoredChunk::Spilled { position, len } => {
+                bytes.resize(len, 0);
+                file.read(position, &mut bytes)?;
+                codec::decode_unbounded(&bytes, CHUNK).map(Cow::Owned).map_err(io::Error::other)
             }
-            assert_eq!(rows.len, count);
-            assert!(rows.buckets().len() <= BUCKETS_MAX);
-            let of_buckets = rows.buckets().iter().flat_map(|bucket| bucket.entities.clone());
-            assert!(of_buckets.eq(0..entities), "every entity once");
-            let mut seen = vec![None; entities];
-            for bucket in rows.buckets() {
-                for (place, held) in bucket.iter().enumerate() {
-                    let entity = held.entity as usize;
-                    let at = held.ts.0 as usize;
-                    assert!(bucket.entities.contains(&entity) && bucket.get(place).ts == held.ts);
-                    assert!(seen[entity].replace(at) < Some(at), "in order");
-                    assert_eq!(rows.numbers(held), if at.is_multiple_of(3) { vec![at as i64, -1] } else { vec![] });
-                    let text = if at % 2 == 1 { at.to_string() } else { String::new() };
-                    assert_eq!(rows.texts(held).collect::<String>(), text);
+        })
+    }
+}
+
+/// Lists that share a budget.
+#[derive(Debug)]
+pub(super) struct RowLists<T> {
+    pub(super) lists: Vec<RowList<T>>,
+    pub(super) file: Arc<dyn SpillFile>,
+    budget: usize,
+    held: usize,
+}
+
+/// The memory of a row with a tag.
+#[inline]
+pub(super) fn row_bytes<T>(row: &Row<'_>) -> usize {
+    let id = row.id.map_or(0, |_| size_of::<(u32, EventId)>());
+    size_of::<(RowHead, T)>() + row.key.len() + size_of_val(row.numbers) + row.texts.packed().len() + id
+}
+
+impl<T: Copy + Serialize> RowLists<T> {
+    pub(super) fn new(count: usize, budget: usize, file: Arc<dyn SpillFile>) -> Self {
+        let empty = RowList { chunks: Vec::new(), room: 0, rows: 0, ids: 0, bytes: 0 };
+        Self { lists: vec![empty; count], file, budget, held: 0 }
+    }
+
+    #[inline]
+    pub(super) fn push(&mut self, list: usize, tag: T, row: &Row<'_>) {
+        let list = &mut self.lists[list];
+        if list.room == 0 {
+            // A list that has filled a chunk will probably fill another.
+            let chunk = match list.chunks.last() {
+                Some(StoredChunk::Held(full)) => {
+                    RowChunk { rows: full.rows.empty_like(), tags: Vec::with_capacity(full.tags.len()) }
                 }
-            }
+                _ => RowChunk { rows: RowBatch::default(), tags: Vec::new() },
+            };
+            list.chunks.push(StoredChunk::Held(chunk));
+            list.room = CHUNK_BYTES;
         }
+        let Some(StoredChunk::Held(chunk)) = list.chunks.last_mut() else { unreachable!("a chunk with room is held") };
+        chunk.rows.copy(row);
+        chunk.tags.push(tag);
+        let bytes = row_bytes::<T>(row);
+        list.room = list.room.saturating_sub(bytes);
+        list.rows += 1;
+        list.ids += usize::from(row.id.is_some());
+        list.bytes += bytes;
+        self.held += bytes;
+    }
+
+    /// Moves all rows to the file if they exceed the budget.
+    pub(super) fn spill_if_full(&mut self) -> io::Result<()> {
+        // Chunks that are not full may have twice the capacity that they use.
+        if self.held.saturating_add(self.held.min(self.lists.len() * CHUNK_BYTES)) <= self.budget {
+            return Ok(());
+        }
+        for list in &mut self.lists {
+            for stored in list.chunks.iter_mut().rev() {
+                let StoredChunk::Held(chunk) = stored else { break };
+                let bytes = codec::encode_unbounded(chunk, CHUNK).map_err(io::Error::other)?;
+                *stored = StoredChunk::Spilled { position: self.file.append(&bytes)?, len: bytes.len() };
+            }
+            list.room = 0;
+        }
+        self.held = 0;
+        Ok(())
+    }
+}
+
+/// Rows on their way from the first step to the second.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct EventChunk(RowChunk<RowOrigin>);
+
+/// The rows of the queried keys, by bucket.
+#[derive(Debug)]
+pub struct RowBuckets {
+    pub(super) buckets: KeyBuckets,
+    pub(super) rows: RowLists<RowOrigin>,
+    /// What is left for the replay.
+    pub(super) replay_memory: usize,
+}
+
+impl RowBuckets {
+    /// The rows and their replay use about `memory` bytes, and `file` for the rest.
+    #[must_use]
+    pub fn new(buckets: KeyBuckets, memory: usize, file: Arc<dyn SpillFile>) -> Self {
+        Self { buckets, rows: RowLists::new(buckets.count(), memory / 2, file), replay_memory: memory / 2 }
+    }
+
+    #[inline]
+    pub(super) fn push(&mut self, origin: RowOrigin, row: &Row<'_>) {
+        self.rows.push(self.buckets.of(row.head.hash), origin, row);
+    }
+
+    /// Adds the rows that another process has decoded. Those of one partition must arrive in order.
+    ///
+    /// # Errors
+    /// That of the file.
+    pub fn add(&mut self, EventChunk(chunk): &EventChunk) -> io::Result<()> {
+        chunk.iter().for_each(|(origin, row)| self.push(origin, &row));
+        self.rows.spill_if_full()
+    }
+
+    /// All rows in order, each chunk with its bucket.
+    pub fn chunks(&self) -> impl Iterator<Item = io::Result<(usize, EventChunk)>> {
+        self.rows.lists.iter().enumerate().flat_map(|(bucket, list)| {
+            list.chunks(&*self.rows.file).map(move |chunk| Ok((bucket, EventChunk(chunk?.into_owned()))))
+        })
     }
 }

@@ -27,6 +27,7 @@ use thiserror::Error;
 pub use self::chain::HistoryChain;
 pub use self::file_builder::{EncodedHistoryFile, HistoryFileBuilder};
 pub use self::reader::HistoryReader;
+pub use self::stored::ListedHistoryFile;
 pub use self::writer::{HistoryContext, HistorySettings, HistoryStats, HistoryWriter};
 
 /// A failure to read or write a history file. Existing files are unchanged.

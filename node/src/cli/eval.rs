@@ -39,15 +39,15 @@ pub(super) fn run(arguments: &EvalArguments) -> anyhow::Result<ExitCode> {
     let events: Vec<EventInput> = arguments.events.iter().cloned().map(EventInput::File).collect();
     let set = evaluate(&plan, spine, &events, options)?;
     table::print(&plan, &set, std::io::stdout().lock())?;
-    print_warnings(&set.warnings);
-    let PartitionCounters { records, late, dead_lettered, tombstones, unmatched, routed, views } = set.counters;
+    print_warnings(&set.report.warnings);
+    let PartitionCounters { records, late, dead_lettered, tombstones, unmatched, routed, views } = set.report.counters;
     eprintln!(
         "records {records} = late {late} + dead_lettered {dead_lettered} + tombstones {tombstones} + unmatched \
          {unmatched} + routed {routed}"
     );
     let rows: u64 = views.values().map(|view| view.rows).sum();
     let rejected: u64 = views.values().map(|view| view.rejected).sum();
-    let applied = rows - set.duplicate - rejected;
-    eprintln!("rows {rows} = applied {applied} + duplicate {} + rejected {rejected}", set.duplicate);
+    let applied = rows - set.report.duplicate - rejected;
+    eprintln!("rows {rows} = applied {applied} + duplicate {} + rejected {rejected}", set.report.duplicate);
     Ok(ExitCode::SUCCESS)
 }

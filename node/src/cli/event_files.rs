@@ -26,7 +26,7 @@ pub(super) struct EventFileArguments {
     format: FileFormatArguments,
     /// Memory to use, for example 8GiB [default: half of the memory].
     ///
-    /// If the events of all keys do not fit, the files are read several times, each time for another part of the keys.
+    /// The events that do not fit beside the spine and its values go to a temporary file, in the folder of TMPDIR.
     #[arg(long, value_parser = featuregrid_base::memory::parse_size)]
     memory: Option<usize>,
     /// Number of threads that decode events and compute values [default: one for each core].

@@ -6,6 +6,8 @@
 
 use std::time::Duration;
 
+use featuregrid_base::memory;
+
 /// Entity state from which fewer TLB misses are worth those stalls.
 const LARGE_STATE_BYTES: usize = 256 << 20;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -32,6 +34,18 @@ impl HugePages {
         if set_disabled(false) {
             tracing::info!(state_bytes = state_bytes(), "the state is large; huge pages are allowed from now on");
         }
+    }
+
+    /// Like [`Self::enable_when_large`], for a command without a runtime whose whole memory is its state.
+    pub(super) fn enable_when_process_is_large(self) {
+        let watch = || {
+            while memory::measure() < LARGE_STATE_BYTES {
+                std::thread::park_timeout(CHECK_INTERVAL / 10);
+            }
+            set_disabled(false)
+        };
+        // Without the thread, the command is only slower.
+        let _ = self.is_deferred.then(|| std::thread::Builder::new().name("huge-pages".to_owned()).spawn(watch));
     }
 }
 

@@ -1,11 +1,10 @@
 //! `featuregrid import`: adds past events from files to a source of a running cluster.
 
-use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, anyhow, bail, ensure};
+use anyhow::{Context, bail, ensure};
 use featuregrid_base::terminal::thousands;
 use featuregrid_base::{clock, say};
 use featuregrid_protocol::client::AuthorizedChannel;
@@ -21,6 +20,7 @@ use featuregrid_server::machine::memory_budget;
 use serde_json::{Value, json};
 
 use super::backfill::{ProgressLine, WaitArguments, changes_json, message, show_changes};
+use super::bucket_files::BucketFiles;
 use super::event_files::FileFormatArguments;
 use super::output::OutputFormat;
 use super::output::print_warnings;
@@ -128,33 +128,17 @@ async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedImport> 
         registry: arguments.format.registry(&plan)?,
         notation: arguments.format.notation(),
     };
-    let downloads = tempfile::tempdir().context("cannot create a temporary folder; set TMPDIR")?;
+    let downloads = BucketFiles::new()?;
     let mut paths = Vec::new();
     for file in &arguments.files {
-        paths.push(local_path(file, downloads.path()).await?);
+        paths.push(downloads.download(file, "FILES").await?);
     }
     let mut line = ProgressLine::default();
     let progress = |rows| line.show(|| format!("{} rows are read", thousands(rows)));
     let read = tokio::task::block_in_place(|| PreparedImport::read(&Arc::new(plan), source, paths, &options, progress));
-    let with_urls = |text: &str| text.replace(&format!("{}/", downloads.path().display()), "s3://");
-    let mut prepared = read.map_err(|error| anyhow!(with_urls(&format!("{error:#}"))))?;
-    prepared.warnings.iter_mut().for_each(|warning| *warning = with_urls(warning));
+    let mut prepared = read.map_err(|error| downloads.error_with_urls(error))?;
+    prepared.warnings.iter_mut().for_each(|warning| *warning = downloads.with_urls(warning));
     Ok(prepared)
-}
-
-/// Files in a bucket are saved below `downloads` first.
-async fn local_path(file: &str, downloads: &Path) -> anyhow::Result<PathBuf> {
-    let Some(rest) = file.strip_prefix("s3://") else { return Ok(file.trim_start_matches("file://").into()) };
-    let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
-    let options = super::store::settings_from_url(&format!("s3://{bucket}"), "FILES")?.s3;
-    let mut line = ProgressLine::default();
-    let mut bytes = 0;
-    let progress = |piece| {
-        bytes += piece;
-        line.show(|| format!("{} MiB of {file} are downloaded", thousands(bytes >> 20)));
-    };
-    featuregrid_object_store::download((bucket, key), &options, downloads, progress).await?;
-    Ok(downloads.join(rest))
 }
 
 async fn upload(

@@ -1,34 +1,36 @@
 //! `featuregrid training-set`: adds point-in-time features to the rows of a spine.
 
-mod history_checks;
 mod parent;
+mod steps;
 mod summary;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 
 use clap::ValueEnum;
 use featuregrid_actors::training::TrainingMode;
 use featuregrid_base::say;
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_server::files;
 use featuregrid_server::history::HistoryReader;
+use featuregrid_server::training::checks::{HistoryChecks, HistoryFindings, IncompletePolicy};
 use featuregrid_server::training::compare::{TrainingComparison, compare};
 use featuregrid_server::training::events::EventInput;
-use featuregrid_server::training::events::replaced_tables;
-use featuregrid_server::training::spine::AddedColumns;
-use featuregrid_server::training::spine::Spine;
-use featuregrid_server::training::table_loads::TableLoads;
-use featuregrid_server::training::versions::with_stored_past;
-use featuregrid_server::training::{TrainingSet, build_with_progress, table};
+use featuregrid_server::training::report::TrainingReport;
+use featuregrid_server::training::spine::{AddedColumns, Spine};
+use featuregrid_server::training::steps::{StepOutcome, StepTask};
+use featuregrid_server::training::{StoredPast, TrainingOptions, build_with_progress, table};
 use serde_json::json;
 
-use self::history_checks::{HistoryCheckArguments, HistoryFindings};
 use self::parent::{ParentProcessArguments, error_report};
-use super::ReportFormat;
+use self::steps::StepArguments;
+use super::bucket_files::BucketFiles;
 use super::event_files::EventFileArguments;
 use super::output::print_warnings;
+use super::{ReportFormat, duration};
 
 /// `featuregrid training-set`
 #[derive(Debug, clap::Args)]
@@ -41,13 +43,13 @@ pub(super) struct TrainingSetArguments {
     /// events of all sources; TABLE=FILE then takes the place of the history of that table.
     #[arg(long, required = true, num_args = 1..)]
     events: Vec<String>,
-    /// Spine: a file or folder with the entities and times to compute features for.
+    /// Spine: a file or folder, local or s3://BUCKET/KEY, with the entities and times to compute features for.
     ///
     /// Columns are the join keys, `as_of`, optionally `tokens`, `token` or `known_at`, request values, and any others,
     /// which are copied.
     #[arg(long)]
     spine: PathBuf,
-    /// File to write: the rows of the spine with their features.
+    /// File to write, local or s3://BUCKET/KEY: the rows of the spine with their features.
     ///
     /// Its ending selects the format: .parquet, .csv, .tsv or .jsonl. Note that `-o json` writes JSON lines to a file
     /// called `json`; for a result in JSON on stdout use `--report json`.
@@ -70,8 +72,14 @@ pub(super) struct TrainingSetArguments {
     /// Output format of the summary on stdout.
     #[arg(long, value_enum, default_value = "text")]
     report: ReportFormat,
+    /// What to do with rows that are newer than the event history. Event files are not checked.
+    #[arg(long, value_enum, default_value = "auto")]
+    incomplete: IncompletePolicy,
+    /// How long to wait until the event history covers all rows, for example 10m.
+    #[arg(long, value_parser = duration)]
+    wait: Option<Duration>,
     #[command(flatten)]
-    history: HistoryCheckArguments,
+    step: StepArguments,
     #[command(flatten)]
     parent: ParentProcessArguments,
 }
@@ -100,31 +108,104 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
         KnownArgument::AsHappened => TrainingMode::AsHappened,
     };
     let options = arguments.files.options(&plan, known)?;
-    let mut spine =
-        Spine::read(&arguments.spine, &plan, options.memory, &options.notation)?.with_views(&plan, &arguments.views)?;
-    spine.added = AddedColumns { has_full_names: arguments.files.full_names, has_only_values: arguments.no_status };
-    table::check(&plan, &spine, &arguments.output)?;
-    let events = arguments.events.iter().map(|given| events(given)).collect::<anyhow::Result<Vec<_>>>()?;
-    let inputs = [&arguments.definitions, &arguments.spine].into_iter().chain(&arguments.compare).map(PathBuf::as_path);
-    table::check_is_no_input(&arguments.output, inputs.chain(events.iter().filter_map(|events| events.path(&plan))))?;
-    let findings = arguments.history.check(&plan, &spine, &events, known)?;
-    let mut plan = plan;
-    for input in &events {
-        if let EventInput::History(reader) = input {
-            let loads = TableLoads::read(&plan, reader, &replaced_tables(&plan, &events))?;
-            arguments.history.check_tables(&plan, &spine, &loads)?;
-            let mut with_past = with_stored_past(&plan, reader)?;
-            loads.add_to(&mut with_past);
-            plan = Arc::new(with_past);
-        }
+    if arguments.step.step.is_some() {
+        return run_step(arguments, plan, options);
     }
-    let set = build_with_progress(&plan, spine, &events, options, &progress)?;
-    print_warnings(&set.warnings);
-    table::write(&set, &arguments.output)?;
+    let build = |(spine, output): (&Path, &Path)| {
+        let rows = arguments.read_spine(&plan, &options, (spine, output))?;
+        let events = arguments.events()?;
+        let inputs = [&arguments.definitions].into_iter().chain(&arguments.compare).map(PathBuf::as_path);
+        table::check_is_no_input(output, inputs.chain([spine]).chain(events.iter().filter_map(|it| it.path(&plan))))?;
+        let findings = arguments.checks().find(&plan, &rows, &events, known)?;
+        print_warnings(&arguments.checks().judge(&findings, &events)?);
+        let plan = Arc::new(StoredPast::read(&plan, &events)?.apply(&plan));
+        let set = build_with_progress(&plan, rows, &events, options.clone(), &progress)?;
+        table::write(&set, output)?;
+        anyhow::Ok((set, findings))
+    };
+    let (set, findings) =
+        match [&arguments.spine, &arguments.output].map(|path| path.to_str().filter(|it| it.starts_with("s3://"))) {
+            [None, None] => build((&arguments.spine, &arguments.output))?,
+            [spine, output] => {
+                let files = BucketFiles::new()?;
+                let runtime = tokio::runtime::Runtime::new()?;
+                let upload =
+                    output.map(|url| runtime.block_on(files.prepare_upload(url, "--output"))).transpose()?.flatten();
+                let spine = spine.map(|url| runtime.block_on(files.download(url, "--spine"))).transpose()?;
+                let output = output.map(|url| files.path(url));
+                let paths =
+                    (&**spine.as_ref().unwrap_or(&arguments.spine), &**output.as_ref().unwrap_or(&arguments.output));
+                let (mut set, findings) = build(paths).map_err(|error| files.error_with_urls(error))?;
+                set.report.warnings.iter_mut().for_each(|warning| *warning = files.with_urls(warning));
+                upload.map(|upload| runtime.block_on(upload.run())).transpose()?;
+                (set, findings)
+            }
+        };
     let found = arguments.compare.as_deref().map(|path| compare(&set, path)).transpose()?;
-    print(arguments.report, &set, found.as_ref(), findings.as_ref());
+    print(arguments.report, &set.report, found.as_ref(), &findings);
+    // Freeing the values one by one would only delay the end of the process.
+    std::mem::forget(set);
     let holds = found.is_none_or(|found| found.differing == 0);
     Ok(if holds { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn run_step(arguments: &TrainingSetArguments, plan: Arc<Plan>, options: TrainingOptions) -> anyhow::Result<ExitCode> {
+    let StepArguments {
+        step: Some(step),
+        inbox: Some(inbox),
+        outbox: Some(outbox),
+        task,
+        round,
+        buckets,
+        group_records,
+    } = &arguments.step
+    else {
+        unreachable!("clap requires these flags together")
+    };
+    let task = StepTask {
+        plan,
+        events: &arguments.events()?,
+        options: options.clone(),
+        checks: arguments.checks(),
+        spine: &|plan| arguments.read_spine(plan, &options, (&arguments.spine, &arguments.output)),
+        output: &arguments.output,
+        number: *task,
+        round: *round,
+        buckets: *buckets,
+        group_records: *group_records,
+    };
+    match task.run(*step, inbox, outbox)? {
+        StepOutcome::Sent => say!("{}", json!({"done": true})),
+        StepOutcome::Rounds(rounds) => say!("{}", json!({"rounds": rounds})),
+        StepOutcome::Warnings(warnings) => {
+            print_warnings(&warnings);
+            say!("{}", json!({"warnings": warnings}));
+        }
+        StepOutcome::Report(report) => print(arguments.report, &report.0, None, &report.1),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+impl TrainingSetArguments {
+    fn read_spine(
+        &self,
+        plan: &Plan,
+        options: &TrainingOptions,
+        (path, output): (&Path, &Path),
+    ) -> anyhow::Result<Spine> {
+        let mut spine = Spine::read(path, plan, options.memory, &options.notation)?.with_views(plan, &self.views)?;
+        spine.added = AddedColumns { has_full_names: self.files.full_names, has_only_values: self.no_status };
+        table::check(plan, &spine, output).map(|()| spine)
+    }
+
+    fn events(&self) -> anyhow::Result<Vec<EventInput>> {
+        self.events.iter().map(|given| events(given)).collect()
+    }
+
+    fn checks(&self) -> HistoryChecks {
+        let wait = self.wait.unwrap_or_default();
+        HistoryChecks { incomplete: self.incomplete, wait, on_wait: |rows| eprintln!("waiting, because {rows}") }
+    }
 }
 
 fn events(given: &str) -> anyhow::Result<EventInput> {
@@ -135,26 +216,30 @@ fn events(given: &str) -> anyhow::Result<EventInput> {
 }
 
 fn print(
-    report: ReportFormat,
-    set: &TrainingSet,
+    format: ReportFormat,
+    report: &TrainingReport,
     found: Option<&TrainingComparison>,
-    findings: Option<&HistoryFindings>,
+    findings: &HistoryFindings,
 ) {
-    let TrainingSet { answers, counters, applied, duplicate, parts, .. } = set;
+    let TrainingReport { counters, applied, duplicate, spilled_bytes, warnings, summary } = report;
+    print_warnings(warnings);
     let PartitionCounters { records, late, dead_lettered, tombstones, unmatched, routed, .. } = counters;
     for line in found.iter().flat_map(|found| &found.shown) {
         eprintln!("{line}");
     }
-    if report == ReportFormat::Text {
-        say!("{} rows with {} results", answers.rows(), answers.columns.len());
+    if format == ReportFormat::Text {
+        say!("{} rows with {} results", summary.rows, summary.results);
         say!(
             "records {records} = late {late} + dead_lettered {dead_lettered} + tombstones {tombstones} + unmatched \
              {unmatched} + routed {routed}"
         );
         say!("events of the requested keys: {applied} rows, {duplicate} duplicates");
-        summary::show(&set.summary, answers.rows());
-        if *parts > 1 {
-            say!("the events were read {parts} times, because they do not fit into memory; increase --memory");
+        summary::show(summary);
+        if *spilled_bytes > 0 {
+            say!(
+                "{} MiB of events went to disk, because they do not fit into --memory",
+                spilled_bytes.div_ceil(1 << 20)
+            );
         }
         if let Some(found) = found {
             say!("{} values compared, {} differ", found.compared, found.differing);
@@ -162,17 +247,20 @@ fn print(
         return;
     }
     let mut result = json!({
-        "rows": answers.rows(), "results": answers.columns.len(), "records": records, "late": late,
+        "rows": summary.rows, "results": summary.results, "records": records, "late": late,
         "dead_lettered": dead_lettered, "tombstones": tombstones, "unmatched": unmatched, "routed": routed,
-        "applied": applied, "duplicate": duplicate, "parts": parts, "warnings": set.warnings,
+        "applied": applied, "duplicate": duplicate, "spilled_bytes": spilled_bytes, "warnings": warnings,
+        // The passes over the events for lack of memory, of which older releases made several.
+        "parts": 1,
     });
-    summary::add_to(&mut result, &set.summary);
+    summary::add_to(&mut result, summary);
     if let Some(found) = found {
         result["compared"] = found.compared.into();
         result["differing"] = found.differing.into();
     }
-    if let Some(findings) = findings {
-        findings.add_to(&mut result);
+    if let Some(incomplete) = &findings.incomplete {
+        result["incomplete_rows"] = incomplete.count().into();
+        result["rows_of_other_definitions"] = findings.other_definitions.values().sum::<usize>().into();
     }
     say!("{result}");
 }

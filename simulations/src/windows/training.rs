@@ -10,7 +10,7 @@ use featuregrid_actors::training::{
 use featuregrid_oracle::{ReferenceAnswer, ReferenceAsOf, ReferenceModel, ReferenceRecord};
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::position::{OffsetVector, PartitionCounters};
 use featuregrid_protocol::request::TypedRequestRow;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{EdgePrecision, ValueStatus};
@@ -90,14 +90,14 @@ fn run(case: WindowsCase, plan: &Arc<Plan>, partitions: &[PartitionId], steps: V
 fn empty_history(
     plan: &Arc<Plan>,
     run: &TrainingRun,
-    known: TrainingMode,
+    (known, memory): (TrainingMode, usize),
     knows: impl Fn(&RecordedRead) -> VisibilityCutoff,
-) -> TrainingHistory {
+) -> (TrainingHistory, TrainingQueries) {
     let mut questions = TrainingQueries::new(plan.clone(), known);
     for served in &run.served {
         questions.push(served.view, &served.key, served.as_of, &knows(served));
     }
-    TrainingHistory::new(questions, usize::MAX)
+    (TrainingHistory::in_memory(&questions, memory), questions)
 }
 
 fn raw(step: &LogStep) -> decode::RawRecord<'_> {
@@ -113,7 +113,7 @@ fn add_each(history: &mut TrainingHistory, log: &[(LogStep, Timestamp)]) -> Resu
 /// Adds the log in batches of random sizes, as the threads of the server do. Returns the number of accepted drafts.
 fn add_batches(history: &mut TrainingHistory, run: &TrainingRun, case: WindowsCase) -> Result<u64, String> {
     let mut random = case.root().fork("batches");
-    let mut drafter = RecordDrafter::new(Arc::clone(history.queries()));
+    let mut drafter = RecordDrafter::new(Arc::clone(history.plan()));
     let mut drafted = 0;
     for batch in run.log.chunk_by(|_, _| !random.chance(100)) {
         for (item, (step, applied_at)) in batch.iter().enumerate() {
@@ -122,11 +122,18 @@ fn add_batches(history: &mut TrainingHistory, run: &TrainingRun, case: WindowsCa
         }
         let accepted = history.add_batch(&drafter.finish(), batch.len(), |history, at| add_each(history, &batch[at]));
         drafted += accepted.map(|it| it.routed + it.unmatched).map_err(|error| error.to_string())?;
+        history.spill_if_full().map_err(|error| error.to_string())?;
     }
     Ok(drafted)
 }
 
-fn answers(history: &mut TrainingHistory) -> Result<Vec<ReferenceAnswer>, String> {
+/// The counters of the records and those of the rows.
+type TrainingCounts = (PartitionCounters, (usize, u64));
+
+fn answers(
+    history: TrainingHistory,
+    queries: TrainingQueries,
+) -> Result<(Vec<ReferenceAnswer>, TrainingCounts), String> {
     let mut answers = BTreeMap::new();
     let each = |question, reading: featuregrid_actors::shard::ViewReading| {
         let answer = ReferenceAnswer {
@@ -136,8 +143,8 @@ fn answers(history: &mut TrainingHistory) -> Result<Vec<ReferenceAnswer>, String
         };
         answers.insert(question, answer);
     };
-    history.evaluate(each).map_err(|error| error.to_string())?;
-    Ok(answers.into_values().collect())
+    let (facts, rows) = history.evaluate(queries, each).map_err(|error| error.to_string())?;
+    Ok((answers.into_values().collect(), (facts.counters(), (rows.applied, rows.duplicates))))
 }
 
 /// Repeats every served read of a case against training sets.
@@ -163,20 +170,24 @@ pub(super) fn check_log(
         let RecordedRead { view, key, as_of, token, .. } = served;
         format!("training, {what}: view {view} key {key:?} as of {as_of} at {token:?}")
     };
-    let mut singly =
-        empty_history(&plan, &run, TrainingMode::AsKnown, |served| VisibilityCutoff::Token(served.token.clone()));
+    // With little memory, rows are spilled and sorted in windows.
+    let mut random = case.root().fork("memory");
+    let mut memory = || if random.chance(500) { usize::MAX } else { random.below(8000) as usize };
+    let (mut singly, queries) = empty_history(&plan, &run, (TrainingMode::AsKnown, memory()), |served| {
+        VisibilityCutoff::Token(served.token.clone())
+    });
     // History files are read partition by partition.
     for partition in &partitions {
         for own in run.log.split(|(step, _)| step.partition != *partition) {
             add_each(&mut singly, own).map_err(|error| error.to_string())?;
         }
     }
-    let by_token = answers(&mut singly)?;
-    let mut batched = empty_history(&plan, &run, TrainingMode::AsKnown, |served| VisibilityCutoff::At(served.at));
+    let (by_token, single_counts) = answers(singly, queries)?;
+    let (mut batched, queries) =
+        empty_history(&plan, &run, (TrainingMode::AsKnown, memory()), |served| VisibilityCutoff::At(served.at));
     tally.drafted += add_batches(&mut batched, &run, case)?;
-    let by_clock = answers(&mut batched)?;
-    let counts = |history: &TrainingHistory| (history.counters(), history.rows(), history.duplicates());
-    agree(counts(&batched), counts(&singly), || "training: counts of batches".into())?;
+    let (by_clock, batch_counts) = answers(batched, queries)?;
+    agree(batch_counts, single_counts, || "training: counts of batches".into())?;
     agree((by_token.len(), by_clock.len()), (run.served.len(), run.served.len()), || "training: rows".into())?;
     for (served, (by_token, by_clock)) in run.served.iter().zip(by_token.into_iter().zip(by_clock)) {
         agree(&by_token, &served.answer, || context("by token", served))?;
@@ -192,9 +203,11 @@ pub(super) fn check_log(
     }
     let all = OffsetVector(partitions.iter().map(|partition| (*partition, Offset::MAX)).collect());
     let cut = oracle.state_at(ControlIndex(0), &all).map_err(|error| error.to_string())?;
-    let mut happened = empty_history(&plan, &run, TrainingMode::AsHappened, |served| VisibilityCutoff::At(served.at));
+    let (mut happened, queries) =
+        empty_history(&plan, &run, (TrainingMode::AsHappened, memory()), |served| VisibilityCutoff::At(served.at));
     add_batches(&mut happened, &run, case)?;
-    for (served, got) in run.served.iter().zip(answers(&mut happened)?) {
+    let (happened, (mut got, _)) = answers(happened, queries)?;
+    for (served, got) in run.served.iter().zip(happened) {
         let name = &plan.views[served.view].name;
         let want = cut.read_as_happened(name, &served.key, served.as_of).map_err(|error| error.to_string())?;
         tally.differ += u64::from(got.readings != served.answer.readings);
@@ -202,7 +215,6 @@ pub(super) fn check_log(
         tally.happened += 1;
     }
     let mut want = cut.totals();
-    let mut got = happened.counters();
     (want.views, got.views) = Default::default();
     agree(got, want, || "training: where records went".into())
 }

@@ -123,4 +123,4 @@ def test_every_file_format_gives_the_same_table_and_labels_keep_their_types(serv
         assert [list(row.values()) for row in table.select(["spend", "abroad", "latest"]).to_pylist()] == expected, form
         types = pd.read_parquet(output).dtypes
         assert all(types[name] == spine.dtypes[name] and table[name].equals(original[name]) for name in spine), form
-    assert report["parts"] > 1, "the last form is read in several passes"
+    assert report["spilled_bytes"] > 0, "the last form goes through the disk"

@@ -160,7 +160,7 @@ def test_eval_equals_a_direct_computation_in_one_part_and_in_several(servers):
     assert [{name: row["features"][name] for name in KNOWN} for row in evaluated] == list(map(expected, rows))
     output = servers.path("table.jsonl")
     options = ["--known", "as-happened", "--views", "checkout", "--memory", "300KiB", "-o", output]
-    assert result_of("training-set", *inputs, *options)["parts"] > 1
+    assert result_of("training-set", *inputs, *options)["spilled_bytes"] > 0
     assert [row["features"] for row in json_lines(output.read_text())] == list(map(expected, rows))
 
 

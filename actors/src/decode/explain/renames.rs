@@ -11,9 +11,10 @@ use featuregrid_protocol::schema::SchemaId;
 use crate::decode::RecordDecoder;
 
 /// Compares each schema in use with the first one that has a record of the same name.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, serde::Serialize, serde::Deserialize)]
 pub struct SchemaComparison {
     /// With whether it has the path of each field of the payload.
+    #[serde(skip)]
     first: BTreeMap<(SourceId, String), (SchemaId, Vec<bool>)>,
     /// By the name of the field.
     warnings: BTreeMap<(SourceId, String), String>,
@@ -37,6 +38,11 @@ impl SchemaComparison {
                 ));
             }
         }
+    }
+
+    /// Adds the warnings about other records.
+    pub(super) fn append(&mut self, later: Self) {
+        later.warnings.into_iter().for_each(|(field, warning)| _ = self.warnings.entry(field).or_insert(warning));
     }
 
     pub fn lines(&self) -> impl Iterator<Item = &String> {

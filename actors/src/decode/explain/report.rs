@@ -1,19 +1,23 @@
 //! Summarizes the problems of many records: the first of each kind with its location, and how many there are.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::mem::{Discriminant, discriminant};
+use std::hash::BuildHasher as _;
+use std::mem::discriminant;
 
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::FieldSlot;
+use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_protocol::time::Timestamp;
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::Xxh3Builder;
 
 use super::SchemaComparison;
 use crate::decode::fault::{FaultKind, FieldFault};
-use crate::decode::field::DecodedField;
 use crate::decode::record_decoder::{ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
 
 /// Its size depends on the definitions, not on the number of records.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub struct InputReport {
     /// In order of first occurrence.
     problems: Vec<RepeatedProblem>,
@@ -25,25 +29,26 @@ pub struct InputReport {
     routed: u64,
     unmatched: u64,
     /// Routed events with an implausible time, and what is wrong with the last one.
-    implausible: (u64, &'static str),
+    implausible: (u64, Cow<'static, str>),
     /// For each source, its first tombstone, if a user may expect it to delete something.
     tombstones: BTreeMap<SourceId, Option<String>>,
     schemas: SchemaComparison,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 struct RepeatedProblem {
     kind: ProblemKind,
     first: String,
     count: u64,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct ProblemKind {
     source: SourceId,
     /// What became of the records.
-    effect: &'static str,
-    fault: Option<(FieldSlot, FaultKind, Discriminant<DecodedField<'static>>)>,
+    effect: Cow<'static, str>,
+    /// With a hash of what is wrong and of the type of the value.
+    fault: Option<(FieldSlot, u64)>,
 }
 
 impl InputReport {
@@ -60,11 +65,14 @@ impl InputReport {
         let refusal = outcome.refusal();
         for fault @ FieldFault { slot, kind, value, .. } in decoder.faults() {
             let effect = refusal.unwrap_or(if *kind == FaultKind::Rounded { "rounded" } else { "partly used" });
-            let kind = ProblemKind { source, effect, fault: Some((*slot, *kind, discriminant(value))) };
+            let class = Xxh3Builder::new().hash_one((kind, discriminant(value)));
+            let kind = ProblemKind { source, effect: effect.into(), fault: Some((*slot, class)) };
             self.count(kind, &place, || Some(decoder.explain_fault(record, fault)));
         }
         if let Some(effect) = refusal.filter(|_| decoder.faults().is_empty()) {
-            self.count(ProblemKind { source, effect, fault: None }, &place, || decoder.explain(record, outcome));
+            self.count(ProblemKind { source, effect: effect.into(), fault: None }, &place, || {
+                decoder.explain(record, outcome)
+            });
         }
         if decoder.finds_no_rows(outcome) {
             let explain = || format!("{}: {}", place(), decoder.explain(record, outcome).unwrap_or_default());
@@ -74,8 +82,10 @@ impl InputReport {
         if let RecordOutcome::Routed(_) = outcome {
             self.routed += 1;
             if let Some(effect) = decoder.implausibility() {
-                self.implausible = (self.implausible.0 + 1, effect);
-                self.count(ProblemKind { source, effect, fault: None }, &place, || decoder.explain_implausible_time());
+                self.implausible = (self.implausible.0 + 1, effect.into());
+                self.count(ProblemKind { source, effect: effect.into(), fault: None }, &place, || {
+                    decoder.explain_implausible_time()
+                });
             }
         }
         if outcome == RecordOutcome::Tombstone {
@@ -106,6 +116,37 @@ impl InputReport {
         self.records += routed + unmatched;
         self.routed += routed;
         self.unmatched += unmatched;
+    }
+
+    /// Adds the report about the records that follow.
+    pub fn append(&mut self, later: Self) {
+        for problem in later.problems {
+            match self.problems.iter_mut().find(|known| known.kind == problem.kind) {
+                Some(known) => known.count += problem.count,
+                None => self.problems.push(problem),
+            }
+        }
+        for (source, unseen) in later.unseen {
+            let is_unseen = |(slot, _): &(FieldSlot, String)| unseen.iter().any(|(other, _)| other == slot);
+            self.unseen.entry(source).or_insert_with(|| unseen.clone()).retain(is_unseen);
+        }
+        later.without_rows.into_iter().for_each(|(source, why)| _ = self.without_rows.entry(source).or_insert(why));
+        later.tombstones.into_iter().for_each(|(source, first)| _ = self.tombstones.entry(source).or_insert(first));
+        self.records += later.records;
+        self.routed += later.routed;
+        self.unmatched += later.unmatched;
+        if later.implausible.0 > 0 {
+            self.implausible = (self.implausible.0 + later.implausible.0, later.implausible.1);
+        }
+        self.schemas.append(later.schemas);
+    }
+
+    /// Drops the counts of a source, whose records had these outcomes.
+    pub fn uncount(&mut self, source: SourceId, counters: &PartitionCounters) {
+        self.problems.retain(|problem| problem.kind.source != source);
+        self.records = self.records.saturating_sub(counters.records);
+        self.routed = self.routed.saturating_sub(counters.routed);
+        self.unmatched = self.unmatched.saturating_sub(counters.unmatched);
     }
 
     fn count(&mut self, kind: ProblemKind, place: &dyn Fn() -> String, explain: impl FnOnce() -> Option<String>) {
@@ -140,8 +181,8 @@ impl InputReport {
     #[must_use]
     pub fn failure(&self) -> Option<String> {
         if self.routed > 0 {
-            let (count, when) = self.implausible;
-            return (count == self.routed).then(|| format!("all event times are {when}"));
+            let (count, when) = &self.implausible;
+            return (*count == self.routed).then(|| format!("all event times are {when}"));
         }
         (self.unmatched < self.records && !self.problems.is_empty() || self.missing_lists().next().is_some())
             .then(|| format!("none of the {} records could be used", self.records))

@@ -23,7 +23,7 @@ impl TrainingHistory {
     /// ones with something to report: those without a draft, late ones, and those that cause an error.
     ///
     /// # Errors
-    /// That of `decode`. The caller must call [`Self::check_budget`] afterwards.
+    /// That of `decode`. The caller must call [`Self::spill_if_full`] afterwards.
     pub fn add_batch<E>(
         &mut self,
         batch: &DraftBatch,
@@ -63,25 +63,27 @@ impl TrainingHistory {
         let id = origin.partition;
         let Some(partition) = self.partitions.get_mut(&id) else { return false };
         // Rows of the decoder come first, because duplicates are found in order of offset.
-        if partition.interpreter.rows() > 0 || partition.interpreter.is_full() {
+        if partition.decoder.rows() > 0 || partition.decoder.is_full() {
             self.flush(id);
             return self.accept(batch, record, rows);
         }
-        let decoder = &partition.interpreter;
+        let decoder = &partition.decoder;
         // A draft does not tell which paths its record has.
         let stays_unseen = |slot| batch.unseen.get(&id).is_some_and(|unseen| unseen.contains(slot));
         let offset = if origin.has_offset { record.offset } else { decoder.position().next };
-        if !decoder.unseen_slots().iter().all(stays_unseen) || partition.observe(offset, origin.applied_at).is_err() {
+        let Ok(applied_at) = partition.check(offset, origin.applied_at, self.needs_applied_at) else { return false };
+        if !decoder.unseen_slots().iter().all(stays_unseen) {
             return false;
         }
         let whole = ParsedRecord { offset, log_timestamp, admit, event_time: None, fields: &[] };
         let heads = &batch.rows.heads()[record.rows.clone()];
-        let Some(max_before) = partition.interpreter.accept_draft(&whole, times, heads) else { return false };
-        for (entity, row) in batch.entities[record.rows.clone()].iter().zip(rows) {
+        let Some(max_before) = partition.decoder.accept_draft(&whole, times, heads) else { return false };
+        partition.note(offset, origin.applied_at, self.known);
+        for row in rows.take(heads.len()) {
             let head = RowHead { place: moved(row.head.place, offset), ..*row.head };
             let event_id = row.id.map(|event_id| EventId { max_before, ..*event_id });
             let row = Row { head: &head, id: event_id.as_ref(), ..row };
-            self.retention.add((id, partition.interpreter.source_plan()), &row, *entity, false);
+            self.retention.add((id, partition.decoder.source_plan()), &row, applied_at, false);
         }
         true
     }

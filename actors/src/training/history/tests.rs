@@ -8,7 +8,7 @@ use featuregrid_protocol::value::Value;
 use super::*;
 use crate::decode::RecordHeaders;
 use crate::shard::ViewReading;
-use crate::training::VisibilityCutoff;
+use crate::training::{KeyBuckets, TrainingQueries, TrainingReplay, VisibilityCutoff};
 
 const DEFINITIONS: &str = "project: p
 entities:
@@ -29,7 +29,7 @@ feature_views:
 ";
 const P0: PartitionId = PartitionId(0);
 
-fn history_with_queries(known: TrainingMode, knowledge: &[VisibilityCutoff]) -> TrainingHistory {
+fn queries(known: TrainingMode, knowledge: &[VisibilityCutoff]) -> TrainingQueries {
     let plan: Plan = definition::compile(DEFINITIONS, "definitions", None, ControlIndex(0)).unwrap();
     let mut queries = TrainingQueries::new(Arc::new(plan), known);
     let mut key = Vec::new();
@@ -37,7 +37,12 @@ fn history_with_queries(known: TrainingMode, knowledge: &[VisibilityCutoff]) -> 
     for knowledge in knowledge {
         queries.push(0, &key, Timestamp(60_000_000), knowledge);
     }
-    TrainingHistory::new(queries, usize::MAX)
+    queries
+}
+
+fn history_with_queries(known: TrainingMode, knowledge: &[VisibilityCutoff]) -> (TrainingHistory, TrainingQueries) {
+    let queries = queries(known, knowledge);
+    (TrainingHistory::in_memory(&queries, usize::MAX), queries)
 }
 
 fn event(
@@ -52,38 +57,46 @@ fn event(
     history.record(P0, &record, applied_at.map(Timestamp))
 }
 
-fn counts(mut history: TrainingHistory) -> Vec<Value> {
+fn counts(history: TrainingHistory, queries: TrainingQueries) -> Vec<Value> {
     let mut values = BTreeMap::new();
-    history
-        .evaluate(|query, reading: ViewReading| _ = values.insert(query, reading.readings[0].value.clone()))
-        .unwrap();
+    let take = |query, reading: ViewReading| _ = values.insert(query, reading.readings[0].value.clone());
+    history.evaluate(queries, take).unwrap();
     values.into_values().collect()
 }
 
 #[test]
-fn only_requested_rows_are_retained_without_duplicates() {
-    let mut history = history_with_queries(TrainingMode::AsHappened, &[VisibilityCutoff::At(Timestamp(0))]);
+fn only_requested_rows_count_without_duplicates() {
+    let (mut history, queries) = history_with_queries(TrainingMode::AsHappened, &[VisibilityCutoff::At(Timestamp(0))]);
     for (offset, user) in (0..).zip(["u1", "u1", "u2", "u1"]) {
         event(&mut history, user, offset, None).unwrap();
     }
-    history.finish().unwrap();
-    assert_eq!((history.rows(), history.duplicates(), history.counters().routed), (2, 1, 4));
-    assert_eq!(counts(history), [Value::Int(2)]);
+    let check = |_, reading: ViewReading| assert_eq!(reading.readings[0].value, Value::Int(2));
+    let (facts, rows) = history.evaluate(queries, check).unwrap();
+    assert_eq!((rows.applied, rows.duplicates, facts.counters().routed), (2, 1, 4));
 }
 
 #[test]
-fn rows_that_no_window_reaches_are_counted_and_need_no_memory() {
-    const HOUR_MS: i64 = 3_600_000;
-    let mut history = history_with_queries(TrainingMode::AsHappened, &[VisibilityCutoff::At(Timestamp(0))]);
-    for (offset, ts) in (0..).zip([-2 * HOUR_MS, 0, HOUR_MS]) {
-        let payload = format!(r#"{{"user_id":"u1","ts":{ts}}}"#);
-        let payload = Some(payload.as_bytes());
-        let record = RawRecord { offset, log_timestamp: Timestamp::MAX, payload, ..RawRecord::default() };
-        history.record(P0, &record, None).unwrap();
+fn slices_of_a_busy_key_equal_one_replay_with_any_memory() {
+    // Each visibility time has three queries.
+    let times: Vec<_> = (0..3000).map(|query| VisibilityCutoff::At(Timestamp(query / 3 * 2))).collect();
+    let expected = (0..3000).map(|query| Value::Int(query / 3 + 1));
+    for memory in [usize::MAX, 10_000] {
+        let mut queries = queries(TrainingMode::AsKnown, &times);
+        let mut history = TrainingHistory::in_memory(&queries, memory);
+        (0..2000).for_each(|offset| _ = event(&mut history, "u1", offset, Some(offset as i64)).unwrap());
+        let mut clocks = queries.clocks();
+        history.take_advances().for_each(|(partition, advances)| clocks.observe(partition, &advances));
+        let (rows, facts) = history.finish().unwrap();
+        queries.resolve(clocks.finish(), &facts);
+        let replay = TrainingReplay::new(&queries, &rows, 3);
+        let mut shard = replay.new_shard();
+        let mut values = BTreeMap::new();
+        let mut take = |query, reading: ViewReading| _ = values.insert(query, reading.readings[0].value.clone());
+        let applied: Vec<usize> =
+            replay.parts().map(|part| part.evaluate(&mut shard, &mut take).unwrap().applied).collect();
+        assert_eq!((applied.len(), applied.iter().sum()), (KeyBuckets::LOCAL.count() + 2, 1000));
+        assert!(values.into_values().eq(expected.clone()));
     }
-    history.finish().unwrap();
-    assert_eq!((history.rows(), history.retained_rows().buckets()[0].iter().count()), (3, 1));
-    assert_eq!(counts(history), [Value::Int(1)]);
 }
 
 #[test]
@@ -91,7 +104,7 @@ fn incomparable_tokens_are_evaluated_correctly() {
     let other = PartitionId::of(SourceId(0), 1).unwrap();
     let token =
         |p0, p1| VisibilityCutoff::Token(featuregrid_protocol::position::OffsetVector([(P0, p0), (other, p1)].into()));
-    let mut history =
+    let (mut history, queries) =
         history_with_queries(TrainingMode::AsKnown, &[token(5, 0), token(0, 3), token(5, 3), token(0, 0), token(2, 2)]);
     for offset in [0, 2, 4] {
         event(&mut history, "u1", offset, None).unwrap();
@@ -99,17 +112,20 @@ fn incomparable_tokens_are_evaluated_correctly() {
         let record = RawRecord { offset, log_timestamp: Timestamp(0), admit: false, payload, ..RawRecord::default() };
         history.record(other, &record, None).unwrap();
     }
-    assert_eq!(counts(history), [3, 2, 5, 0, 2].map(|count| if count == 0 { Value::Null } else { Value::Int(count) }));
+    assert_eq!(
+        counts(history, queries),
+        [3, 2, 5, 0, 2].map(|count| if count == 0 { Value::Null } else { Value::Int(count) })
+    );
 }
 
 #[test]
-fn invalid_input_and_exceeded_budget_are_rejected() {
+fn invalid_input_is_rejected() {
     let at = [VisibilityCutoff::At(Timestamp(10))];
     assert_eq!(
-        event(&mut history_with_queries(TrainingMode::AsKnown, &at), "u1", 3, None),
+        event(&mut history_with_queries(TrainingMode::AsKnown, &at).0, "u1", 3, None),
         Err(TrainingHistoryError::NoAppliedAt { partition: P0, offset: 3 })
     );
-    let mut history = history_with_queries(TrainingMode::AsKnown, &at);
+    let (mut history, _) = history_with_queries(TrainingMode::AsKnown, &at);
     event(&mut history, "u1", 3, Some(9)).unwrap();
     let again = TrainingHistoryError::OutOfOrder { partition: P0, offset: 3, next: 4 };
     assert_eq!(event(&mut history, "u1", 3, Some(9)), Err(again));
@@ -119,13 +135,6 @@ fn invalid_input_and_exceeded_budget_are_rejected() {
     let record =
         RawRecord { offset: 0, log_timestamp: Timestamp(0), admit: false, payload: None, ..RawRecord::default() };
     assert_eq!(history.record(foreign, &record, None), Err(TrainingHistoryError::UnknownSource(foreign)));
-    let queries = Arc::into_inner(history_with_queries(TrainingMode::AsHappened, &at).queries).unwrap();
-    let budget = queries.bytes() + 100;
-    let mut small = TrainingHistory::new(queries, budget);
-    for offset in 0..10 {
-        event(&mut small, "u1", offset, None).unwrap();
-    }
-    assert_eq!(small.evaluate(|_, _: ViewReading| {}), Err(TrainingHistoryError::TooLarge { budget }));
 }
 
 #[test]
@@ -133,7 +142,7 @@ fn replay_of_a_rejected_record_counts_only_without_its_original() {
     // The record at offset 5 was replayed, rejected again and replayed again.
     let log = [(5, None), (8, Some("5")), (9, Some("8"))];
     for first in 0..log.len() {
-        let mut history = history_with_queries(TrainingMode::AsKnown, &[VisibilityCutoff::At(Timestamp(0))]);
+        let (mut history, queries) = history_with_queries(TrainingMode::AsKnown, &[VisibilityCutoff::At(Timestamp(0))]);
         for &(offset, original) in &log[first..] {
             let headers = vec![(RecordHeaders::REJECTED_OFFSET.to_owned(), original.map(Vec::<u8>::from))];
             let record = RawRecord {
@@ -144,6 +153,6 @@ fn replay_of_a_rejected_record_counts_only_without_its_original() {
             };
             history.record(P0, &record, Some(Timestamp(0))).unwrap();
         }
-        assert_eq!(counts(history), [Value::Int(1)], "from record {first}");
+        assert_eq!(counts(history, queries), [Value::Int(1)], "from record {first}");
     }
 }

@@ -9,15 +9,14 @@ use featuregrid_protocol::definition;
 use featuregrid_protocol::history::HistoryLink;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_server::history::{HistoryChain, HistoryFileBuilder, HistoryReader};
 use featuregrid_server::training::TableNotation;
 use featuregrid_server::training::compare::compare;
 use featuregrid_server::training::events::EventInput;
+use featuregrid_server::training::report::TrainingReport;
 use featuregrid_server::training::results::TrainingResults;
 use featuregrid_server::training::spine::Spine;
-use featuregrid_server::training::summary::TrainingSummary;
 use featuregrid_server::training::*;
 use featuregrid_simulations::served;
 
@@ -126,23 +125,12 @@ fn column_events_equal_payload_events() {
             .unwrap();
     let mut answers = TrainingResults::new(&plan, &columns);
     answers.arrange(0..plan.views.len());
-    let counters = PartitionCounters::default();
-    let table = TrainingSet {
-        summary: TrainingSummary::default(),
-        spine: columns,
-        answers,
-        counters,
-        applied: 0,
-        duplicate: 0,
-        parts: 1,
-        threads: 2,
-        warnings: Vec::new(),
-    };
+    let table = TrainingSet { spine: columns, answers, report: TrainingReport::default(), threads: 2 };
     table::write(&table, &files.path("events.parquet")).unwrap();
     let got = built(&files.path("spine.parquet"), &files.path("events.parquet"), TrainingMode::AsHappened).unwrap();
     table::write(&want, &files.path("want.jsonl")).unwrap();
     assert_eq!(compare(&got, &files.path("want.jsonl")).unwrap().differing, 0);
-    assert_eq!(got.counters, want.counters);
+    assert_eq!(got.report.counters, want.report.counters);
 }
 
 #[test]
@@ -158,16 +146,14 @@ fn training_reproduces_values_served_across_crashes() {
         let found = compare(&whole, &files.path(name)).unwrap();
         assert_eq!((whole.answers.rows(), found.differing), (run.reads.len(), 0), "{:?}", found.shown);
         assert!(found.compared > 50_000);
-        // In less memory, the events are read part by part.
+        // In less memory, the events go to disk.
         let held = spine().bytes() + TrainingResults::bytes(&run.plan, &whole.spine);
-        let memory = |left| TrainingOptions { memory: held + left, ..all(known) };
-        let parts = build(&run.plan, spine(), &events, memory(600_000)).unwrap();
-        assert!(parts.parts > 1, "{}", parts.parts);
-        assert_eq!(compare(&parts, &files.path(name)).unwrap().differing, 0);
-        assert_eq!((parts.counters, parts.applied), (whole.counters, whole.applied));
-        assert_eq!(parts.duplicate, whole.duplicate);
-        let too_little = format!("{:#}", build(&run.plan, spine(), &events, memory(1000)).unwrap_err());
-        assert!(too_little.contains("events.parquet") && too_little.contains("1000 bytes"), "{too_little}");
+        let spilled =
+            build(&run.plan, spine(), &events, TrainingOptions { memory: held + 1000, ..all(known) }).unwrap();
+        assert!(spilled.report.spilled_bytes > 0 && whole.report.spilled_bytes == 0);
+        assert_eq!(compare(&spilled, &files.path(name)).unwrap().differing, 0);
+        let counts = |set: &TrainingSet| (set.report.counters.clone(), set.report.applied, set.report.duplicate);
+        assert_eq!(counts(&spilled), counts(&whole));
         let too_large = format!(
             "{:#}",
             build(&run.plan, spine(), &events, TrainingOptions { memory: held, ..all(known) }).unwrap_err()
@@ -197,13 +183,13 @@ fn event_history_reproduces_served_values() {
         let set = build(&run.plan, spine, &[EventInput::History(reader())], all(known)).unwrap();
         let found = compare(&set, &files.path(name)).unwrap();
         assert_eq!(found.differing, 0, "{:?}", found.shown);
-        assert!(found.compared > 50_000 && set.counters.late == 0);
+        assert!(found.compared > 50_000 && set.report.counters.late == 0);
     }
     let again = crate::served::write_history(&run, &reader()).unwrap_err().to_string();
     assert!(again.contains("already has an event history"), "{again}");
     // A missing file is detected.
     let names = reader().files("payments").unwrap();
-    std::fs::remove_file(files.path("store/history").join(names[1].to_string())).unwrap();
+    std::fs::remove_file(files.path("store/history").join(names[1].name.to_string())).unwrap();
     let spine = Spine::read(&files.path("spine.jsonl"), &run.plan, usize::MAX, &TableNotation::default()).unwrap();
     let gone = build(&run.plan, spine, &[EventInput::History(reader())], all(TrainingMode::AsHappened)).unwrap_err();
     assert!(format!("{gone:#}").contains("the records in between are missing"), "{gone:#}");
@@ -260,7 +246,7 @@ fn days_that_cannot_count_are_not_read() {
     let read = build(&plan);
     let whole = build(&for_ever);
     assert_eq!((spent(&read), spent(&whole)), ("2".to_owned(), "2".to_owned()));
-    assert_eq!((read.counters.records, whole.counters.records), (4, 6), "the first days are not read");
+    assert_eq!((read.report.counters.records, whole.report.counters.records), (4, 6), "the first days are not read");
 }
 
 #[test]

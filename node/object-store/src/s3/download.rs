@@ -1,15 +1,18 @@
-//! Lists and downloads the files of any bucket. It needs only the rights to list and to read.
+//! Lists, downloads and uploads the files of any bucket. A download needs only the rights to list and to read.
 
 use std::io::Write;
 use std::path::{Component, Path};
 use std::sync::Arc;
 use std::time::Duration;
 
+use featuregrid_actors::ports::PutOutcome;
 use featuregrid_protocol::time::Timestamp;
 use thiserror::Error;
 use tokio::time::Instant;
 
 use super::connect::{load, unprobed};
+use super::multipart::MultipartUpload;
+use super::write::WHOLE_MAX;
 use super::{S3Failure, S3Store, retry};
 use crate::open::OpenStoreError;
 use crate::settings::S3Options;
@@ -29,6 +32,8 @@ pub enum DownloadError {
     Absent(String),
     #[error("{0}: cannot save it ({1}); set TMPDIR to a folder with space for the files")]
     Disk(String, std::io::Error),
+    #[error("{0}: cannot write it ({1}); check the address, and the right s3:PutObject")]
+    Upload(String, String),
 }
 
 /// Saves the object `key`, or all objects below it, as `folder/BUCKET/KEY`. `progress` gets the size of each piece.
@@ -123,6 +128,29 @@ impl UserBucket {
             progress(length);
         }
         Ok(())
+    }
+
+    /// Writes the object `key`, which appears whole or not at all. It replaces an earlier one.
+    ///
+    /// # Errors
+    /// The server refuses or does not answer.
+    pub async fn upload(&self, key: &str, content: Vec<u8>) -> Result<(), DownloadError> {
+        let body = bytes::Bytes::from(content);
+        let until = Instant::now() + REQUEST_TIMEOUT * (1 + (body.len() as u64 / PIECE_BYTES) as u32);
+        let failed = |why: String| DownloadError::Upload(self.url(key), why);
+        if body.len() > WHOLE_MAX {
+            let upload = MultipartUpload { store: self.0.clone(), name: key.to_owned(), body, condition: None };
+            return match upload.run(until).await {
+                PutOutcome::Done(_) => Ok(()),
+                _ => Err(failed(self.0.failure_log.latest().unwrap_or_else(|| "no answer in time".to_owned()))),
+            };
+        }
+        let put = || async {
+            let (encryption, kms) = self.0.encryption.header();
+            let request = self.0.client.put_object().bucket(&self.0.bucket).key(key).body(body.clone().into());
+            request.set_server_side_encryption(encryption).set_ssekms_key_id(kms).send().await.map_err(S3Failure::from)
+        };
+        retry::until(until, put).await.map(drop).map_err(|failure| failed(failure.to_string()))
     }
 }
 

@@ -25,7 +25,8 @@ pub(super) struct MultipartUpload {
     pub(super) store: S3Store,
     pub(super) name: String,
     pub(super) body: Bytes,
-    pub(super) condition: PutCondition,
+    /// `None` replaces any object of the name.
+    pub(super) condition: Option<PutCondition>,
 }
 
 impl MultipartUpload {
@@ -37,7 +38,11 @@ impl MultipartUpload {
         let outcome = match self.parts(&id, until).await {
             Ok(parts) => match tokio::time::timeout_at(until, self.complete(&id, parts)).await {
                 Ok(Ok(etag)) => PutOutcome::Done(etag),
-                Ok(Err(failure)) => self.store.failed(self.name.clone(), &failure, &self.condition),
+                Ok(Err(failure)) => self.store.failed(
+                    self.name.clone(),
+                    &failure,
+                    self.condition.as_ref().unwrap_or(&PutCondition::Absent),
+                ),
                 Err(_) => PutOutcome::Unknown,
             },
             Err(failure) => self.not_written(&failure),
@@ -93,7 +98,7 @@ impl MultipartUpload {
     }
 
     async fn complete(&self, id: &str, parts: Vec<CompletedPart>) -> Result<ObjectEtag, S3Failure> {
-        let (absent, matches) = headers(&self.condition);
+        let (absent, matches) = self.condition.as_ref().map(headers).unwrap_or_default();
         let parts = CompletedMultipartUpload::builder().set_parts(Some(parts)).build();
         let request = self.store.client.complete_multipart_upload().bucket(&self.store.bucket).key(&self.name);
         let request = request.upload_id(id).multipart_upload(parts).set_if_none_match(absent).set_if_match(matches);

@@ -59,7 +59,7 @@ impl S3Store {
                 store: self.clone(),
                 name: self.name(key),
                 body: self.body(body),
-                condition: condition.clone(),
+                condition: Some(condition.clone()),
             };
             return tokio::spawn(upload.run(until)).await.unwrap_or(PutOutcome::Unknown);
         }

@@ -44,7 +44,7 @@ pub(crate) fn visit_history_file(
         schemas: SharedSchemas::new(|_| bail!("the receiver of the records loads their schemas")),
         send: &mut |piece| match piece {
             InputPiece::Records(block) => block.read(0..block.len(), visitor),
-            InputPiece::Order(_) | InputPiece::Partition(_) | InputPiece::Warning { .. } => Ok(()),
+            InputPiece::Order(_) | InputPiece::Partition(..) | InputPiece::Warning { .. } => Ok(()),
         },
     };
     EventFile::new(plan, source, InputFile { path: location.into(), constants: Vec::new() }).read_parquet(content, feed)

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::bail;
@@ -38,14 +37,6 @@ impl RecordBlock<'_> {
             BlockRows::Json(block) => block.len(),
             BlockRows::Table(block) => block.len(),
             BlockRows::Import(block) => block.len(),
-        }
-    }
-
-    pub(crate) fn path(&self) -> &Path {
-        match &self.rows {
-            BlockRows::Json(block) => block.path(),
-            BlockRows::Table(block) => block.path(),
-            BlockRows::Import(block) => block.path(),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use featuregrid_actors::training::{EventOrder, TrainingMode};
+use featuregrid_actors::training::{EventOrder, PartitionStart, TrainingMode};
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::Plan;
 
@@ -12,8 +12,8 @@ use crate::input::TableNotation;
 pub(crate) enum InputPiece<'p> {
     /// The order of the records that follow.
     Order(EventOrder),
-    /// A partition that tokens may name even if it has no records.
-    Partition(PartitionId),
+    /// A partition that tokens may name even if it has no records, and where it continues.
+    Partition(PartitionId, Option<PartitionStart>),
     Warning {
         path: PathBuf,
         text: String,
@@ -44,7 +44,11 @@ impl<'p> EventFeed<'_, 'p> {
     }
 
     pub(crate) fn register_partition(&mut self, partition: PartitionId) -> anyhow::Result<()> {
-        (self.send)(InputPiece::Partition(partition))
+        (self.send)(InputPiece::Partition(partition, None))
+    }
+
+    pub(crate) fn start_partition(&mut self, partition: PartitionId, start: PartitionStart) -> anyhow::Result<()> {
+        (self.send)(InputPiece::Partition(partition, Some(start)))
     }
 
     pub(crate) fn warn(&mut self, path: &Path, text: String) -> anyhow::Result<()> {

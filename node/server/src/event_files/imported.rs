@@ -5,7 +5,7 @@
 
 use std::io::{self, Write};
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::Context;
 use featuregrid_protocol::codec;
@@ -143,10 +143,6 @@ impl<'p> ImportBlock<'p> {
 
     pub(crate) fn len(&self) -> usize {
         self.rows.len()
-    }
-
-    pub(super) fn path(&self) -> &Path {
-        &self.path
     }
 
     pub(crate) fn read(&self, rows: Range<usize>, visitor: &mut impl RecordVisitor) -> anyhow::Result<()> {

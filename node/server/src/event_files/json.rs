@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
@@ -114,10 +113,6 @@ impl JsonBlock<'_> {
 
     pub(super) fn len(&self) -> usize {
         self.rows.len()
-    }
-
-    pub(super) fn path(&self) -> &Path {
-        self.reader.file.path()
     }
 
     pub(super) fn read(&self, rows: Range<usize>, visitor: &mut impl RecordVisitor) -> anyhow::Result<()> {

@@ -82,10 +82,6 @@ impl TableBlock<'_> {
         self.batch.numbers.len()
     }
 
-    pub(super) fn path(&self) -> &Path {
-        self.reader.layout.file.path()
-    }
-
     pub(crate) fn header(&self) -> ImportTable {
         ImportTable { columns: self.reader.layout.names.clone(), typed: self.reader.layout.types.len() }
     }

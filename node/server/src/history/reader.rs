@@ -18,6 +18,7 @@ use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
 use tokio::runtime::{Builder, Runtime};
 
+use super::ListedHistoryFile;
 use super::chain::contents;
 
 /// Attempts per store request. A training set needs thousands of requests, so some will fail.
@@ -53,15 +54,20 @@ impl HistoryReader {
     ///
     /// # Errors
     /// When the store does not answer.
-    pub fn files(&self, source: &str) -> anyhow::Result<Vec<HistoryFileName>> {
+    pub fn files(&self, source: &str) -> anyhow::Result<Vec<ListedHistoryFile>> {
         let listed = self.with_retries(|| try_list(&*self.store, ObjectPrefix::History))?;
-        let names = listed.into_iter().filter_map(|listed| match listed.key {
-            ObjectKey::History(name) if name.source == source => Some(name),
+        let files = listed.into_iter().filter_map(|listed| match listed.key {
+            ObjectKey::History(name) if name.source == source => Some(ListedHistoryFile { name, bytes: listed.bytes }),
             _ => None,
         });
-        let mut names: Vec<HistoryFileName> = names.collect();
-        names.sort_by_key(|name| (name.partition, name.from, name.day));
-        Ok(names)
+        let mut files: Vec<ListedHistoryFile> = files.collect();
+        files.sort_by_key(|ListedHistoryFile { name, .. }| (name.partition, name.from, name.day));
+        Ok(files)
+    }
+
+    /// Reads only the end of a file, unless that fails.
+    pub(crate) fn footer(&self, file: &ListedHistoryFile) -> anyhow::Result<HistoryFileMetadata> {
+        self.runtime.block_on(file.footer(&*self.store)).or_else(|_| Ok(self.file(&file.name)?.1))
     }
 
     /// Reads a file and its metadata.

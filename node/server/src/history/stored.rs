@@ -17,8 +17,8 @@ use super::chain::contents;
 const TAIL_BYTES: u64 = 64 << 10;
 
 #[derive(Clone, Debug)]
-pub(crate) struct ListedHistoryFile {
-    pub(crate) name: HistoryFileName,
+pub struct ListedHistoryFile {
+    pub name: HistoryFileName,
     pub(crate) bytes: u64,
 }
 

@@ -10,12 +10,13 @@ use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
+use serde::{Deserialize, Serialize};
 
 use super::spine::Spine;
 use crate::history::HistoryReader;
 
 /// The rows that the history does not cover.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IncompleteRows {
     /// Rows whose token is beyond the history. They certainly lack records.
     pub by_token: usize,
@@ -31,6 +32,16 @@ impl IncompleteRows {
     #[must_use]
     pub fn count(&self) -> usize {
         self.by_token + self.by_time
+    }
+
+    /// Adds the rows of another part of the spine.
+    pub(super) fn add(&mut self, other: Self) {
+        if self.count() == 0 {
+            self.first = other.first;
+        }
+        self.by_token += other.by_token;
+        self.by_time += other.by_time;
+        self.sources.extend(other.sources);
     }
 
     /// The time that all sources that are behind have reached, if it is known.
@@ -59,7 +70,7 @@ impl fmt::Display for IncompleteRows {
 impl std::error::Error for IncompleteRows {}
 
 /// Compares a spine with a history that may be growing.
-pub struct CompletenessCheck<'a> {
+pub(super) struct CompletenessCheck<'a> {
     plan: &'a Plan,
     spine: &'a Spine,
     mode: TrainingMode,
@@ -70,8 +81,7 @@ pub struct CompletenessCheck<'a> {
 }
 
 impl<'a> CompletenessCheck<'a> {
-    #[must_use]
-    pub fn new(
+    pub(super) fn new(
         plan: &'a Plan,
         spine: &'a Spine,
         mode: TrainingMode,
@@ -82,10 +92,7 @@ impl<'a> CompletenessCheck<'a> {
     }
 
     /// Must precede the reading of events, so that all files that it counts on are read.
-    ///
-    /// # Errors
-    /// The store does not answer, or an object is damaged.
-    pub fn run(&mut self) -> anyhow::Result<IncompleteRows> {
+    pub(super) fn run(&mut self) -> anyhow::Result<IncompleteRows> {
         self.coverage.merge(&self.reader.coverage()?);
         let incomplete = self.compare()?;
         if incomplete.by_token == 0 {
@@ -99,11 +106,11 @@ impl<'a> CompletenessCheck<'a> {
     }
 
     fn inspect_last_files(&mut self, source: &str) -> anyhow::Result<()> {
-        let names = self.reader.files(source)?;
+        let files = self.reader.files(source)?;
         let coverage = self.coverage.sources.entry(source.to_owned()).or_default();
-        for last in names.chunk_by(|a, b| a.partition == b.partition).filter_map(<[_]>::last) {
-            if last.from >= coverage.end(last.partition) {
-                coverage.raise(last.partition, self.reader.file(last)?.1.to.next);
+        for last in files.chunk_by(|a, b| a.name.partition == b.name.partition).filter_map(<[_]>::last) {
+            if last.name.from >= coverage.end(last.name.partition) {
+                coverage.raise(last.name.partition, self.reader.footer(last)?.to.next);
             }
         }
         Ok(())

@@ -3,28 +3,26 @@
 //! A file holds the records of one source (`--events FILE`, or SOURCE=FILE if there are several), or names the source
 //! in each record.
 //!
-//! One thread splits the input into blocks (`stored`, and [`crate::event_files`]), and several decode them (`draft`).
-//! `sink` adds the results in order, and collects the reasons for which some records do not count.
+//! `groups` lists the files. One thread splits them into blocks ([`crate::event_files`]), and several decode these
+//! (`draft`). `sink` adds the results in order, and collects the reasons for which some records do not count.
 
 mod draft;
+mod groups;
 mod sink;
-mod stored;
 
 use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::bail;
-use featuregrid_actors::training::EventOrder;
 use featuregrid_actors::training::{DraftBatch, RecordDrafter};
-use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::Plan;
 
+pub(super) use self::groups::{FileGroup, list};
 pub(super) use self::sink::{EventFindings, EventSink};
 use super::{TrainingOptions, parallel};
-use crate::event_files::{EventFeed, EventFile, InputPiece, SharedSchemas};
+use crate::event_files::{EventFeed, InputPiece, SharedSchemas};
 use crate::history::HistoryReader;
-use crate::input;
 use crate::schemas::OfflineSchemas;
 
 #[derive(Debug)]
@@ -48,9 +46,12 @@ impl EventInput {
     }
 }
 
+pub(super) fn histories(inputs: &[EventInput]) -> impl Iterator<Item = &HistoryReader> {
+    inputs.iter().filter_map(|input| if let EventInput::History(reader) = input { Some(reader) } else { None })
+}
+
 /// The tables for which there are files. Those take the place of their history.
-#[must_use]
-pub fn replaced_tables(plan: &Plan, inputs: &[EventInput]) -> Vec<SourceId> {
+pub(super) fn replaced_tables(plan: &Plan, inputs: &[EventInput]) -> Vec<SourceId> {
     let named = |input: &EventInput| {
         if let EventInput::File(argument) = input { source_of(plan, argument).ok().map(|(id, _)| id) } else { None }
     };
@@ -60,42 +61,38 @@ pub fn replaced_tables(plan: &Plan, inputs: &[EventInput]) -> Vec<SourceId> {
 /// More threads would wait for the two that read the input and add the results.
 const DECODING_THREADS_MAX: usize = 8;
 
-/// Reads all inputs in order. An error names the file, the row and the column.
-pub(super) fn read(inputs: &[EventInput], options: &TrainingOptions, sink: &mut EventSink<'_>) -> anyhow::Result<()> {
-    let plan = sink.plan;
-    let queries = &Arc::clone(sink.history.queries());
+/// Reads groups of these inputs in order. An error names the file, the row and the column.
+pub(super) fn read(
+    plan: &Arc<Plan>,
+    (inputs, groups): (&[EventInput], &[FileGroup]),
+    options: &TrainingOptions,
+    sink: &mut EventSink<'_>,
+) -> anyhow::Result<()> {
     let schemas = |store| SharedSchemas::offline(OfflineSchemas::new(store, options.registry.clone()));
     parallel::pipeline(
         options.threads.min(DECODING_THREADS_MAX),
         |send| {
             let feed = &mut EventFeed {
                 plan,
-                mode: queries.mode(),
+                mode: options.known,
                 reads_all_columns: false,
                 order: options.order,
                 notation: &options.notation,
                 schemas: schemas(None),
                 send,
             };
-            inputs.iter().try_for_each(|events| match events {
-                EventInput::History(reader) => {
-                    feed.order = options.order;
+            for groups in groups.chunk_by(|one, other| one.input == other.input) {
+                let events = &inputs[groups[0].input];
+                feed.order = options.order;
+                if let EventInput::History(reader) = events {
                     feed.schemas = schemas(Some(Arc::clone(reader.store().0)));
-                    stored::read(reader, queries, &replaced_tables(plan, inputs), feed)
                 }
-                EventInput::File(argument) => {
-                    let (id, path) = source_of(plan, argument)?;
-                    if plan.is_table(id) {
-                        feed.register_partition(PartitionId::of_table(id))?;
-                    }
-                    // The later of two rows counts, in the order of the files.
-                    feed.order = if plan.is_table(id) { Some(EventOrder::Arrival) } else { options.order };
-                    input::list_files(path)?.into_iter().try_for_each(|file| EventFile::new(plan, id, file).read(feed))
-                }
-            })
+                groups.iter().try_for_each(|group| group.read(events, feed))?;
+            }
+            Ok(())
         },
         || {
-            let mut drafter = RecordDrafter::new(Arc::clone(queries));
+            let mut drafter = RecordDrafter::new(Arc::clone(plan));
             move |piece| match &piece {
                 InputPiece::Records(block) => (draft::draft(plan, &mut drafter, block), piece),
                 _ => (DraftBatch::default(), piece),

@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 #[derive(Debug, Default)]
 pub struct TrainingProgress {
-    /// Rows of the event files that were read, over all passes.
+    /// Rows of the event files that were read, over all rounds.
     pub records: ProgressCounter,
-    /// Queries of the current pass. A query is one view of one row.
+    /// Queries of the current round. A query is one view of one row.
     pub queries: ProgressCounter,
     /// How many of them were evaluated.
     pub evaluated: ProgressCounter,

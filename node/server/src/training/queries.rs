@@ -1,51 +1,62 @@
 //! Lists the queries of a spine for one reading of the events.
 
-use std::sync::Arc;
-
 use anyhow::bail;
-use featuregrid_actors::training::{TrainingMode, TrainingQueries};
-use featuregrid_protocol::key::{self, KeyHash};
+use featuregrid_actors::training::VisibilityCutoff;
+use featuregrid_protocol::key;
 use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
 use featuregrid_protocol::plan::{Plan, ViewPlan};
+use featuregrid_protocol::request::TypedRequestColumns;
+use featuregrid_protocol::time::Timestamp;
 
 use super::joins::{KeyedJoin, SpineJoins};
 use super::results::TrainingResults;
 use super::spine::Spine;
 
+/// One read of one row.
+pub(super) struct SpineQuery<'a> {
+    pub(super) row: usize,
+    pub(super) read: usize,
+    pub(super) view: usize,
+    pub(super) key: &'a [u8],
+    pub(super) as_of: Timestamp,
+    pub(super) cutoff: &'a VisibilityCutoff,
+    pub(super) sent: TypedRequestColumns,
+}
+
 /// The reads whose keys are known before the events are read.
 pub(super) struct QueryRound<'a> {
     pub(super) spine: &'a Spine,
-    pub(super) joins: &'a SpineJoins<'a>,
+    joins: &'a SpineJoins<'a>,
     /// The views whose join keys are these columns of the spine.
-    pub(super) direct: Vec<(usize, Vec<usize>)>,
-    pub(super) keyed: Vec<KeyedJoin>,
+    direct: Vec<(usize, Vec<usize>)>,
+    keyed: Vec<KeyedJoin>,
 }
 
-impl QueryRound<'_> {
+impl<'a> QueryRound<'a> {
+    /// There is a second one if the key of a join is a feature.
+    pub(super) fn all(plan: &Plan, spine: &'a Spine, joins: &'a SpineJoins<'a>) -> anyhow::Result<Vec<Self>> {
+        let first = Self { spine, joins, direct: spine.views(plan)?, keyed: joins.keyed(false) };
+        let second = Self { spine, joins, direct: Vec::new(), keyed: joins.keyed(true) };
+        Ok(if second.keyed.is_empty() { vec![first] } else { vec![first, second] })
+    }
+
     pub(super) fn reads(&self) -> impl Iterator<Item = usize> {
         self.direct.iter().map(|(view, _)| *view).chain(self.keyed.iter().map(|join| join.read))
     }
 
-    /// Builds a query for each row and each read for which it has a key, if the key hash is in the part. Also returns
-    /// the row and read index of each query.
-    pub(super) fn queries(
+    /// Visits a query for each row and each read for which it has a key. `results` are those of the rounds before.
+    pub(super) fn for_each(
         &self,
-        plan: &Arc<Plan>,
-        known: TrainingMode,
+        plan: &Plan,
         results: &TrainingResults,
-        is_of_part: impl Fn(u64) -> bool,
-    ) -> anyhow::Result<(TrainingQueries, Vec<(u32, u16)>)> {
-        let mut queries = TrainingQueries::new(Arc::clone(plan), known);
-        let mut places = Vec::new();
+        mut visit: impl FnMut(SpineQuery<'_>) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
         let mut bytes = Vec::new();
         for (number, row) in self.spine.rows.iter().enumerate() {
             let mut add = |read: usize, view: usize, key: &[u8]| {
-                if let Some((as_of, cutoff)) = row.query(read).filter(|_| is_of_part(KeyHash::of(key).0)) {
-                    self.spine.request_values(plan, read, number)?;
-                    queries.push(view, key, as_of, cutoff);
-                    places.push((number as u32, read as u16));
-                }
-                anyhow::Ok(())
+                let Some((as_of, cutoff)) = row.query(read) else { return Ok(()) };
+                let sent = self.spine.request_values(plan, read, number)?;
+                visit(SpineQuery { row: number, read, view, key, as_of, cutoff, sent })
             };
 
             for (view, columns) in self.direct.iter().filter(|(view, _)| row.query(*view).is_some()) {
@@ -60,7 +71,7 @@ impl QueryRound<'_> {
                 }
             }
         }
-        Ok((queries, places))
+        Ok(())
     }
 
     /// Replaces `bytes` by the canonical key of a row. Returns false if a part is null.
@@ -74,15 +85,17 @@ impl QueryRound<'_> {
     ) -> anyhow::Result<bool> {
         bytes.clear();
         for (at, column) in columns.iter().enumerate() {
-            let Some(part) = self.spine.key(plan, view, at, *column, row)? else { return Ok(false) };
-            if part.len() > KEY_PART_BYTES_MAX {
+            let encode = |part: &str| (part.len() <= KEY_PART_BYTES_MAX).then(|| key::encode([part], bytes));
+            let Some(encoded) = self.spine.with_key(plan, (view, at), (*column, row), encode)? else {
+                return Ok(false);
+            };
+            if encoded.is_none() {
                 let name = &self.spine.columns[*column].name;
                 bail!(
                     "{}, column `{name}`: the key has more than {KEY_PART_BYTES_MAX} bytes, the limit",
                     self.spine.location(row)
                 );
             }
-            key::encode([part.as_str()], bytes);
         }
         Ok(true)
     }

@@ -293,21 +293,20 @@ impl Spine {
             .with_context(|| self.location(row))
     }
 
-    /// One part of a view's key, spelled as in the rows of events; `None` if null.
-    pub(super) fn key(
+    /// Passes on one part of a view's key, spelled as in the rows of events; `None` if null.
+    pub(super) fn with_key<T>(
         &self,
         plan: &Plan,
-        view: &ViewPlan,
-        part: usize,
-        column: usize,
-        row: usize,
-    ) -> anyhow::Result<Option<String>> {
+        (view, part): (&ViewPlan, usize),
+        (column, row): (usize, usize),
+        take: impl FnOnce(&str) -> T,
+    ) -> anyhow::Result<Option<T>> {
         let SpineColumn { name, cells } = &self.columns[column];
         let key = cells.key(row).with_context(|| format!("{}, column `{name}`", self.location(row)))?;
         let reading = plan.source_of(view).reading;
         Ok(key.and_then(|(text, is_number)| {
             let text = if is_number { reading.number_key(&text) } else { text.as_ref().into() };
-            plan.read_key(view, part, &text).map(String::from)
+            plan.read_key(view, part, &text).map(|text| take(&text))
         }))
     }
 }

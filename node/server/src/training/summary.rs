@@ -3,19 +3,24 @@
 use std::collections::BTreeMap;
 
 use featuregrid_actors::shard::ViewReading;
-use featuregrid_actors::training::{TrainingHistory, TrainingMode, ViewEvents, VisibilityCutoff};
+use featuregrid_actors::training::{HistoryFacts, ReplayCounts, TrainingMode, ViewEvents, VisibilityCutoff};
 use featuregrid_protocol::key;
-use featuregrid_protocol::plan::{MissingPolicy, Plan, ViewPlan};
+use featuregrid_protocol::plan::{MissingPolicy, Plan, ReadableView, ViewPlan};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::ValueStatus;
+use serde::{Deserialize, Serialize};
 
+use super::results::TrainingResults;
 use super::spine::Spine;
+use super::warnings;
 
 /// The oldest and the newest time.
 pub type TimeRange = (Timestamp, Timestamp);
 
 #[derive(Debug, Default)]
 pub struct TrainingSummary {
+    pub rows: usize,
+    pub results: usize,
     pub spine_times: Option<TimeRange>,
     /// The feature views and tables of the output, and those that its joined views read.
     pub views: Vec<ViewSummary>,
@@ -37,71 +42,130 @@ pub struct ViewSummary {
     pub before_first_applied: usize,
 }
 
-/// Collects the summary over all passes.
-#[derive(Debug, Default)]
+/// Collects the summary over all rounds and all parts of the spine.
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct SummaryBuilder {
-    /// By read index, the rows that were read and those of them that were not found.
-    reads: BTreeMap<usize, (usize, usize)>,
-    /// By view, with the first `applied_at` of its source.
-    events: Vec<(ViewEvents, Option<Timestamp>)>,
+    rows: usize,
+    results: usize,
+    times: Option<TimeRange>,
+    left_out: Vec<(String, Vec<String>)>,
+    /// About the spine, or about the first of its parts that has some.
+    pub(super) warnings: Vec<String>,
+    /// By read index.
+    reads: BTreeMap<usize, ReadCounts>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct ReadCounts {
+    /// Its index in the plan, from the time that its round is added.
+    view: Option<usize>,
+    rows: usize,
+    not_found: usize,
+    before_first_applied: usize,
+    sample_key: Option<Vec<String>>,
 }
 
 impl SummaryBuilder {
-    pub(super) fn add_reading(&mut self, read: usize, view: &ViewPlan, reading: &ViewReading) {
+    pub(super) fn add_reading(&mut self, plan: &Plan, read: usize, reading: &ViewReading) {
+        let ReadableView::Stored(view) = plan.readable(read) else { return };
         let is_expired =
             |newest| view.longest_window().is_some_and(|it| it.begins_after(newest, reading.evaluation_time));
         let is_missing = match view.missing {
             MissingPolicy::Empty => reading.newest_event.is_none_or(is_expired),
             MissingPolicy::NotFound => reading.readings.first().is_some_and(|it| it.status == ValueStatus::NotFound),
         };
-        let (rows, not_found) = self.reads.entry(read).or_default();
-        *rows += 1;
-        *not_found += usize::from(is_missing);
+        let counts = self.reads.entry(read).or_default();
+        counts.rows += 1;
+        counts.not_found += usize::from(is_missing);
     }
 
-    /// Adds one pass over the events.
-    pub(super) fn add_events(&mut self, plan: &Plan, history: &TrainingHistory) {
-        let of_view = |(at, view): (usize, &ViewPlan)| {
-            let mut events = history.events_of(at).clone();
-            events.has_match |= self.events.get(at).is_some_and(|(earlier, _)| earlier.has_match);
-            (events, history.first_applied_at(view.source))
+    /// Adds the reads of one round, for the spine or a part of it.
+    pub(super) fn add_reads(
+        &mut self,
+        plan: &Plan,
+        spine: &Spine,
+        reads: &[usize],
+        known: TrainingMode,
+        facts: &HistoryFacts,
+    ) {
+        let counts = |(read, view): (usize, usize)| {
+            let first_applied = first_applied(&plan.views[view], known, facts);
+            let is_early = |(_, cutoff): &(_, &VisibilityCutoff)| matches!(cutoff, VisibilityCutoff::At(at) if Some(*at) < first_applied);
+            let queries = spine.rows.iter().take_while(|_| first_applied.is_some()).filter_map(|row| row.query(read));
+            let before_first_applied = queries.filter(is_early).count();
+            let sample_key = sample_key(plan, spine, read);
+            (read, ReadCounts { view: Some(view), before_first_applied, sample_key, ..ReadCounts::default() })
         };
-        self.events = plan.views.iter().enumerate().map(of_view).collect();
+        let own = spine.reads(plan).into_iter().filter(|(read, _)| reads.contains(read));
+        self.add(Self { reads: own.map(counts).collect(), ..Self::default() });
+    }
+
+    /// Adds the spine or a part of it.
+    pub(super) fn add_spine(&mut self, plan: &Plan, spine: &Spine) {
+        let times = || spine.rows.iter().map(|row| row.as_of);
+        self.add(Self {
+            rows: spine.rows.len(),
+            results: TrainingResults::names(plan, spine).len(),
+            times: times().min().zip(times().max()),
+            left_out: spine.left_out(plan),
+            warnings: warnings::about_spine(spine).into_iter().chain(spine.warnings().iter().cloned()).collect(),
+            reads: BTreeMap::new(),
+        });
+    }
+
+    pub(super) fn add(&mut self, other: Self) {
+        self.rows += other.rows;
+        self.times =
+            self.times.into_iter().chain(other.times).reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)));
+        if self.results == 0 {
+            self.results = other.results;
+            self.left_out = other.left_out;
+        }
+        if self.warnings.is_empty() {
+            self.warnings = other.warnings;
+        }
+        for (read, other) in other.reads {
+            let counts = self.reads.entry(read).or_default();
+            counts.view = counts.view.or(other.view);
+            counts.rows += other.rows;
+            counts.not_found += other.not_found;
+            counts.before_first_applied += other.before_first_applied;
+            counts.sample_key = counts.sample_key.take().or(other.sample_key);
+        }
     }
 
     /// Also returns a warning for each view that has no value in any row.
-    pub(super) fn finish(&self, plan: &Plan, spine: &Spine, known: TrainingMode) -> (TrainingSummary, Vec<String>) {
-        let times = || spine.rows.iter().map(|row| row.as_of);
-        let spine_times = times().min().zip(times().max());
-        let mut summary = TrainingSummary { spine_times, views: Vec::new(), left_out: spine.left_out(plan) };
+    pub(super) fn finish(
+        self,
+        plan: &Plan,
+        known: TrainingMode,
+        facts: &HistoryFacts,
+        replay: &ReplayCounts,
+    ) -> (TrainingSummary, Vec<String>) {
+        let Self { rows, results, times: spine_times, left_out, reads, .. } = self;
+        let mut summary = TrainingSummary { rows, results, spine_times, views: Vec::new(), left_out };
         let mut warnings = Vec::new();
-        for (read, at) in spine.reads(plan) {
+        for (read, counts) in reads {
+            let Some(at) = counts.view else { continue };
             let view = &plan.views[at];
-            let (events, first_applied) = &self.events[at];
-            let (rows, not_found) = self.reads.get(&read).copied().unwrap_or_default();
-            let first_applied = first_applied.filter(|_| known == TrainingMode::AsKnown);
-            let is_early =
-                |cutoff: &VisibilityCutoff| matches!(cutoff, VisibilityCutoff::At(at) if Some(*at) < first_applied);
+            let events = facts.views.get(at).cloned().unwrap_or_default();
             let own = ViewSummary {
                 name: plan.read_name(read),
                 missing: view.missing,
-                not_found,
-                null_keys: spine.rows.len() - rows,
+                not_found: counts.not_found,
+                null_keys: rows - counts.rows,
                 event_times: events.times.filter(|_| view.table.is_none()),
-                before_first_applied: spine
-                    .rows
-                    .iter()
-                    .filter_map(|row| row.query(read))
-                    .filter(|(_, it)| is_early(it))
-                    .count(),
+                before_first_applied: counts.before_first_applied,
             };
-            if let Some(times) = spine_times.filter(|_| rows == not_found) {
-                let cause = match first_applied.filter(|_| own.before_first_applied > 0) {
-                    _ if rows == 0 => format!(
+            if let Some(times) = spine_times.filter(|_| counts.rows == counts.not_found) {
+                let cause = match first_applied(view, known, facts).filter(|_| own.before_first_applied > 0) {
+                    _ if counts.rows == 0 => format!(
                         "`{}` is null in all of them",
                         view.keys.iter().map(|(name, _)| &**name).collect::<Vec<_>>().join("` or `")
                     ),
-                    _ if !events.has_match => other_keys(plan, spine, read, events),
+                    _ if !replay.matched_views.contains(&(at as u16)) => {
+                        other_keys(&own.name, counts.sample_key, &events)
+                    }
                     Some(first) if own.event_times.is_none_or(|(oldest, _)| oldest < times.1) => format!(
                         "{} of them precede the first `applied_at`, {first}; to count events from the time at which they happened, use `--known as-happened`",
                         own.before_first_applied
@@ -109,7 +173,7 @@ impl SummaryBuilder {
                     _ => other_times(view, times, own.event_times),
                 };
                 let state = if view.missing == MissingPolicy::Empty { "has no events" } else { "is NOT_FOUND" };
-                warnings.push(format!("`{}` {state} in all {} rows: {cause}", own.name, spine.rows.len()));
+                warnings.push(format!("`{}` {state} in all {rows} rows: {cause}", own.name));
             }
             summary.views.push(own);
         }
@@ -117,15 +181,22 @@ impl SummaryBuilder {
     }
 }
 
+fn first_applied(view: &ViewPlan, known: TrainingMode, facts: &HistoryFacts) -> Option<Timestamp> {
+    facts.first_applied_at(view.source).filter(|_| known == TrainingMode::AsKnown)
+}
+
+/// The first key that the spine has for a read, unless it is that of a join.
+fn sample_key(plan: &Plan, spine: &Spine, read: usize) -> Option<Vec<String>> {
+    let (view, columns) = spine.views(plan).into_iter().flatten().find(|(view, _)| *view == read)?;
+    let part = |row, (part, at): (usize, &usize)| {
+        spine.with_key(plan, (&plan.views[view], part), (*at, row), str::to_owned).ok()?
+    };
+    (0..spine.rows.len()).find_map(|row| columns.iter().enumerate().map(|it| part(row, it)).collect())
+}
+
 /// Shows a key of each side, because they often differ only in spelling.
-fn other_keys(plan: &Plan, spine: &Spine, read: usize, events: &ViewEvents) -> String {
-    let direct = spine.views(plan).into_iter().flatten().find(|(view, _)| *view == read);
-    let requested = direct.and_then(|(view, columns)| {
-        let part = |row, (part, at): (usize, &usize)| spine.key(plan, &plan.views[view], part, *at, row).ok()?;
-        (0..spine.rows.len())
-            .find_map(|row| columns.iter().enumerate().map(|it| part(row, it)).collect::<Option<Vec<_>>>())
-    });
-    let mut cause = format!("no key of the spine is in the events of `{}`", plan.read_name(read));
+fn other_keys(view: &str, requested: Option<Vec<String>>, events: &ViewEvents) -> String {
+    let mut cause = format!("no key of the spine is in the events of `{view}`");
     if let Some(requested) = requested {
         let sample = events.sample_key.as_ref().map(|sample| format!(", the events {:?}", key::parts(sample)));
         cause = format!("{cause}; for example, the spine has {requested:?}{}", sample.unwrap_or_default());

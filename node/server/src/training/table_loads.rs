@@ -3,22 +3,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::ids::{Offset, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::table_log::LoaderCursor;
 use featuregrid_protocol::time::Timestamp;
+use serde::{Deserialize, Serialize};
 
 use super::spine::Spine;
 use crate::history::HistoryReader;
 use crate::ingest::table_log::TableLog;
 
 /// By source of the training set.
-pub struct TableLoads(BTreeMap<SourceId, LoaderCursor>);
+pub(super) struct TableLoads(BTreeMap<SourceId, LoaderCursor>);
 
 impl TableLoads {
-    /// # Errors
-    /// The store does not answer, or an object is damaged.
-    pub fn read(plan: &Plan, reader: &HistoryReader, replaced: &[SourceId]) -> anyhow::Result<Self> {
+    pub(super) fn read(plan: &Plan, reader: &HistoryReader, replaced: &[SourceId]) -> anyhow::Result<Self> {
         let mut cursors = BTreeMap::new();
         let mut tables = plan.tables().filter(|table| !replaced.contains(&table.source)).peekable();
         let served = if tables.peek().is_some() { reader.served_plan()? } else { None };
@@ -32,32 +31,50 @@ impl TableLoads {
         Ok(Self(cursors))
     }
 
-    pub fn add_to(&self, plan: &mut Plan) {
-        for (source, cursor) in &self.0 {
-            plan.sources[usize::from(source.0)].past.first_load_end = cursor.first_load.map(|load| load.end);
+    /// The offset after the first load of a table; `None` if its history is not read, or it has not ended.
+    pub(super) fn first_load_end(&self, table: SourceId) -> Option<Offset> {
+        Some(self.0.get(&table)?.first_load?.end)
+    }
+
+    pub(super) fn find(&self, plan: &Plan, spine: &Spine) -> TableFindings {
+        let mut findings = TableFindings::default();
+        for (id, cursor) in &self.0 {
+            let source = &plan.sources[usize::from(id.0)];
+            let rows = |time| Some(((source.name.clone(), time), rows_until(plan, spine, *id, time)?));
+            findings.expired.extend(cursor.expired_until.and_then(rows));
+            let is_undated = source.table.as_ref().is_some_and(|it| it.dated.is_none());
+            findings.early.extend(cursor.first_load.filter(|_| is_undated).and_then(|load| rows(load.time)));
+        }
+        findings
+    }
+}
+
+/// The numbers of rows of the spine up to a time, by table and time.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct TableFindings {
+    /// They may need rows which had expired when their files were found.
+    expired: BTreeMap<(String, Timestamp), usize>,
+    /// An undated table has only later values for them.
+    early: BTreeMap<(String, Timestamp), usize>,
+}
+
+impl TableFindings {
+    pub(super) fn add(&mut self, other: Self) {
+        for (own, other) in [(&mut self.expired, other.expired), (&mut self.early, other.early)] {
+            other.into_iter().for_each(|(table, rows)| *own.entry(table).or_default() += rows);
         }
     }
 
-    /// Describes the rows of the spine that may need rows which had expired when their files were found.
-    #[must_use]
-    pub fn expired_rows(&self, plan: &Plan, spine: &Spine) -> Vec<String> {
-        let lines = self.0.iter().filter_map(|(id, cursor)| {
-            let name = &plan.source(*id)?.name;
-            let until = cursor.expired_until?;
-            let rows = rows_until(plan, spine, *id, until)?;
-            Some(format!("{rows} rows up to {until} may need rows of `{name}` that were past their `ttl` and were not loaded; add --events {name}=PATH"))
+    pub(super) fn expired_lines(&self) -> Vec<String> {
+        let lines = self.expired.iter().map(|((name, until), rows)| {
+            format!("{rows} rows up to {until} may need rows of `{name}` that were past their `ttl` and were not loaded; add --events {name}=PATH")
         });
         lines.collect()
     }
 
-    /// Describes the rows of the spine for whose time an undated table has only later values.
-    #[must_use]
-    pub fn early_rows(&self, plan: &Plan, spine: &Spine) -> Vec<String> {
-        let lines = self.0.iter().filter_map(|(id, cursor)| {
-            let source = plan.source(*id).filter(|source| source.table.as_ref().is_some_and(|it| it.dated.is_none()))?;
-            let time = cursor.first_load?.time;
-            let rows = rows_until(plan, spine, *id, time)?;
-            Some(format!("{rows} rows are from before the first load of `{}` at {time}, and have at best its values of that time", source.name))
+    pub(super) fn early_lines(&self) -> Vec<String> {
+        let lines = self.early.iter().map(|((name, time), rows)| {
+            format!("{rows} rows are from before the first load of `{name}` at {time}, and have at best its values of that time")
         });
         lines.collect()
     }

@@ -4,21 +4,22 @@
 use std::collections::BTreeMap;
 
 use featuregrid_protocol::definition;
-use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::ids::{ControlIndex, Offset, SourceId};
+use featuregrid_protocol::import::SourceImport;
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::plan::SourcePlan;
+use featuregrid_protocol::time::Timestamp;
+use serde::{Deserialize, Serialize};
 
+use super::events::{EventInput, histories, replaced_tables};
 use super::spine::Spine;
+use super::table_loads::TableLoads;
 use crate::history::HistoryReader;
 
 const CONTROL_INDEX: &str = "control_index";
 
 /// The number of rows for each control index whose sources or views differ from those of `plan`. Indexes that the store
 /// does not have are left out: a copy of the history may lack the control log.
-///
-/// # Errors
-/// The store does not answer, or an entry is damaged.
-pub fn rows_of_other_definitions(
+pub(super) fn rows_of_other_definitions(
     plan: &Plan,
     spine: &Spine,
     reader: &HistoryReader,
@@ -42,19 +43,37 @@ pub fn rows_of_other_definitions(
     Ok(other)
 }
 
-/// `plan` with the imports of the cluster, and with partial coverage where its topics had deleted records.
-///
-/// # Errors
-/// The store does not answer, or an entry is damaged.
-pub fn with_stored_past(plan: &Plan, reader: &HistoryReader) -> anyhow::Result<Plan> {
-    let served = reader.served_plan()?.map(|served| served.sources).unwrap_or_default();
-    let mut plan = plan.clone();
-    for source in &mut plan.sources {
-        if let Some(SourcePlan { past, .. }) = served.iter().find(|served| served.name == source.name) {
-            source.past.import = past.import;
-            source.past.newest_deleted = past.newest_deleted;
+/// What the cluster knows of the past of each source: its import, the newest event that its topic had deleted, and the
+/// end of the first load of a table. It is empty without an event history.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct StoredPast(BTreeMap<SourceId, (Option<SourceImport>, Timestamp, Option<Offset>)>);
+
+impl StoredPast {
+    /// # Errors
+    /// The store does not answer, or an entry is damaged.
+    pub fn read(plan: &Plan, events: &[EventInput]) -> anyhow::Result<Self> {
+        let mut past = Self::default();
+        for reader in histories(events) {
+            let loads = TableLoads::read(plan, reader, &replaced_tables(plan, events))?;
+            for served in reader.served_plan()?.map(|served| served.sources).unwrap_or_default() {
+                let Some(id) = plan.source_id(&served.name) else { continue };
+                past.0.insert(id, (served.past.import, served.past.newest_deleted, loads.first_load_end(id)));
+            }
         }
+        Ok(past)
     }
-    plan.cover_from_start();
-    Ok(plan)
+
+    /// `plan` with this past, and so with partial coverage where its topics had deleted records.
+    #[must_use]
+    pub fn apply(&self, plan: &Plan) -> Plan {
+        let mut plan = plan.clone();
+        for (id, stored) in &self.0 {
+            let past = &mut plan.sources[usize::from(id.0)].past;
+            (past.import, past.newest_deleted, past.first_load_end) = *stored;
+        }
+        if !self.0.is_empty() {
+            plan.cover_from_start();
+        }
+        plan
+    }
 }

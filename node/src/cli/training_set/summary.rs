@@ -5,12 +5,13 @@ use featuregrid_protocol::plan::MissingPolicy;
 use featuregrid_server::training::summary::{TimeRange, TrainingSummary, ViewSummary};
 use serde_json::{Value, json};
 
-pub(super) fn show(summary: &TrainingSummary, rows: usize) {
+pub(super) fn show(summary: &TrainingSummary) {
     let Some((first, last)) = summary.spine_times else { return };
     say!("the spine has times from {first} to {last}");
     for ViewSummary { name, missing, not_found, null_keys, event_times, before_first_applied } in &summary.views {
         let state = if *missing == MissingPolicy::Empty { "have no events" } else { "are NOT_FOUND" };
-        let mut parts = vec![format!("{not_found} rows ({:.1}%) {state}", 100.0 * *not_found as f64 / rows as f64)];
+        let mut parts =
+            vec![format!("{not_found} rows ({:.1}%) {state}", 100.0 * *not_found as f64 / summary.rows as f64)];
         parts.extend((*null_keys > 0).then(|| format!("{null_keys} have a null key")));
         parts.extend(
             (*before_first_applied > 0).then(|| format!("{before_first_applied} precede the first applied_at")),

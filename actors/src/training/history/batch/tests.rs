@@ -1,4 +1,4 @@
-//! Compares a history that takes drafts with one that decodes each record in its turn.
+//! Compares a history that takes drafts and spills with one that decodes each record in its turn, in memory.
 
 use std::sync::Arc;
 
@@ -44,7 +44,7 @@ fn record() -> impl Strategy<Value = TestRecord> {
     })
 }
 
-fn new_history(settings: Settings) -> TrainingHistory {
+fn new_history(settings: Settings, memory: usize) -> (TrainingHistory, TrainingQueries) {
     let explode = if settings.explodes { "explode: items" } else { "" };
     let place = if settings.reads_offset { "{ from: record, path: offset }" } else { "amount" };
     let definitions = format!(
@@ -79,9 +79,9 @@ feature_views:
         key::encode([user], &mut bytes);
         queries.push(0, &bytes, Timestamp((START_MS + 80_000) * 1000), &VisibilityCutoff::At(Timestamp::MIN));
     }
-    let mut history = TrainingHistory::new(queries, usize::MAX);
+    let mut history = TrainingHistory::in_memory(&queries, memory);
     history.set_order(settings.order).unwrap();
-    history
+    (history, queries)
 }
 
 fn raw(record: &TestRecord, offset: Offset) -> RawRecord<'_> {
@@ -91,10 +91,10 @@ fn raw(record: &TestRecord, offset: Offset) -> RawRecord<'_> {
 }
 
 /// Everything that a user gets to see, and the number of accepted drafts.
-fn outcome(settings: Settings, records: &[TestRecord], batch_len: Option<usize>) -> (String, u64) {
-    let mut history = new_history(settings);
+fn outcome(settings: Settings, records: &[TestRecord], batch_len: Option<usize>, memory: usize) -> (String, u64) {
+    let (mut history, queries) = new_history(settings, memory);
     let mut report = InputReport::default();
-    let mut drafter = RecordDrafter::new(Arc::clone(history.queries()));
+    let mut drafter = RecordDrafter::new(Arc::clone(history.plan()));
     drafter.set_order(settings.order);
     let mut drafted = 0;
     let numbered: Vec<(Offset, &TestRecord)> = (0..).step_by(2).zip(records).collect();
@@ -114,24 +114,26 @@ fn outcome(settings: Settings, records: &[TestRecord], batch_len: Option<usize>)
         });
         let AcceptedDrafts { routed, unmatched } = accepted.unwrap();
         report.add_plain(routed, unmatched);
+        history.spill_if_full().unwrap();
         drafted += routed + unmatched;
     }
     let mut readings = Vec::new();
-    history.evaluate(|_, reading: ViewReading| readings.push(reading)).unwrap();
-    let counts = (history.counters(), history.rows(), history.duplicates());
+    let (facts, rows) = history.evaluate(queries, |_, reading: ViewReading| readings.push(reading)).unwrap();
+    let counts = (facts.counters(), rows);
     (format!("{:#?}", (readings, counts, report.lines(), report.failure())), drafted)
 }
 
 proptest! {
     #[test]
-    fn drafts_change_no_value_count_or_message(
+    fn drafts_and_spilling_change_no_value_count_or_message(
         (explodes, reads_offset, has_offsets, by_time) in any::<(bool, bool, bool, bool)>(),
         records in prop::collection::vec(record(), 0..120),
         batch_len in 1..50_usize,
+        memory in prop_oneof![Just(usize::MAX), 0..4000_usize],
     ) {
         let order = if by_time { EventOrder::Time } else { EventOrder::Arrival };
         let settings = Settings { explodes, reads_offset, has_offsets, order };
-        prop_assert_eq!(outcome(settings, &records, Some(batch_len)).0, outcome(settings, &records, None).0);
+        prop_assert_eq!(outcome(settings, &records, Some(batch_len), memory).0, outcome(settings, &records, None, usize::MAX).0);
     }
 }
 
@@ -140,5 +142,8 @@ fn of_ordinary_records_only_the_first_is_decoded_in_its_turn() {
     let payload = format!(r#"{{"user":"u1","ts":{START_MS},"amount":5}}"#);
     let records = vec![TestRecord { partition: PartitionId(0), payload, headers: Vec::new() }; 10_000];
     let settings = Settings { explodes: false, reads_offset: false, has_offsets: false, order: EventOrder::Arrival };
-    assert_eq!(outcome(settings, &records, Some(1000)), (outcome(settings, &records, None).0, 9999));
+    assert_eq!(
+        outcome(settings, &records, Some(1000), usize::MAX),
+        (outcome(settings, &records, None, usize::MAX).0, 9999)
+    );
 }

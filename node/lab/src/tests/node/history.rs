@@ -36,8 +36,8 @@ impl Fixture {
         let settings = StoreSettings { location: place, s3: Default::default(), prices: None };
         let read = move || {
             let library = HistoryReader::open(&settings).unwrap();
-            let names = library.files("transactions").unwrap();
-            names.iter().map(|name| library.file(name).unwrap().1).collect()
+            let files = library.files("transactions").unwrap();
+            files.iter().map(|file| library.file(&file.name).unwrap().1).collect()
         };
         tokio::task::spawn_blocking(read).await.unwrap()
     }

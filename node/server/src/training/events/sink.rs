@@ -1,36 +1,49 @@
 //! Adds blocks of records to the history in order, and collects what the user must know about them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use anyhow::Context;
 use featuregrid_actors::decode::{DecodedField, InputReport};
-use featuregrid_actors::training::{DraftBatch, TrainingHistory};
-use featuregrid_protocol::ids::SourceId;
+use featuregrid_actors::training::{ClockAdvance, DraftBatch, RowBuckets, TrainingHistory};
+use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
+use serde::{Deserialize, Serialize};
 
 use crate::event_files::{FileRecord, InputPiece, RecordBlock, RecordVisitor, RowOfBlock, SharedSchemas};
 use crate::training::progress::TrainingProgress;
+use crate::training::report::EventTotals;
 
-#[derive(Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct EventFindings {
     pub(crate) records: InputReport,
     /// Warnings about whole files, each with the first file to which it applies.
     pub(crate) files: BTreeMap<String, String>,
 }
 
+type TakeAdvances<'a> = dyn FnMut(PartitionId, Vec<ClockAdvance>) -> anyhow::Result<()> + 'a;
+
 pub(crate) struct EventSink<'a> {
-    pub(crate) plan: &'a Plan,
-    pub(crate) history: &'a mut TrainingHistory,
-    pub(crate) progress: &'a TrainingProgress,
-    pub(crate) findings: &'a mut EventFindings,
+    history: TrainingHistory,
+    progress: &'a TrainingProgress,
+    findings: EventFindings,
+    take_advances: Box<TakeAdvances<'a>>,
 }
 
-impl EventSink<'_> {
+impl<'a> EventSink<'a> {
+    pub(crate) fn new(
+        history: TrainingHistory,
+        progress: &'a TrainingProgress,
+        take_advances: impl FnMut(PartitionId, Vec<ClockAdvance>) -> anyhow::Result<()> + 'a,
+    ) -> Self {
+        Self { history, progress, findings: EventFindings::default(), take_advances: Box::new(take_advances) }
+    }
+
     /// `drafts` are those of the piece's records.
     pub(super) fn add(&mut self, piece: InputPiece<'_>, drafts: &DraftBatch) -> anyhow::Result<()> {
         match piece {
             InputPiece::Order(order) => self.history.set_order(order)?,
-            InputPiece::Partition(partition) => self.history.register_partition(partition)?,
+            InputPiece::Partition(partition, None) => self.history.register_partition(partition)?,
+            InputPiece::Partition(partition, Some(start)) => self.history.start_partition(partition, start)?,
             InputPiece::Warning { path, text } => {
                 self.findings.files.entry(text).or_insert_with(|| path.display().to_string());
             }
@@ -40,14 +53,20 @@ impl EventSink<'_> {
     }
 
     fn add_block(&mut self, block: &RecordBlock<'_>, drafts: &DraftBatch) -> anyhow::Result<()> {
-        let plan = self.plan;
+        let plan = &Arc::clone(self.history.plan());
         let report = &mut self.findings.records;
         let accepted = self.history.add_batch(drafts, block.len(), |history, rows| {
             block.read(rows, &mut OrderedDecoder { plan, history, report, schemas: &block.schemas })
         })?;
         report.add_plain(accepted.routed, accepted.unmatched);
         self.progress.records.add(block.len() as u64);
-        self.history.check_budget().with_context(|| block.path().display().to_string())
+        self.history.take_advances().try_for_each(|(partition, advances)| (self.take_advances)(partition, advances))?;
+        Ok(self.history.spill_if_full()?)
+    }
+
+    pub(in crate::training) fn finish(self) -> anyhow::Result<(RowBuckets, EventTotals)> {
+        let (rows, facts) = self.history.finish()?;
+        Ok((rows, EventTotals { facts, findings: self.findings }))
     }
 }
 

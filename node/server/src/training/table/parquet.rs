@@ -55,6 +55,11 @@ pub(super) fn write(set: &TrainingSet, file: &File) -> anyhow::Result<()> {
                 )
         },
     );
+    // Nor do the times of a spine.
+    let times = fields.iter().filter(|field| matches!(field.data_type(), DataType::Timestamp(..)));
+    let properties = times.fold(properties, |properties, field| {
+        properties.set_column_dictionary_enabled(ColumnPath::from(field.name().clone()), false)
+    });
     let pandas = set.spine.pandas_metadata().and_then(labels::pandas_metadata);
     let metadata: HashMap<String, String> = pandas.map(|notes| ("pandas".to_owned(), notes)).into_iter().collect();
     let schema = Arc::new(Schema::new_with_metadata(fields.clone(), metadata));

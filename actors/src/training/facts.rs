@@ -1,0 +1,112 @@
+//! What the decoding of records finds, apart from their rows. The facts of consecutive groups of files add up.
+
+use std::collections::BTreeMap;
+
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::{LogCursor, PartitionCounters};
+use featuregrid_protocol::row::Row;
+use featuregrid_protocol::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::decode::{InputReport, RoundingTally};
+
+/// What the rows of a view tell about why its entities were not found.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct ViewEvents {
+    /// The key of the first row.
+    pub sample_key: Option<Vec<u8>>,
+    /// The oldest and the newest event time.
+    pub times: Option<(Timestamp, Timestamp)>,
+}
+
+impl ViewEvents {
+    #[inline]
+    pub(super) fn add_row(&mut self, row: &Row<'_>) {
+        self.sample_key.get_or_insert_with(|| row.key.to_vec());
+        self.add_time(row.head.ts);
+    }
+
+    #[inline]
+    fn add_time(&mut self, time: Timestamp) {
+        let (oldest, newest) = self.times.get_or_insert((time, time));
+        *oldest = time.min(*oldest);
+        *newest = time.max(*newest);
+    }
+}
+
+/// Consecutive records of one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionSpan {
+    pub start: LogCursor,
+    pub end: LogCursor,
+    /// The offset of the first record, and when it became visible; `None` without records.
+    pub first: Option<(Offset, Timestamp)>,
+    /// The first time of visibility that a record has.
+    pub first_applied_at: Option<Timestamp>,
+    pub last_applied_at: Timestamp,
+    /// For a table, when its first load became visible.
+    pub loaded_at: Option<Timestamp>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct HistoryFacts {
+    pub(super) counters: BTreeMap<SourceId, PartitionCounters>,
+    pub partitions: BTreeMap<PartitionId, PartitionSpan>,
+    /// By index in the plan.
+    pub views: Vec<ViewEvents>,
+    pub(super) rounding: BTreeMap<SourceId, RoundingTally>,
+}
+
+impl HistoryFacts {
+    /// Adds the facts of the records that follow.
+    pub fn append(&mut self, later: Self) {
+        later.counters.iter().for_each(|(source, counters)| *self.counters.entry(*source).or_default() += counters);
+        for (partition, later) in later.partitions {
+            let span = self.partitions.entry(partition).or_insert(later);
+            if later.first.is_some() {
+                *span = PartitionSpan {
+                    start: span.start,
+                    first: span.first.or(later.first),
+                    first_applied_at: span.first_applied_at.or(later.first_applied_at),
+                    loaded_at: span.loaded_at.or(later.loaded_at),
+                    ..later
+                };
+            }
+        }
+        self.views.resize_with(later.views.len(), ViewEvents::default);
+        for (view, ViewEvents { sample_key, times }) in self.views.iter_mut().zip(later.views) {
+            view.sample_key = view.sample_key.take().or(sample_key);
+            times.into_iter().flat_map(<[Timestamp; 2]>::from).for_each(|time| view.add_time(time));
+        }
+        later.rounding.iter().for_each(|(source, tally)| self.rounding.entry(*source).or_default().add(tally));
+    }
+
+    /// The outcomes of all records.
+    #[must_use]
+    pub fn counters(&self) -> PartitionCounters {
+        let mut all = PartitionCounters::default();
+        self.counters.values().for_each(|counters| all += counters);
+        all
+    }
+
+    /// Drops the counts of the sources of which `other` has records too, here and in `report`.
+    pub fn uncount(&mut self, report: &mut InputReport, other: &Self) {
+        for (source, _) in other.counters.iter().filter(|(_, counters)| counters.records > 0) {
+            self.rounding.remove(source);
+            report.uncount(*source, &self.counters.remove(source).unwrap_or_default());
+        }
+    }
+
+    /// When the first record of a source became visible, if its records tell.
+    #[must_use]
+    pub fn first_applied_at(&self, source: SourceId) -> Option<Timestamp> {
+        self.partitions.iter().filter(|(id, _)| id.source() == source).filter_map(|(_, it)| it.first_applied_at).min()
+    }
+
+    /// One line for each field whose values were rounded.
+    #[must_use]
+    pub fn rounding_lines(&self, plan: &Plan) -> Vec<String> {
+        self.rounding.iter().flat_map(|(id, tally)| tally.lines(&plan.sources[usize::from(id.0)])).collect()
+    }
+}

@@ -1,0 +1,169 @@
+//! Orders the queries of some entities for a replay.
+//!
+//! A *chain* is a list of queries of one entity in which each sees all rows that the one before it sees. It needs one
+//! replay, with a *step* for each query. A row belongs to the first step that sees it. Most entities have one chain;
+//! tokens from different replicas may need several.
+
+use std::ops::Range;
+
+use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::row::Row;
+use featuregrid_protocol::time::{Span, Timestamp};
+use hashbrown::HashTable;
+
+use super::clocks::PartitionCutoff;
+use super::filter::KeyFilter;
+use super::queries::{InternedCutoff, TrainingQueries};
+use super::rows::RowOrigin;
+
+/// One of several equal shares of each chain. It applies the rows of the shares before it without reading.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct QuerySlice {
+    pub(super) number: usize,
+    pub(super) count: usize,
+}
+
+/// The rows that a query sees. Only those of the same kind can be in a chain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum VisibleRows {
+    HappenedBefore(Timestamp),
+    AppliedBy(Timestamp),
+    /// The index of a token, and the evaluation time, by which the rows of an import are visible.
+    Token(u32, Timestamp),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ReplayStep {
+    pub(super) query: u32,
+    pub(super) visible: VisibleRows,
+    pub(super) begins_chain: bool,
+}
+
+#[derive(Clone, Debug)]
+struct ScheduledEntity {
+    hash: u64,
+    entity: u32,
+    /// Indexes into [`ReplaySchedule::chains`].
+    chains: Range<u32>,
+}
+
+pub(super) struct ReplaySchedule<'a> {
+    queries: &'a TrainingQueries,
+    entities: HashTable<ScheduledEntity>,
+    /// Indexes into `steps`.
+    chains: Vec<Range<u32>>,
+    pub(super) steps: Vec<ReplayStep>,
+}
+
+impl<'a> ReplaySchedule<'a> {
+    /// `entities` has each entity with its queries.
+    pub(super) fn new<'q>(
+        queries: &'a TrainingQueries,
+        entities: impl ExactSizeIterator<Item = (u32, &'q [u32])>,
+        slice: QuerySlice,
+    ) -> Self {
+        let mut schedule =
+            Self { queries, entities: HashTable::with_capacity(entities.len()), chains: Vec::new(), steps: Vec::new() };
+        let mut sorted = Vec::new();
+        for (entity, own) in entities {
+            let first = schedule.chains.len() as u32;
+            sorted.clear();
+            sorted.extend(own.iter().map(|query| (schedule.visible_rows(*query), *query)));
+            sorted.sort_unstable();
+            for alike in
+                sorted.chunk_by_mut(|one, other| std::mem::discriminant(&one.0) == std::mem::discriminant(&other.0))
+            {
+                if matches!(alike[0].0, VisibleRows::Token(..)) {
+                    schedule.token_chains(alike).iter().for_each(|chain| schedule.add_chain(chain, slice));
+                } else {
+                    schedule.add_chain(alike, slice);
+                }
+            }
+            let queried = &queries.entities[entity as usize];
+            let hash = KeyFilter::hash(queried.view, queried.hash);
+            let chains = first..schedule.chains.len() as u32;
+            schedule.entities.insert_unique(hash, ScheduledEntity { hash, entity, chains }, |other| other.hash);
+        }
+        schedule
+    }
+
+    fn visible_rows(&self, number: u32) -> VisibleRows {
+        let query = &self.queries.list[number as usize];
+        let is_table = self.queries.view_of(query).table.is_some();
+        match query.cutoff {
+            InternedCutoff::At(time) if !is_table || self.queries.sees_first_load(query) => {
+                VisibleRows::AppliedBy(time)
+            }
+            InternedCutoff::Token(token) if !is_table || self.queries.sees_first_load(query) => {
+                VisibleRows::Token(token, query.as_of)
+            }
+            // The row of a table is in force from its own time on.
+            _ => VisibleRows::HappenedBefore(if is_table { query.as_of + Span::TICK } else { query.as_of }),
+        }
+    }
+
+    /// Puts each query into the first chain that it can continue.
+    fn token_chains(&self, queries: &mut [(VisibleRows, u32)]) -> Vec<Vec<(VisibleRows, u32)>> {
+        let has_import = self.queries.source_of(&self.queries.list[queries[0].1 as usize]).past.import.is_some();
+        let parts = |(visible, _): &(VisibleRows, u32)| match *visible {
+            VisibleRows::Token(token, as_of) => (&self.queries.tokens[token as usize], has_import.then_some(as_of)),
+            _ => unreachable!("all are tokens"),
+        };
+        // Sorting by the sum of offsets orders all comparable vectors correctly.
+        queries.sort_by_cached_key(|query| {
+            let (token, as_of) = parts(query);
+            (token.0.values().map(|next| u128::from(*next)).sum::<u128>(), as_of)
+        });
+        let mut chains: Vec<Vec<(VisibleRows, u32)>> = Vec::new();
+        for query in queries.iter() {
+            let (token, as_of) = parts(query);
+            let precedes = |(last, last_as_of)| last_as_of <= as_of && token.covers(last);
+            match chains.iter_mut().find(|chain| chain.last().map(parts).is_some_and(precedes)) {
+                Some(chain) => chain.push(*query),
+                None => chains.push(vec![*query]),
+            }
+        }
+        chains
+    }
+
+    fn add_chain(&mut self, chain: &[(VisibleRows, u32)], QuerySlice { number, count }: QuerySlice) {
+        let share = &chain[chain.len() * number / count..chain.len() * (number + 1) / count];
+        let first = self.steps.len() as u32;
+        let steps = share.iter().enumerate();
+        self.steps.extend(steps.map(|(at, &(visible, query))| ReplayStep { query, visible, begins_chain: at == 0 }));
+        self.chains.push(first..self.steps.len() as u32);
+    }
+
+    /// The step of a row in each chain that sees it; `None` if its entity is not queried.
+    #[inline]
+    pub(super) fn steps_of<'s>(
+        &'s self,
+        origin: RowOrigin,
+        row: &Row<'_>,
+    ) -> Option<impl Iterator<Item = u32> + use<'s>> {
+        let chains = self.find(row.head.view, row.head.hash, row.key)?.chains.clone();
+        let ts = row.head.ts;
+        let offset = row.head.place.offset();
+        let sees = move |step: &ReplayStep| {
+            let cutoff = match step.visible {
+                VisibleRows::HappenedBefore(time) => return ts < time,
+                VisibleRows::AppliedBy(time) => PartitionCutoff::AppliedBy(time),
+                VisibleRows::Token(token, as_of) => {
+                    super::queries::token_cutoff(&self.queries.tokens[token as usize], as_of, origin.partition)
+                }
+            };
+            cutoff.sees(offset, origin.applied_at)
+        };
+        Some(self.chains[chains.start as usize..chains.end as usize].iter().filter_map(move |chain| {
+            let steps = &self.steps[chain.start as usize..chain.end as usize];
+            let at = steps.partition_point(|step| !sees(step));
+            (at < steps.len()).then_some(chain.start + at as u32)
+        }))
+    }
+
+    #[inline]
+    fn find(&self, view: u16, key_hash: KeyHash, key: &[u8]) -> Option<&ScheduledEntity> {
+        let hash = KeyFilter::hash(view, key_hash);
+        self.entities.find(hash, |it| it.hash == hash && self.queries.entities[it.entity as usize].is(view, key))
+    }
+}

@@ -20,7 +20,6 @@ pytestmark = pytest.mark.filterwarnings("ignore::UserWarning")
 
 EVENTS = 1_000_000
 ROWS = 50_000
-ROUNDS = 2
 MODES = ["as-known", "as-happened"]
 EXACT = {"features": VIEWS, "decimals": "exact"}
 # Groups of two files, so each partition has two.
@@ -56,13 +55,19 @@ def assert_has_every_case(table, report):
     assert all(table[name].null_count < len(table) for name in ("share", "large", "category", "last_category"))
 
 
+def assert_read_once_per_round(lab, history):
+    """The second round needs only the table."""
+    assert len(reads := lab.reads(history)) > HOURS * PARTITIONS and set(reads) == {1}
+    assert lab.reads(history, "merchants") == [2]
+
+
 @pytest.mark.quick
 def test_small_history_gives_the_table_of_one_machine_and_is_read_once_per_round(lab, small):
     wanted = lab.on_one_machine(STRICT, small.url, small.spine, features=VIEWS)
     assert_has_every_case(*wanted)
     found = lab.on_spark(STRICT, small.url, small.spine, features=VIEWS, buckets=2, group_records=200, part_rows=400)
     assert_same(found, wanted)
-    assert 1 <= max(lab.reads(small)) <= ROUNDS
+    assert_read_once_per_round(lab, small)
 
 
 @pytest.mark.quick
@@ -85,13 +90,14 @@ def test_a_million_events_give_the_table_of_one_machine_and_are_read_once_per_ro
     memory = "128MiB" if buckets == 1 else "512MiB"
     found = lab.on_spark(STRICT, large.url, large.spine, known=known, buckets=buckets, memory=memory, **LARGE)
     assert_same(found, wanted)
-    assert len(reads := lab.reads(large)) > HOURS * PARTITIONS and 1 <= min(reads) <= max(reads) <= ROUNDS
+    assert_read_once_per_round(lab, large)
     assert found[1]["spilled_bytes"] > 0 or buckets > 1
 
 
 def test_one_machine_with_32_mib_reads_each_file_once_per_round(lab, large, expected):
     table, report = lab.on_one_machine(STRICT, large.url, large.spine[::3], memory="32MiB", **EXACT)
-    assert report["spilled_bytes"] > 0 and 1 <= max(lab.reads(large)) <= ROUNDS
+    assert report["spilled_bytes"] > 0
+    assert_read_once_per_round(lab, large)
     wanted, wanted_report = expected("as-known")
     assert_same((table, report), (wanted[::3], wanted_report), counts="records late routed")
 
@@ -117,7 +123,7 @@ def test_frame_replaces_the_history_of_a_table(lab, small, known):
 
 
 def flat_events(history, count):
-    """In no order. The second half has copies of the first."""
+    """In no order of time. The last tenth repeats the ids of the first."""
     draw = random.Random(2)
     events = [
         {
@@ -142,10 +148,11 @@ def test_events_as_a_frame_give_the_values_of_the_same_parquet_files(lab, small,
     options = {"features": ["spend", "sales"], "known": "as-happened"}
     wanted = lab.on_one_machine(FLAT, {"baskets": folder}, spine, **options)
     assert wanted[1]["duplicate"] > 0
-    frame = lab.session.read.parquet(str(folder))
-    with_empty_partitions = frame.union(frame.where("amount > 100 - rand()").where("id < 0"))
-    assert_same(lab.on_spark(FLAT, {"baskets": with_empty_partitions}, spine, **options), wanted)
-    assert lab.steps()["decode"] > 1
+    # In the order of the files, which decides among events of the same time. One partition is empty.
+    first, second, third = (lab.session.read.parquet(str(file)) for file in sorted(folder.iterdir()))
+    frame = first.union(first.where("id < 0")).union(second).union(third)
+    assert_same(lab.on_spark(FLAT, {"baskets": frame}, spine, **options), wanted)
+    assert lab.steps()["decode"] == 3
     monkeypatch.chdir(folder.parent)
     assert_same(lab.on_spark(FLAT, {"baskets": folder.name}, spine, **options), wanted)
 
@@ -217,8 +224,14 @@ def test_bad_input_is_refused_before_an_event_is_read(lab, small):
             lab.training_set(**usual | arguments)
         assert not any(lab.reads(small)) and not lab.steps()["decode"]
     assert_nothing_is_persisted(lab)
-    with pytest.warns(fg.DataWarning, match="their values may lack events"):
-        lab.training_set(**usual | {"spine": ahead}, incomplete="allow").unpersist()
+
+
+def test_warnings_of_the_program_and_of_executors_are_issued_on_the_driver(lab, small):
+    ahead = lab.frame(small.spine).selectExpr("user_id", "CAST(as_of + INTERVAL 2 DAYS AS STRING) AS as_of")
+    with pytest.warns(lab.package.DataWarning) as caught:
+        lab.training_set(STRICT, small.url, ahead, features="spend", incomplete="allow", part_rows=400).unpersist()
+    for text in ("their values may lack events", "`as_of` has no time zone", "records are late"):
+        assert [it.filename for it in caught if text in str(it.message)] == [__file__]
 
 
 def test_executors_without_the_program_or_the_package_of_the_driver_are_refused(lab, small, monkeypatch):

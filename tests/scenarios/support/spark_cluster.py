@@ -41,7 +41,7 @@ def start_spark(servers, java_options=SHORT_LIVED_JAVA, program=PROGRAM):
     sys.path.append(str(packages))
     # Executors write below the home, so each cluster has its own.
     (home := servers.path("spark")).mkdir()
-    for name in ("bin", "jars", "python"):
+    for name in ("bin", "jars"):
         (home / name).symlink_to(packages / "pyspark" / name)
     (home / "RELEASE").touch()
     (home / "conf").mkdir()
@@ -52,6 +52,7 @@ def start_spark(servers, java_options=SHORT_LIVED_JAVA, program=PROGRAM):
     os.environ.update(SPARK_HOME=str(home), SPARK_LOCAL_IP="127.0.0.1", SPARK_LOCAL_DIRS=str(home / "local"))
     os.environ.update(SPARK_SCALA_VERSION=next(home.glob("jars/spark-core_*")).name.split("_")[1][:4])
     os.environ.update(PYSPARK_PYTHON=sys.executable, JAVA_TOOL_OPTIONS=java_options)
+    os.environ["PYTHONPATH"] += f":{packages}"
     settings = SETTINGS | {"spark.sql.warehouse.dir": str(home / "warehouse")}
     variables = {"PYTHONPATH": str(Path(import_package().__file__).parents[1]), "FEATUREGRID_PROGRAM": str(program)}
     builder = importlib.import_module("pyspark.sql").SparkSession.builder

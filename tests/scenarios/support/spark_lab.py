@@ -62,9 +62,9 @@ class SparkLab:
     def history(self, events, rows):
         return BasketHistory(self.servers, self.kafka, self.s3, events, rows)
 
-    def reads(self, history):
-        """How often the bytes of each file with events were read since the last `forget`."""
-        files = [*history.files.glob("history/**/*.parquet"), *history.files.glob("import/**/*.parquet")]
+    def reads(self, history, source="baskets"):
+        """How often the bytes of each file of the history and the import were read since the last `forget`."""
+        files = history.files.glob(f"*/source={source}/*/[0-9]*")
         return [self.sent[f"/{file.relative_to(self.s3.files.parent)}"] / file.stat().st_size for file in files]
 
     def steps(self):

@@ -25,6 +25,9 @@ def library_of(data: object) -> str | None:
 
 
 class InputTable:
+    has_schema = False
+    """Whether it must have its columns even without rows."""
+
     def __init__(self, data: Any, label: str, zone: str | None = None) -> None:
         self.label = label
         self.zone = zone
@@ -56,7 +59,7 @@ class InputTable:
     def column(self, name: str) -> Any:
         """The column in the type of its library."""
         if name not in self.names:
-            if len(self) == 0:
+            if len(self) == 0 and not self.has_schema:
                 return []
             raise InvalidRequest(f"{self.label}: column `{name}` is missing; {self._advice(name)}")
         if self.names.count(name) > 1:

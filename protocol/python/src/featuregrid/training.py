@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import json
-import math
 import os
-import time
 from collections import Counter
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypedDict, TypeVar, overload
@@ -18,19 +16,16 @@ from ._program import flags, run_program
 from ._progress import ShowProgress, progress_bar
 from ._scratch import scratch_folder
 from ._tables import InputTable, Table
-from ._times import Duration, to_seconds
+from ._times import Duration
+from ._training_options import begin_waiting, program_flags, served_version, wait_flags
 from ._values import Decimals, is_exact
 from .client import Client
 from .definitions import Definitions, catalog_in, load, run_check
-from .errors import Error, InvalidRequest
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 SpineT = TypeVar("SpineT", bound=Table)
-
-# After this long, the program takes over the waiting. It knows which sources the spine needs.
-_WRITE_HISTORY_SECONDS = 30
 
 
 class LazyFrame(Protocol):
@@ -133,12 +128,9 @@ def training_set(
     from ._offline.output import AddedColumns
     from ._offline.spine import FileSpine, FrameSpine, Spine, SpineOptions
 
-    if known not in ("as-known", "as-happened"):
-        raise InvalidRequest(f'`known` is {known!r}; use "as-known" or "as-happened"')
-    if incomplete not in ("refuse", "allow"):
-        raise InvalidRequest(f'`incomplete` is {incomplete!r}; use "refuse" or "allow"')
+    options = program_flags(known, incomplete, memory=memory, threads=threads, progress="json")
+    options += flags(decimal_mark=decimal_mark, date_order=date_order, zone=zone)
     added = AddedColumns(prefix, is_exact(decimals), status)
-    seconds = 0 if wait is None else to_seconds(wait, "wait")
     table = None if isinstance(spine, str | os.PathLike) else InputTable(spine, "spine", zone)
     loaded = _served_version(definitions, table) or load(definitions)
     catalog = catalog_in(run_check("validate", loaded))
@@ -149,17 +141,13 @@ def training_set(
     else:
         rows = FrameSpine(table, catalog, wanted)
         added.check_names(table, rows.selection)
-    if seconds and isinstance(definitions, Client) and isinstance(events, str) and "://" in events:
-        seconds -= _write_history(definitions, seconds)
+    options += wait_flags(begin_waiting(definitions, events, wait))
 
     with scratch_folder() as folder, progress_bar(progress, "reading the spine", "rows") as show:
         definitions_file = folder / "definitions.yaml"
         definitions_file.write_text(loaded.text, encoding="utf-8")
         output = folder / "output.parquet"
-        options = flags(output=output, known=known, incomplete=incomplete, full_names=True, memory=memory)
-        options += flags(decimal_mark=decimal_mark, date_order=date_order, zone=zone, threads=threads)
-        options += flags(wait=seconds > 0 and f"{math.ceil(seconds * 1000)}ms")
-        options += ["--report=json", "--progress=json", "--end-with-stdin"]
+        options += flags(output=output)
         options += event_arguments(events, catalog, rows, known == "as-known", zone, folder)
         if (of_spine := rows.arguments(folder)) is None:
             return added.add_to(rows, None)
@@ -194,16 +182,4 @@ def _show(show: ShowProgress, line: str) -> None:
 def _served_version(definitions: Definitions, spine: InputTable | None) -> DefinitionsText | None:
     if not isinstance(definitions, Client) or spine is None or "control_index" not in spine.names:
         return None
-    versions = definitions._versions()
-    by_text = Counter(versions[index] for index in map(plain, spine.values("control_index")) if index in versions)
-    return DefinitionsText(repr(definitions), by_text.most_common(1)[0][0]) if by_text else None
-
-
-def _write_history(client: Client, seconds: float) -> float:
-    """Returns how long it took. A failure only means that the history is written at the usual time."""
-    begin = time.monotonic()
-    try:
-        client._write_history(min(seconds, _WRITE_HISTORY_SECONDS))
-    except Error as error:
-        log.info("the event history was not written on request: %s", error)
-    return time.monotonic() - begin
+    return served_version(definitions, Counter(map(plain, spine.values("control_index"))).items())

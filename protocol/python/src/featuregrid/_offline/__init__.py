@@ -1,4 +1,4 @@
-"""The Parquet files of `featuregrid training-set`. Only these modules import pyarrow at their start.
+"""The Parquet files of `featuregrid training-set`. Only these modules and `spark` import pyarrow at their start.
 
 `spine` and `events` write the input with the conversions of `arrays`, and `output` reads the result.
 """

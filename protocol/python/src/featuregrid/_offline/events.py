@@ -25,25 +25,26 @@ _RECORD_COLUMNS = (
 def event_arguments(
     events: Any, catalog: Catalog, spine: Spine, as_known: bool, zone: str | None, folder: Path
 ) -> list[str]:
-    if paths := _paths(events):
+    if paths := paths_of(events):
         return [f"--events={path}" for path in paths]
     arguments = []
-    for name, content in _by_source(events, catalog, spine).items():
-        paths = _paths(content)
+    for name, content in events_by_source(events, catalog, spine).items():
+        paths = paths_of(content)
         if not paths:
             table = InputTable(content, f"events of `{name}`", zone)
-            if _has_records(table):
-                converted = _records(table)
-            elif catalog.source(name).is_table:
-                converted = _all_columns(table)
-            else:
-                if as_known:
-                    _check_arrival_is_known(table, spine)
-                converted = _fields(table, catalog.source(name), catalog, as_known)
+            if as_known and not (has_records(table) or catalog.source(name).is_table):
+                _check_arrival_is_known(table, spine)
+            converted = convert_events(table, catalog.source(name), catalog, as_known)
             paths = [str(folder / f"events-{name}.parquet")]
             pq.write_table(converted, paths[0])
         arguments += [f"--events={name}={path}" for path in paths]
     return arguments
+
+
+def convert_events(table: InputTable, source: Source, catalog: Catalog, as_known: bool) -> Any:
+    if has_records(table):
+        return _records(table)
+    return _all_columns(table) if source.is_table else _fields(table, source, catalog, as_known)
 
 
 def write_table(table: InputTable, folder: Path) -> Path:
@@ -52,12 +53,12 @@ def write_table(table: InputTable, folder: Path) -> Path:
 
 
 def import_paths(events: Any, source: Source, catalog: Catalog, zone: str | None, folder: Path) -> list[str]:
-    if paths := _paths(events):
+    if paths := paths_of(events):
         return paths
     table = InputTable(events, "events", zone)
-    converted = _records(table) if _has_records(table) else _fields(table, source, catalog, as_known=False)
+    converted = _records(table) if has_records(table) else _fields(table, source, catalog, as_known=False)
     # Later definitions may declare the other columns.
-    for name in () if _has_records(table) else table.names:
+    for name in () if has_records(table) else table.names:
         if name not in converted.column_names:
             with suppress(InvalidRequest):
                 converted = converted.append_column(name, unchanged_array(table, name))
@@ -65,7 +66,7 @@ def import_paths(events: Any, source: Source, catalog: Catalog, zone: str | None
     return [str(path)]
 
 
-def _has_records(table: InputTable) -> bool:
+def has_records(table: InputTable) -> bool:
     return "payload" in table.names and "offset" in table.names
 
 
@@ -73,12 +74,12 @@ def _all_columns(table: InputTable) -> Any:
     return pa.table({column: field_array(table, column) for column in table.names})
 
 
-def _paths(events: Any) -> list[str]:
+def paths_of(events: Any) -> list[str]:
     items = events if isinstance(events, list | tuple) else [events]
     return [os.fspath(item) for item in items] if all(isinstance(item, str | os.PathLike) for item in items) else []
 
 
-def _by_source(events: Any, catalog: Catalog, spine: Spine) -> dict[str, Any]:
+def events_by_source(events: Any, catalog: Catalog, spine: Spine) -> dict[str, Any]:
     needed = sorted({source.name for view in spine.selection.views for source in view.sources.values()})
     if isinstance(events, Mapping) and not spine.has_selected:
         needed = []

@@ -60,18 +60,24 @@ class AddedColumns:
         if len(output) != len(table):
             raise ProgramFailed(f"the program returned {len(output)} rows instead of {len(table)}; report this bug")
         self.check_names(table, spine.selection)
+        return _attach(table, self.columns(spine.selection, output))
+
+    def columns(self, selection: Selection, output: Any) -> list[Column | _ScalarColumn]:
+        is_written = output.num_columns > 0
         columns = []
-        for name, (view, result) in spine.selection.columns.items():
+        for name, (view, result) in selection.columns.items():
             for suffix, kind in (("", view.results[result]), ("__status", _TEXT))[: 1 + self.has_statuses]:
                 stored = full_name(view, result) + suffix
                 added = self.prefix + name + suffix
                 columns.append(
-                    _column(added, output[stored], kind, self.exact) if path else Column(added, kind, self.exact, [])
+                    _column(added, output[stored], kind, self.exact)
+                    if is_written
+                    else Column(added, kind, self.exact, [])
                 )
         if self.has_statuses:
-            flags = _flags(output["flags"].to_pylist(), spine, self.prefix) if path else []
+            flags = _flags(output["flags"].to_pylist(), selection, self.prefix) if is_written else []
             columns.append(Column(f"{self.prefix}flags", _TEXT, self.exact, flags))
-        return _attach(table, columns)
+        return columns
 
 
 def _attach(table: InputTable, columns: list[Column | _ScalarColumn]) -> Any:
@@ -102,9 +108,9 @@ def _column(name: str, array: Any, result: ResultType, exact: bool) -> Column | 
     return _ScalarColumn(name, array.cast(pa.string()) if result.item == "text" else array)
 
 
-def _flags(stored: list[str | None], spine: Spine, prefix: str) -> list[str | None]:
+def _flags(stored: list[str | None], selection: Selection, prefix: str) -> list[str | None]:
     """For each row, the flags of the selected features as JSON; None if there are none."""
-    names = {full_name(*result): prefix + name for name, result in spine.selection.columns.items()}
+    names = {full_name(*result): prefix + name for name, result in selection.columns.items()}
 
     def rename(text: str | None) -> str | None:
         flags = {names[name]: flags for name, flags in json.loads(text or "{}").items() if name in names and flags}

@@ -51,7 +51,7 @@ class FileSpine:
         self.selection = _select(catalog, options, _all_keys(catalog))
 
     def arguments(self, folder: Path) -> list[str] | None:
-        views = _view_arguments(self.selection) if self.has_selected else []
+        views = view_arguments(self.selection) if self.has_selected else []
         return [f"--spine={self._path}", f"--as-of-column={self._options.as_of_column}", *views]
 
     def labels(self, output: Any) -> InputTable:
@@ -71,14 +71,14 @@ class FrameSpine:
         self._labels = table
         self.selection = _select(catalog, options, _keys_of(table, catalog) if options.features is None else [])
         self.has_tokens = "token" in table.names or "tokens" in table.names
-        self._table = _convert(table, self.selection, options.as_of_column)
+        self.converted = _convert(table, self.selection, options.as_of_column)
         if "tokens" in table.names:
             tokens = convert_column("tokens", table.values("tokens"), self._checked_tokens)
-            self._table = self._table.append_column("tokens", pa.array(tokens, pa.large_string()))
+            self.converted = self.converted.append_column("tokens", pa.array(tokens, pa.large_string()))
 
     def arguments(self, folder: Path) -> list[str] | None:
-        pq.write_table(self._table, path := folder / "spine.parquet")
-        return [f"--spine={path}", *_view_arguments(self.selection)] if len(self._labels) else None
+        pq.write_table(self.converted, path := folder / "spine.parquet")
+        return [f"--spine={path}", *view_arguments(self.selection)] if len(self._labels) else None
 
     def labels(self, output: Any) -> InputTable:
         return self._labels
@@ -106,7 +106,7 @@ def _select(catalog: Catalog, options: SpineOptions, keys: list[str]) -> Selecti
     return selection
 
 
-def _view_arguments(selection: Selection) -> list[str]:
+def view_arguments(selection: Selection) -> list[str]:
     return [f"--views={view.name}" for view in selection.views]
 
 

@@ -1,0 +1,54 @@
+"""What training sets on one machine and on Spark do with their common options."""
+
+import math
+import time
+from collections import Counter
+from collections.abc import Iterable
+from typing import Any
+
+from ._definitions_text import DefinitionsText
+from ._diagnostics import log
+from ._program import flags
+from ._times import Duration, to_seconds
+from .client import Client
+from .definitions import Definitions
+from .errors import Error, InvalidRequest
+
+# After this long, the program takes over the waiting. It knows which sources the spine needs.
+_WRITE_HISTORY_SECONDS = 30
+
+
+def program_flags(known: str, incomplete: str, **others: object) -> list[str]:
+    if known not in ("as-known", "as-happened"):
+        raise InvalidRequest(f'`known` is {known!r}; use "as-known" or "as-happened"')
+    if incomplete not in ("refuse", "allow"):
+        raise InvalidRequest(f'`incomplete` is {incomplete!r}; use "refuse" or "allow"')
+    return flags(known=known, incomplete=incomplete, full_names=True, report="json", end_with_stdin=True, **others)
+
+
+def served_version(client: Client, rows_by_index: Iterable[tuple[Any, int]]) -> DefinitionsText | None:
+    """The definitions that served most rows."""
+    versions = client._versions()
+    by_text: Counter[str] = Counter()
+    for index, rows in rows_by_index:
+        if index in versions:
+            by_text[versions[index]] += rows
+    return DefinitionsText(repr(client), by_text.most_common(1)[0][0]) if by_text else None
+
+
+def begin_waiting(definitions: Definitions, events: Any, wait: Duration | None) -> float:
+    """Asks the cluster of a client to write its history, and returns the seconds that are left of `wait`."""
+    seconds = 0 if wait is None else to_seconds(wait, "wait")
+    if not (seconds and isinstance(definitions, Client) and isinstance(events, str) and "://" in events):
+        return seconds
+    begin = time.monotonic()
+    try:
+        definitions._write_history(min(seconds, _WRITE_HISTORY_SECONDS))
+    except Error as error:
+        # This only means that the history is written at the usual time.
+        log.info("the event history was not written on request: %s", error)
+    return seconds - (time.monotonic() - begin)
+
+
+def wait_flags(seconds: float) -> list[str]:
+    return flags(wait=seconds > 0 and f"{math.ceil(seconds * 1000)}ms")

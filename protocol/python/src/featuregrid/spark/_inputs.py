@@ -59,6 +59,15 @@ class SparkSpine:
         features = [f"{view.name}:{result}" for view, result in selection.columns.values()]
         self.pack = partial(pack_spine, conversion, names, replace(options, features=features))
 
+    def in_parts(self, parts: int) -> DataFrame:
+        """The rows by the number of their part, and within it in an order that depends on their content alone."""
+        content = []
+        for name, kind in self._labels.dtypes:
+            # Spark does not hash these types, and skips nulls.
+            content += [F.col(name).cast("string") if "map<" in kind or "variant" in kind else name, F.isnull(name)]
+        rows = self.rows.withColumn("target", F.pmod("target", F.lit(parts))).repartition(parts, "target")
+        return rows.withColumn("order", F.xxhash64(*content)).sortWithinPartitions("target", "order").drop("order")
+
     def table_columns(self, output: os.PathLike[str]) -> tuple[StructType, list[str]]:
         """The schema of the table with numbered columns, and their names. `output` is that of the empty spine."""
         columns = self.added.columns(self.empty.selection, pq.read_table(output))

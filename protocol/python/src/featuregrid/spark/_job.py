@@ -4,6 +4,9 @@
     and at the end: finish, table
 
 What several steps read is persisted on disk, so each event file is read once in a round.
+
+Invariant: a task that is repeated sends the same bytes, because its input has a total order. Newer releases of Spark
+compare checksums of shuffles, and end the job if they differ.
 """
 
 from __future__ import annotations
@@ -54,12 +57,10 @@ class TrainingJob:
             rounds = replace(self._steps, buckets=buckets or 1).run("begin", folder)["rounds"]
             schema, names = self._spine.table_columns(folder / OUTPUT)
         with errors_of_tasks(), self._persisted, ExitStack() as on_error:
-            rows = self._persist(self._spine.rows)
-            if not (count := rows.count()):
+            if not (count := self._persist(self._spine.rows).count()):
                 return self._spark.createDataFrame([], schema).toDF(*names), {}
             parts = math.ceil(count / part_rows)
-            by_part = rows.withColumn("target", F.pmod("target", F.lit(parts))).repartition(parts, "target")
-            of_parts = self._persist(map_partitions(by_part.sortWithinPartitions("target"), self._spine.pack, MESSAGES))
+            of_parts = self._persist(map_partitions(self._spine.in_parts(parts), self._spine.pack, MESSAGES))
             self._gather(of_parts, WARNING)
             for number in range(rounds):
                 self._steps = replace(self._steps, round=number)
@@ -155,4 +156,4 @@ class TrainingJob:
 
 def _shuffle(messages: DataFrame, partitions: int, *steps: str) -> DataFrame:
     own = messages.where(F.col("step").isin(*steps))
-    return own.repartition(partitions, "target").sortWithinPartitions("target", "order")
+    return own.repartition(partitions, "target").sortWithinPartitions("target", "order", "data")

@@ -44,7 +44,7 @@ class RowConversion:
 
 
 def pack_spine(conversion: RowConversion, names: Sequence[str], options: SpineOptions, batches: Batches) -> Batches:
-    """Converts each part one time. The rows of both messages have the same order, which a retry may change."""
+    """Converts each part one time. The rows of both messages have the same order."""
     catalog = conversion.catalog()
     for part, own in _by_target(batches):
         labels = pa.Table.from_batches(own).drop_columns("target")

@@ -69,6 +69,7 @@ def start_spark(servers, java_options=SHORT_LIVED_JAVA, program=PROGRAM):
 def start_connect_server(servers, home, settings, variables):
     host, port = (address := free_address()).split(":")
     settings = settings | {"spark.connect.grpc.binding.address": host, "spark.connect.grpc.binding.port": port}
+    variables = variables | {"PYTHONPATH": f"{variables['PYTHONPATH']}:{os.environ['PYTHONPATH']}"}
     settings |= {f"spark.executorEnv.{name}": value for name, value in variables.items()}
     flags = [word for name, value in settings.items() for word in ("--conf", f"{name}={value}")]
     server = ["--class", "org.apache.spark.sql.connect.service.SparkConnectServer", "spark-internal"]

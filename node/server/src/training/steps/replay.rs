@@ -71,19 +71,27 @@ impl StepTask<'_> {
         let mut totals = TrainingTotals::default();
         let mut results = ItemSender::new("results", StepMessage::Results);
         let mut sent = Ok(());
-        let shared = Mutex::new((&mut totals.summary, &mut results, &mut *outbox, &mut sent));
+        // Spark requires the same bytes from a task that it repeats, and several threads have no fixed order.
+        let mut unordered = Vec::new();
+        let shared = Mutex::new((&mut totals.summary, &mut results, &mut *outbox, &mut sent, &mut unordered));
         let plan = &*self.plan;
+        let threads = self.options.threads;
         let send = &|query: &PendingQuery, reading: ViewReading| {
-            let (summary, results, outbox, sent) = &mut *shared.lock();
+            let (summary, results, outbox, sent, unordered) = &mut *shared.lock();
             summary.add_reading(plan, query.read, &reading);
-            if sent.is_ok() {
+            if threads > 1 {
+                unordered.push(((query.part, query.id), reading));
+            } else if sent.is_ok() {
                 **sent = results.push(outbox, query.part, (query.id, reading));
             }
         };
         let new_handler = || BucketHandler { queries: &pending, send };
-        totals.replay = crate::training::replay(&queries, &rows, self.options.threads, new_handler)?;
+        totals.replay = crate::training::replay(&queries, &rows, threads, new_handler)?;
         totals.spilled_bytes = file.len();
-        sent.and_then(|()| results.flush(outbox))?;
+        sent?;
+        unordered.sort_unstable_by_key(|(place, _)| *place);
+        unordered.into_iter().try_for_each(|((part, id), reading)| results.push(outbox, part, (id, reading)))?;
+        results.flush(outbox)?;
         outbox.send_totals(totals)
     }
 }

@@ -8,7 +8,7 @@
 //! - `apply`, `read`: applying frames and reading features. `answers`: the results of a batch of reads.
 //! - `entities`: what sinks ask besides. `table`: the rows of tables.
 //! - `switch`, `translate`: plan changes. `backfill`: past rows for the prepared views.
-//! - `scan`, `mark`, `snapshot`, `install`: taking and restoring snapshots.
+//! - `scan`, `mark`, `snapshot`, `install`, `loading`: taking and restoring snapshots. `split`: splitting ranges.
 //! - `bounded`, `eviction`: the memory limit and eviction to disk.
 //! - `digest`, `explain`, `inspect`, `hot_keys`: diagnostics.
 
@@ -26,6 +26,7 @@ mod frontier;
 mod inspect;
 mod install;
 mod layout;
+mod loading;
 mod lookahead;
 mod mark;
 mod eviction;
@@ -34,6 +35,7 @@ mod read;
 mod router;
 mod slab;
 mod snapshot;
+mod split;
 mod switch;
 mod table;
 mod translate;
@@ -59,6 +61,7 @@ pub use frame_batch::{FrameBatch, FrameShare};
 pub use hot_keys::HotKey;
 pub use inspect::ActorFacts;
 pub use install::InstallError;
+pub use loading::{RangeAssembler, RestoreSlice};
 pub use read::{ReadingContext, ResultSelection, ViewReading};
 pub use scan::{ScanProgress, ScannedRange};
 use smallvec::SmallVec;
@@ -69,7 +72,7 @@ pub use self::apply::AppliedFrame;
 use self::eviction::EvictionState;
 use self::frontier::FrontierTable;
 use self::layout::{PlanLayout, ViewBoundsCache};
-use self::range::RangeState;
+use self::range::{PageEntry, RangeState};
 use self::router::{RangeLookup, RangeLookupTable};
 use self::scan::GenerationStarts;
 use self::slab::PageSlab;
@@ -89,6 +92,8 @@ pub struct Shard {
     router: Option<RangeLookupTable>,
     frontiers: FrontierTable,
     slab: PageSlab,
+    /// The pages of dropped ranges that are still to be freed.
+    dropped: Vec<hashbrown::hash_table::IntoIter<PageEntry>>,
     records: EvictionState,
     scratch: ScratchBuffers,
     /// Whether reads may cache merged tiles in their pages.
@@ -131,6 +136,7 @@ impl Shard {
             router: None,
             frontiers: FrontierTable::default(),
             slab: PageSlab::default(),
+            dropped: Vec::new(),
             records: EvictionState::default(),
             scratch: ScratchBuffers::default(),
             is_caching: true,
@@ -148,26 +154,34 @@ impl Shard {
         self.layout.plan.backfills.pass_ended(&mut positions);
         let marks = GenerationStarts::at(&positions);
         let frontier = self.frontiers.join(positions);
-        let state = RangeState::new(range, Arc::clone(&self.layout), frontier, marks);
-        let at = self.ranges.partition_point(|other| other.range < range);
+        self.insert_range(RangeState::new(range, Arc::clone(&self.layout), frontier, marks));
+    }
+
+    fn insert_range(&mut self, state: RangeState) {
+        let at = self.ranges.partition_point(|other| other.range < state.range);
         self.ranges.insert(at, state);
         self.router = None;
     }
 
     /// Removes a range and returns whether it was present.
     pub fn remove_range(&mut self, range: RangeId) -> bool {
-        let Some(at) = self.find_range(range) else { return false };
-        let mut state = self.ranges.remove(at);
-        self.router = None;
-        state.free_pages(&mut self.slab);
-        self.discard_evicted(&state.evicted);
-        self.frontiers.leave(state.frontier);
-        true
+        let was_present = self.drop_range(range);
+        if was_present {
+            self.free_dropped(usize::MAX);
+        }
+        was_present
     }
 
     /// The shard's ranges, in ascending order of prefix.
     pub fn ranges(&self) -> impl DoubleEndedIterator<Item = RangeId> + '_ {
-        self.ranges.iter().map(|state| state.range)
+        self.ranges.iter().filter(|state| !state.is_loading).map(|state| state.range)
+    }
+
+    /// Those that are `range` or a part of it.
+    pub fn ranges_within(&self, range: RangeId) -> impl Iterator<Item = RangeId> + '_ {
+        let later = &self.ranges[self.ranges.partition_point(|state| state.range < range)..];
+        let within = later.iter().take_while(move |state| range.includes(state.range));
+        within.filter(|state| !state.is_loading).map(|state| state.range)
     }
 
     /// The shard's range that contains `hash`, if any.
@@ -271,7 +285,7 @@ impl Shard {
     }
 
     fn find_range(&self, range: RangeId) -> Option<usize> {
-        self.ranges.binary_search_by_key(&range, |state| state.range).ok()
+        self.ranges.binary_search_by_key(&range, |state| state.range).ok().filter(|at| !self.ranges[*at].is_loading)
     }
 
     /// The range that holds a hash.
@@ -287,7 +301,7 @@ impl Shard {
     /// The last range that starts at or before a hash, if it holds it: ranges do not overlap.
     fn search(&self, hash: KeyHash) -> Option<usize> {
         let after = self.ranges.partition_point(|state| state.range.prefix <= hash.0);
-        after.checked_sub(1).filter(|at| self.ranges[*at].range.contains(hash))
+        after.checked_sub(1).filter(|at| self.ranges[*at].range.contains(hash) && !self.ranges[*at].is_loading)
     }
 }
 

@@ -5,4 +5,4 @@ pub mod scheduler;
 pub mod compaction;
 pub mod rebuild;
 
-pub use rebuild::{RebuildError, rebuild};
+pub use rebuild::{RangeLoader, RebuildError, rebuild};

@@ -28,7 +28,7 @@ pub struct ControlEntry {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ControlChange {
-    /// Entry 0 of a cluster that began at format level 1: the permanent cluster parameters and the first definitions.
+    /// Entry 0 of a cluster that began at format level 1: the first number of ranges and the first definitions.
     Genesis {
         /// Number of ranges, a power of two.
         ranges: u32,
@@ -59,6 +59,8 @@ pub enum ControlChange {
     Backfill { definitions: String, start_offsets: OffsetVector, request: Box<BackfillRequest> },
     /// Ends the running backfill. `definitions` are in force from here on.
     EndBackfill { definitions: String, end: BackfillEnd },
+    /// Splits all ranges, so that there are `ranges`, a power of two. The `definitions` in force stay.
+    Split { definitions: String, ranges: u32 },
 }
 
 impl ControlChange {
@@ -77,7 +79,7 @@ impl ControlChange {
         match self {
             Self::Genesis { .. } | Self::Definitions { .. } => FormatLevel::ONE,
             Self::GenesisAt { level, .. } | Self::TruncatedGenesis { level, .. } => *level,
-            Self::Backfill { .. } | Self::EndBackfill { .. } => FormatLevel::THREE,
+            Self::Backfill { .. } | Self::EndBackfill { .. } | Self::Split { .. } => FormatLevel::THREE,
         }
     }
 
@@ -89,7 +91,8 @@ impl ControlChange {
         | Self::TruncatedGenesis { definitions, .. }
         | Self::Definitions { definitions, .. }
         | Self::Backfill { definitions, .. }
-        | Self::EndBackfill { definitions, .. }) = self;
+        | Self::EndBackfill { definitions, .. }
+        | Self::Split { definitions, .. }) = self;
         definitions
     }
 
@@ -100,7 +103,7 @@ impl ControlChange {
         match self {
             Self::Genesis { v0, .. } | Self::GenesisAt { v0, .. } | Self::TruncatedGenesis { v0, .. } => v0,
             Self::Definitions { start_offsets, .. } | Self::Backfill { start_offsets, .. } => start_offsets,
-            Self::EndBackfill { .. } => &NONE,
+            Self::EndBackfill { .. } | Self::Split { .. } => &NONE,
         }
     }
 }

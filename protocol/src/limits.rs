@@ -184,7 +184,11 @@ pub const UNKNOWN_OWNER_TIMEOUT: Span = Span::seconds(2);
 pub const LEASE_STALE_AFTER: Span = Span::millis(1200);
 /// Largest manifest, lease or control entry. Prevents large allocations from a corrupt length.
 pub const OBJECT_BYTES_MAX: usize = 4 << 20;
-/// Words of pages encoded in one snapshot slice. Delays queued rows and reads by about 0.1 ms.
+/// The ranges of a cluster.
+pub const RANGES_MAX: u32 = 1 << 14;
+/// With a larger snapshot, `status` advises a split.
+pub const SNAPSHOT_BYTES_ADVISED: u64 = 256 << 20;
+/// Words of pages in one slice of a snapshot or of a restore. Delays queued rows and reads by about 0.1 ms.
 pub const SLICE_WORDS: usize = 1 << 10;
 /// Evicted entities loaded in one batch; takes about as long as a snapshot slice.
 pub const RELOAD_BATCH_MAX: usize = 64;

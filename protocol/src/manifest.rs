@@ -29,7 +29,7 @@ pub struct Manifest {
 /// A data object a manifest refers to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SnapshotPart {
-    /// Its random name in the object store.
+    /// Its random name in the object store. If it is that of an ancestor of the range, `@` and the bits of that follow.
     pub name: String,
     /// Its length in bytes.
     pub bytes: u64,
@@ -38,6 +38,36 @@ pub struct SnapshotPart {
 }
 
 impl Manifest {
+    /// The first state of a range that was split from this one, with the same parts (PROTOCOLS H2).
+    #[must_use]
+    pub fn for_child(&self, range: RangeId) -> Self {
+        let inherit = |part: &SnapshotPart| match self.location_of(part) {
+            (own, _) if own == range => part.clone(),
+            (ancestor, name) => SnapshotPart { name: format!("{name}@{}", ancestor.bits), ..part.clone() },
+        };
+        Self { range, parts: self.parts.iter().map(inherit).collect(), ..self.clone() }
+    }
+
+    /// The range and the name under which a part is stored.
+    #[must_use]
+    pub fn location_of<'p>(&self, part: &'p SnapshotPart) -> (RangeId, &'p str) {
+        let inherited = part.name.split_once('@').and_then(|(name, bits)| Some((bits.parse::<u8>().ok()?, name)));
+        inherited
+            .map_or((self.range, &part.name), |(bits, name)| (self.range.with_bits(bits.min(self.range.bits)), name))
+    }
+
+    /// Whether the range has had no snapshot since it was split from another.
+    #[must_use]
+    pub fn has_inherited_parts(&self) -> bool {
+        self.parts.iter().any(|part| self.location_of(part).0 != self.range)
+    }
+
+    /// The size of the snapshot. An inherited part counts with the share of this range.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.parts.iter().map(|part| part.bytes >> (self.range.bits - self.location_of(part).0.bits)).sum()
+    }
+
     /// The offsets that the parts cover. The range has no rows between them and the manifest's positions.
     #[must_use]
     pub fn parts_offsets(&self) -> OffsetVector {

@@ -195,6 +195,16 @@ mutations! {
     G6DeltaLacksIds => "g6_delta_lacks_ids",
     /// The switch does not wait for complete snapshots.
     G7SwitchBeforeDurable => "g7_switch_before_durable",
+    /// A node reports for a split while a manifest of its ranges may still be written.
+    H1ReportsWithPendingWrite => "h1_reports_with_pending_write",
+    /// A child without a manifest is taken for a range that never had an owner.
+    H2ChildStartsEmpty => "h2_child_starts_empty",
+    /// The parts of a parent are deleted when its first child no longer names them.
+    H3DeletesPartsOfSibling => "h3_deletes_parts_of_sibling",
+    /// The sinks of a child ignore the position of its parent.
+    H4SinkIgnoresParent => "h4_sink_ignores_parent",
+    /// A successor derives a child without the positions in the lease of the parent's owner.
+    H5ChildLacksIdlePositions => "h5_child_lacks_idle_positions",
     /// After the allowed lateness has grown, ids that had expired count again where they are still in memory.
     G15ExpiredIdsReturn => "g15_expired_ids_return",
     /// A count of an entity without events is null in a joined view.

@@ -1,6 +1,6 @@
 //! Ranges of the key-hash space, and sets of them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 
@@ -48,12 +48,59 @@ impl RangeId {
         if self.bits == 0 { 0 } else { (self.prefix >> (64 - u32::from(self.bits))) as usize }
     }
 
+    /// Its greatest hash.
+    #[must_use]
+    pub fn last(self) -> u64 {
+        self.prefix | !Self::mask(self.bits)
+    }
+
+    /// Whether `other` is this range or a part of it.
+    #[must_use]
+    pub fn includes(self, other: Self) -> bool {
+        self.bits <= other.bits && self.contains(KeyHash(other.prefix))
+    }
+
+    #[must_use]
+    pub fn overlaps(self, other: Self) -> bool {
+        self.includes(other) || other.includes(self)
+    }
+
+    /// The range of `bits` bits that has its first hash: an ancestor, or the first child.
+    #[must_use]
+    pub fn with_bits(self, bits: u8) -> Self {
+        Self::of(KeyHash(self.prefix), bits)
+    }
+
+    /// Its children of `bits` bits, or itself if it has that many.
+    pub fn split(self, bits: u8) -> impl Iterator<Item = Self> + Clone {
+        let bits = bits.max(self.bits);
+        (0..1 << (bits - self.bits)).map(move |index| Self { prefix: self.prefix | Self::align(index, bits), bits })
+    }
+
+    /// Itself, and then the ever larger ranges that include it.
+    pub fn and_ancestors(self) -> impl Iterator<Item = Self> {
+        (0..=self.bits).rev().map(move |bits| self.with_bits(bits))
+    }
+
+    /// The bits of each of `count` equal ranges.
+    #[must_use]
+    pub fn bits_of(count: usize) -> u8 {
+        count.checked_ilog2().unwrap_or(0) as u8
+    }
+
     fn mask(bits: u8) -> u64 {
         if bits == 0 { 0 } else { u64::MAX << (64 - u32::from(bits)) }
     }
 
     fn align(index: u64, bits: u8) -> u64 {
         if bits == 0 { 0 } else { index << (64 - u32::from(bits)) }
+    }
+}
+
+/// Replaces the entry of each range that has fewer than `bits` bits by one for each child. All keys have equal bits.
+pub fn split_keys<V: Clone>(map: &mut BTreeMap<RangeId, V>, bits: u8) {
+    if map.keys().next().is_some_and(|range| range.bits < bits) {
+        *map = map.iter().flat_map(|(range, value)| range.split(bits).map(|child| (child, value.clone()))).collect();
     }
 }
 
@@ -81,7 +128,7 @@ impl FromStr for RangeId {
     }
 }
 
-/// A set of ranges that do not overlap.
+/// A set of ranges that do not overlap. It stands for their hashes, so it remains valid when the ranges are split.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RangeSet(BTreeSet<RangeId>);
 
@@ -94,10 +141,42 @@ impl RangeSet {
         self.0.range(..=end).next_back().is_some_and(|range| range.contains(hash))
     }
 
-    /// Whether the set has exactly this range.
+    /// Whether the set has all hashes of this range.
     #[must_use]
     pub fn contains(&self, range: RangeId) -> bool {
+        let extend = |next: u128, member: RangeId| {
+            (u128::from(member.prefix) <= next).then(|| next.max(u128::from(member.last()) + 1))
+        };
         self.0.contains(&range)
+            || self
+                .overlapping(range)
+                .try_fold(range.prefix.into(), extend)
+                .is_some_and(|next| next > range.last().into())
+    }
+
+    /// Whether the set has some hash of this range.
+    #[must_use]
+    pub fn overlaps(&self, range: RangeId) -> bool {
+        self.overlapping(range).next().is_some()
+    }
+
+    fn overlapping(&self, range: RangeId) -> impl Iterator<Item = RangeId> + '_ {
+        self.iter_from(range).take_while(move |member| member.prefix <= range.last())
+    }
+
+    /// The hashes that `other` lacks.
+    #[must_use]
+    pub fn difference(&self, other: &Self) -> Self {
+        let mut rest = Self::default();
+        let mut open: Vec<RangeId> = self.iter().collect();
+        while let Some(range) = open.pop() {
+            if !other.overlaps(range) {
+                rest.insert(range);
+            } else if !other.contains(range) {
+                open.extend(range.split(range.bits + 1));
+            }
+        }
+        rest
     }
 
     #[must_use]
@@ -120,9 +199,10 @@ impl RangeSet {
         self.0.iter().copied()
     }
 
-    /// Those from `first` on.
+    /// Those that have the first hash of `first`, or later ones.
     pub fn iter_from(&self, first: RangeId) -> impl Iterator<Item = RangeId> + '_ {
-        self.0.range(first..).copied()
+        let ancestor = self.0.range(..first).next_back().filter(|member| member.includes(first));
+        ancestor.into_iter().chain(self.0.range(first..)).copied()
     }
 
     #[must_use]
@@ -147,6 +227,31 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    /// Ranges of up to 4 bits, which do not overlap.
+    fn sets() -> impl Strategy<Value = RangeSet> {
+        prop::collection::vec((any::<u64>(), 0u8..5), 0..8).prop_map(|draws| {
+            let mut set = RangeSet::default();
+            for range in draws.into_iter().map(|(hash, bits)| RangeId::of(KeyHash(hash), bits)) {
+                if !set.iter().any(|member| member.overlaps(range)) {
+                    set.insert(range);
+                }
+            }
+            set
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn a_set_stands_for_its_hashes(one in sets(), other in sets(), hash: u64, bits in 0u8..5) {
+            let has = |set: &RangeSet, leaf: RangeId| set.iter().any(|member| member.includes(leaf));
+            let range = RangeId::of(KeyHash(hash), bits);
+            prop_assert_eq!(one.contains(range), range.split(4).all(|leaf| has(&one, leaf)));
+            prop_assert_eq!(one.overlaps(range), range.split(4).any(|leaf| has(&one, leaf)));
+            let rest = one.difference(&other);
+            prop_assert!(RangeId::WHOLE.split(4).all(|leaf| has(&rest, leaf) == (has(&one, leaf) && !has(&other, leaf))));
+        }
+    }
 
     #[test]
     fn ranges_round_trip_through_text() {

@@ -27,7 +27,7 @@ pub use ids::{IdList, KnownId};
 pub use page::{SnapshotPage, seal_pages, unseal_pages};
 pub use part::{
     FOOTER_BYTES, HEADER_BYTES, PartBlock, PartError, PartFooter, PartIndex, PartSection, PartWriter, check_order,
-    check_start, read_part,
+    check_start, read_index, read_part,
 };
 
 #[cfg(test)]

@@ -8,9 +8,9 @@
 //! access to the store, or is reported as dead. Another process may then start on its node.
 //!
 //! Checked in every state: only the process named by the manifest may have effects; epochs rise by one; durable offsets
-//! never decrease; a manifest names only existing parts; and without further faults the range can be served again.
+//! never decrease; a manifest names only existing parts, and does not change after a split; and without further faults the range can be served again.
 //!
-//! Not checked: the control log, boot, the contents of parts, multiple ranges, a pause between checking the lease and
+//! Not checked: faults of the control log, boot, the contents of parts, multiple ranges, a pause between checking the lease and
 //! having an effect, and orderings within a time step other than that of messages.
 //!
 //! Parts: `world`, `process` and `store` (state); `step` and `choices` (transitions); `fingerprint` and `shared` (state
@@ -35,7 +35,7 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
 use serde::Serialize;
 
-/// The only range.
+/// The only range at first.
 const RANGE: RangeId = RangeId { prefix: 0, bits: 0 };
 
 /// Bounds of one trace. The number of states grows about tenfold with each fault.
@@ -44,6 +44,8 @@ pub struct ModelBounds {
     pub faults: u8,
     /// Planned moves.
     pub moves: u8,
+    /// Attempts to split the range in two. Afterwards the model follows the second child.
+    pub splits: u8,
     /// Advances of the durable offsets, by a commit or a lease record.
     pub commits: u8,
     /// The first two processes run on the two nodes; each further one replaces an earlier one.
@@ -70,6 +72,10 @@ pub enum CoverageMark {
     Move,
     /// A released range was claimed by an incarnation other than the target.
     ClaimBack,
+    /// A child was claimed by the owner of its parent.
+    Split,
+    /// A child was claimed by another incarnation.
+    SplitTakeover,
     /// A manifest of an older epoch was refused.
     ZombieRefused,
 }
@@ -77,6 +83,8 @@ pub enum CoverageMark {
 impl CoverageMark {
     fn of(before: &Manifest, after: &Manifest) -> Option<Self> {
         (before.epoch < after.epoch).then(|| match before.owner {
+            owner if before.range != after.range && owner == after.owner => Self::Split,
+            _ if before.range != after.range => Self::SplitTakeover,
             Some(_) => Self::Takeover,
             None if before.released_to == after.owner => Self::Move,
             None => Self::ClaimBack,

@@ -162,6 +162,8 @@ pub enum SimFaultKind {
     Cancel { node: u32 },
     /// A node makes one attempt to raise the format level.
     Upgrade { node: u32 },
+    /// The number of ranges is multiplied at a node, by a power of two.
+    Split { node: u32, factor: u32 },
     /// A range is moved to a node.
     Move {
         /// Index of the range.
@@ -210,6 +212,7 @@ impl SimFaultKind {
             Self::Backfill { .. } => "backfill",
             Self::Cancel { .. } => "cancel",
             Self::Upgrade { .. } => "upgrade",
+            Self::Split { .. } => "split",
             Self::Move { .. } => "move",
             Self::Join { .. } => "join",
             Self::AddPartition => "add_partition",

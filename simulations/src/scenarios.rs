@@ -3,7 +3,7 @@
 //! [`random`] draws faults from the seed. `activation`, `feed`, `ownership` and `values` are scripted with `script`:
 //! one scenario per trace of docs/internals/protocols.md and per further mutation, in which the seed varies only irrelevant details.
 //! `operation` covers routine operation, `schemas` the schema registry, `replicas` the replica table, `sinks`
-//! protocol S, and `backfill` protocol G.
+//! protocol S, `backfill` protocol G, and `split` protocol H.
 
 mod activation;
 mod backfill;
@@ -15,6 +15,7 @@ mod replicas;
 mod schemas;
 mod script;
 mod sinks;
+mod split;
 mod values;
 
 use featuregrid_protocol::mutations::Mutation;
@@ -48,6 +49,7 @@ pub fn all() -> Vec<Scenario> {
         replicas::ALL,
         sinks::ALL,
         backfill::ALL,
+        split::ALL,
     ]
     .concat()
 }
@@ -63,12 +65,12 @@ pub fn random_of(seed: u64) -> Scenario {
     random::ALL[(seed % random::ALL.len() as u64) as usize]
 }
 
-/// The scenario that `all` runs for a seed: random and scripted ones alternate. `sinks` and `backfill` are run by
-/// their names.
+/// The scenario that `all` runs for a seed: random and scripted ones alternate. `sinks`, `backfill` and `split` are
+/// run by their names.
 #[must_use]
 pub fn of_seed(seed: u64) -> Scenario {
     let all = all();
-    let scripted = &all[random::ALL.len()..all.len() - sinks::ALL.len() - backfill::ALL.len()];
+    let scripted = &all[random::ALL.len()..all.len() - sinks::ALL.len() - backfill::ALL.len() - split::ALL.len()];
     if seed.is_multiple_of(2) || scripted.is_empty() {
         random_of(seed / 2)
     } else {

@@ -41,6 +41,7 @@ use featuregrid_protocol::ids::{ControlIndex, NodeId, PartitionId, TopicId};
 use featuregrid_protocol::lease::Lease;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::sinks::{SinkDeadLetter, SinkDeadLetters};
 use featuregrid_protocol::time::{Span, Timestamp};
 use log::SimLog;
@@ -173,6 +174,8 @@ struct SimWorld<'p, 't> {
     entries: BTreeMap<ControlIndex, ControlEntry>,
     /// The format level according to the store.
     level: FormatLevel,
+    /// The number of ranges according to the store.
+    ranges: u32,
     /// Index of the next definitions to apply.
     text: usize,
     /// No records are produced before this time.
@@ -234,6 +237,7 @@ impl<'p, 't> SimWorld<'p, 't> {
             durable: DurabilityTracker::default(),
             entries: BTreeMap::new(),
             level: FormatLevel::ONE,
+            ranges: cluster.ranges,
             text: 1,
             quiet_until: 0,
             short_retention_until: 0,
@@ -521,6 +525,13 @@ impl<'p, 't> SimWorld<'p, 't> {
                     let v = featuregrid_protocol::position::offsets(&manifest.positions);
                     format!("{range} {} {:?} {:?} at {} {v:?}", manifest.epoch, class, manifest.owner, manifest.index)
                 });
+                if range.bits < RangeId::bits_of(self.ranges as usize) {
+                    let reason = format!("the manifest of {range} has changed after its split");
+                    self.observer.observe(
+                        now,
+                        &ObservedFact::Halted { node: manifest.owner.unwrap_or_default(), reason: &reason },
+                    );
+                }
                 let before = self.durable.write_manifest(manifest.clone());
                 // A requested move is complete once its target owns the range.
                 self.overrides
@@ -531,7 +542,7 @@ impl<'p, 't> SimWorld<'p, 't> {
                 }
                 self.observer.observe(now, &ObservedFact::Manifest { before: before.as_ref(), after: &manifest });
                 self.report_durable(*range);
-                if class != WriteClass::Claim {
+                if class != WriteClass::Claim || manifest.has_inherited_parts() {
                     self.inspect_manifest(&manifest);
                 }
             }
@@ -540,7 +551,8 @@ impl<'p, 't> SimWorld<'p, 't> {
                     self.observer.mark("fences");
                 }
                 let Ok(lease) = codec::decode::<Lease>(body) else { return };
-                let moved = self.durable.write_record(*incarnation, lease.record);
+                let mut moved = self.durable.write_record(*incarnation, lease.record);
+                moved.retain(|range| !self.durable.is_replaced(*range));
                 moved.iter().for_each(|range| self.report_durable(*range));
                 // Check one range as a sample; each is restored eventually.
                 let pick = self.random.below(moved.len().max(1) as u64) as usize;
@@ -579,8 +591,9 @@ impl<'p, 't> SimWorld<'p, 't> {
     fn on_removed(&mut self, key: &ObjectKey) {
         self.observer.mark("parts_removed");
         let ObjectKey::Part(range, part) = key else { return };
-        let current = self.store.object(&ObjectKey::Manifest(*range)).map(|object| &object.etag);
-        let manifests = self.durable.live_or_in_flight(*range, current);
+        let current = |range| self.store.object(&ObjectKey::Manifest(range)).map(|object| &object.etag);
+        let heirs = range.split(RangeId::bits_of(self.ranges as usize));
+        let manifests: Vec<_> = heirs.flat_map(|range| self.durable.live_or_in_flight(range, current(range))).collect();
         self.observer.observe(self.heap.now(), &ObservedFact::Removed { part, manifests: &manifests });
     }
 

@@ -1,7 +1,9 @@
-"""A proxy before the S3 server that counts requests, and can throttle writes, shift the clock and serve stale reads."""
+"""A proxy before the S3 server that counts requests, and can throttle or refuse writes, shift the clock and serve stale
+reads."""
 
 import collections
 import http.client
+import re
 import time
 from email.utils import formatdate
 
@@ -14,6 +16,8 @@ class S3Proxy:
         # A write whose key has this text and was written less than `write_interval` seconds ago gets 429.
         self.throttled = ""
         self.write_interval = 0
+        # A write whose key matches this pattern gets 503.
+        self.blocked = None
         self.clock_shift = 0
         # An object whose key has this text is read as it was first found.
         self.stale = None
@@ -28,6 +32,9 @@ class S3Proxy:
         if request.command == "PUT" and self.throttled in key and is_early:
             self.refused[key] += 1
             return 429, {}, b""
+        if request.command == "PUT" and self.blocked and re.search(self.blocked, key):
+            self.refused[key] += 1
+            return 503, {}, b""
         connection = http.client.HTTPConnection(self.upstream)
         connection.request(request.command, request.path, body, request.headers)
         reply = connection.getresponse()

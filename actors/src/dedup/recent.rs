@@ -10,7 +10,7 @@ const DUPLICATES_MAX: usize = 1024;
 type DroppedRow = (PartitionId, ViewId, RowPlace);
 
 /// Not part of the canonical state.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct RecentDuplicates {
     rows: BTreeSet<DroppedRow>,
     oldest_first: VecDeque<DroppedRow>,

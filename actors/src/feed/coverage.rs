@@ -17,7 +17,7 @@ impl HashCoverage {
     pub fn of(ranges: impl IntoIterator<Item = RangeId>) -> Self {
         let mut intervals: Vec<(u64, u64)> = Vec::new();
         for range in ranges {
-            let end = range.prefix | u64::MAX.checked_shr(u32::from(range.bits)).unwrap_or(0);
+            let end = range.last();
             match intervals.last_mut() {
                 Some(last) if range.prefix <= last.1.saturating_add(1) => last.1 = last.1.max(end),
                 _ => intervals.push((range.prefix, end)),

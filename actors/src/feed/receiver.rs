@@ -90,7 +90,7 @@ impl FeedReceiver {
 
     #[must_use]
     pub fn position(&self, range: RangeId) -> Option<&PartitionPosition> {
-        self.groups.values().find(|group| group.set.contains(range)).map(|group| &group.position)
+        self.groups.values().find(|group| group.set.overlaps(range)).map(|group| &group.position)
     }
 
     /// The node's frontier: the position that most of its ranges share.

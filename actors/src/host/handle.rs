@@ -13,7 +13,6 @@ use ractor::ActorRef;
 use thiserror::Error;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-use crate::replicas::InstallRequest;
 use crate::shard::StoredKey;
 use crate::shard::{ActorFacts, EntityExplanation, ExplainQuery, FrameShare};
 use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
@@ -21,7 +20,7 @@ use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
 use super::mailbox::ShardMailbox;
 use super::message::{RangeActivity, RangePages, ShardMessage, ShardRead, ShardReadReply, ShardStatus};
 use crate::shard::ScannedRange;
-use crate::snapshot::RebuildError;
+use crate::snapshot::{RangeLoader, RebuildError};
 
 /// The shard actor has stopped. The supervisor starts a replacement with a new handle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -129,12 +128,30 @@ impl ShardHandle {
         self.call_with_permit(|permit, reply| ShardMessage::Explain(index, Box::new(query), permit, reply)).await
     }
 
-    /// Restores a range from its snapshot. Takes no permit: it is rare, and the range is not read before.
+    /// Restores a range from its snapshot. The caller decodes it, and sends one slice at a time, so it takes no permit.
     ///
     /// # Errors
     /// The inner error is the reason why the range cannot be restored.
-    pub async fn install(&self, installed: InstallRequest) -> Result<Result<(), RebuildError>, ShardStopped> {
-        self.call(|reply| ShardMessage::Install(Box::new(installed), reply)).await
+    pub async fn load(&self, loader: RangeLoader) -> Result<Result<(), RebuildError>, ShardStopped> {
+        let range = loader.range();
+        for slice in loader {
+            let loaded = match slice {
+                Ok(slice) => self.call(|reply| ShardMessage::Load(slice, reply)).await?.map_err(RebuildError::from),
+                Err(error) => Err(error),
+            };
+            if loaded.is_err() {
+                return self.remove(range).map(|()| loaded);
+            }
+        }
+        Ok(Ok(()))
+    }
+
+    /// Splits the ranges into their children of `bits` bits, one at a time between other messages.
+    ///
+    /// # Errors
+    /// [`ShardStopped`].
+    pub fn split(&self, bits: u8) -> Result<(), ShardStopped> {
+        self.mailbox.send(ShardMessage::Split(bits))
     }
 
     /// Removes a range after all queued messages. No reader may still feed it. Rare, so it takes no permit.

@@ -13,14 +13,13 @@ use featuregrid_protocol::request::TypedRequestColumns;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use crate::replicas::InstallRequest;
-use crate::shard::StoredKey;
 use crate::shard::{
     ActorFacts, AnswerTable, EntityExplanation, ExplainQuery, FrameBatch, HotKey, ResultSelection, RowCounts,
     ScannedRange,
 };
+use crate::shard::{InstallError, RestoreSlice, StoredKey};
 use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
-use crate::snapshot::RebuildError;
+
 use crate::window::AsOf;
 
 /// An entity key and an evaluation time.
@@ -144,10 +143,14 @@ pub enum ShardMessage {
     Inspect(usize, Arc<[u8]>, OwnedSemaphorePermit, oneshot::Sender<Option<ActorFacts>>),
     /// Explain one view of an entity; `None` if its range is absent or has another plan.
     Explain(ControlIndex, Box<ExplainQuery>, OwnedSemaphorePermit, oneshot::Sender<Option<EntityExplanation>>),
-    /// Restore a range from its snapshot and switch it to the newest plan.
-    Install(Box<InstallRequest>, oneshot::Sender<Result<(), RebuildError>>),
+    /// Take the next slice of a range that is being restored.
+    Load(RestoreSlice, oneshot::Sender<Result<(), InstallError>>),
     /// Remove a range.
     Remove(RangeId),
+    /// Free the next slice of the pages of removed ranges.
+    Free,
+    /// Split the next range that has fewer bits.
+    Split(u8),
     /// Evict entities at this size from now on.
     SetLimit(usize),
     /// Take a full snapshot of a range, or the changes since these offsets. `None` if the range is absent or already
@@ -157,7 +160,24 @@ pub enum ShardMessage {
     Slice(RangeId),
     /// Whether a range received rows since these offsets; `None` if unknown.
     Changed(RangeId, OffsetVector, oneshot::Sender<Option<RangeActivity>>),
-    /// Return the positions of those of the ranges that the shard holds, once all have reached these offsets.
+    /// Return the positions of those of the ranges or their children that the shard holds,
+    /// once all have reached these offsets.
     Positions(Vec<RangeId>, Arc<OffsetVector>, oneshot::Sender<RangePositions>),
     Status(OwnedSemaphorePermit, oneshot::Sender<ShardStatus>),
+}
+
+impl ShardMessage {
+    /// The ranges that it names.
+    pub(super) fn ranges(&self) -> impl Iterator<Item = RangeId> {
+        let (ranges, tasks): (&[RangeId], &[RangeTask]) = match self {
+            Self::Pages(_, range, ..)
+            | Self::StoredKeys(_, range, ..)
+            | Self::Scan(range, ..)
+            | Self::Changed(range, ..) => (std::slice::from_ref(range), &[]),
+            Self::Positions(ranges, ..) => (ranges, &[]),
+            Self::Evaluate(_, tasks, _) => (&[], tasks),
+            _ => (&[], &[]),
+        };
+        ranges.iter().copied().chain(tasks.iter().map(|task| task.grant.range))
+    }
 }

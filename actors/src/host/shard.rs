@@ -95,6 +95,7 @@ impl Actor for ShardActor {
         message: ShardMessage,
         state: &mut ShardState,
     ) -> Result<(), ActorProcessingErr> {
+        message.ranges().for_each(|range| state.shard.shard_mut().split_for(range));
         // Send errors are ignored: the caller no longer waits for the reply.
         match message {
             ShardMessage::Apply(batch, permit) => {
@@ -155,13 +156,25 @@ impl Actor for ShardActor {
                 drop(permit);
                 let _ = reply.send(explanation);
             }
-            ShardMessage::Install(installed, reply) => {
-                let _ = reply.send(installed.install(state.shard.shard_mut()));
+            ShardMessage::Load(slice, reply) => {
+                let _ = reply.send(state.shard.shard_mut().load(slice));
                 state.enforce_memory_limit()?;
             }
             ShardMessage::Remove(range) => {
-                state.shard.shard_mut().remove_range(range);
+                state.shard.shard_mut().drop_range(range);
                 state.report_positions();
+                myself.cast(ShardMessage::Free)?;
+            }
+            ShardMessage::Free => {
+                if state.shard.shard_mut().free_dropped(SLICE_WORDS) {
+                    myself.cast(ShardMessage::Free)?;
+                }
+                state.enforce_memory_limit()?;
+            }
+            ShardMessage::Split(bits) => {
+                if state.shard.shard_mut().split_next(bits) {
+                    myself.cast(ShardMessage::Split(bits))?;
+                }
                 state.enforce_memory_limit()?;
             }
             ShardMessage::SetLimit(bytes) => {
@@ -206,13 +219,13 @@ impl ShardState {
     /// Replies to the requests for positions whose offsets are reached, and discards abandoned ones.
     fn report_positions(&mut self) {
         let shard = self.shard.shard();
+        let held =
+            |range: RangeId| shard.ranges_within(range).filter_map(|range| Some((range, shard.positions(range)?)));
         let is_due = |(ranges, v, reply): &mut PositionsRequest| {
-            reply.is_closed()
-                || ranges.iter().filter_map(|range| shard.positions(*range)).all(|at| offsets(at).covers(v))
+            reply.is_closed() || ranges.iter().copied().flat_map(held).all(|(_, at)| offsets(at).covers(v))
         };
         for (ranges, _, reply) in self.waiting.extract_if(.., is_due) {
-            let held = ranges.into_iter().filter_map(|range| Some((range, shard.positions(range)?.clone())));
-            let _ = reply.send(held.collect());
+            let _ = reply.send(ranges.into_iter().flat_map(held).map(|(range, at)| (range, at.clone())).collect());
         }
     }
 

@@ -1,5 +1,7 @@
 //! Claims a range: reads its manifest and, if the range is free, writes the next epoch and the new owner.
 //!
+//! A range from a split has no manifest at first. Its claim continues that of its parent (PROTOCOLS H2).
+//!
 //! Invariant: epochs increase by one and each has one owner, because the write is conditional on the version read.
 
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation, Nonce};
@@ -17,6 +19,28 @@ use crate::ports::{
     StoredObject,
 };
 
+/// Where the first manifest of a range comes from.
+#[derive(Clone, Debug, Default)]
+pub enum RangeOrigin {
+    #[default]
+    Genesis,
+    /// The range from which it was split.
+    Parent(RangeId),
+    /// The same, if this node owned it.
+    OwnedParent(Box<Manifest>),
+}
+
+impl RangeOrigin {
+    #[must_use]
+    pub fn parent(&self) -> Option<RangeId> {
+        match self {
+            Self::Parent(parent) if !enabled(Mutation::H2ChildStartsEmpty) => Some(*parent),
+            Self::OwnedParent(manifest) => Some(manifest.range),
+            Self::Genesis | Self::Parent(_) => None,
+        }
+    }
+}
+
 /// The claiming node, and the initial state for a range that was never claimed.
 #[derive(Clone, Debug)]
 pub struct ClaimRequest {
@@ -29,6 +53,7 @@ pub struct ClaimRequest {
     pub v0: OffsetVector,
     /// The index in force.
     pub index: ControlIndex,
+    pub origin: RangeOrigin,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,7 +78,7 @@ pub struct RangeClaim {
 
 #[derive(Clone, Debug)]
 enum ClaimPhase {
-    Reading { reading: Option<RequestId>, due: MonotonicTime },
+    Reading { range: RangeId, reading: Option<RequestId>, due: MonotonicTime },
     Writing { write: ConditionalWrite, manifest: Box<Manifest> },
     Ended(ClaimOutcome),
 }
@@ -61,7 +86,7 @@ enum ClaimPhase {
 impl RangeClaim {
     #[must_use]
     pub fn new(range: RangeId, claimant: ClaimRequest) -> Self {
-        Self { range, claimant, phase: ClaimPhase::Reading { reading: None, due: MonotonicTime::MIN } }
+        Self { range, claimant, phase: ClaimPhase::Reading { range, reading: None, due: MonotonicTime::MIN } }
     }
 
     /// The outcome, once it is certain.
@@ -73,6 +98,12 @@ impl RangeClaim {
         }
     }
 
+    /// Whether its manifest may still be written.
+    #[must_use]
+    pub fn may_land(&self) -> bool {
+        matches!(&self.phase, ClaimPhase::Writing { write, .. } if write.was_sent())
+    }
+
     /// Issues due requests. A new write starts only if `leased` is true.
     pub fn advance(
         &mut self,
@@ -82,13 +113,13 @@ impl RangeClaim {
         out: &mut Vec<OwnershipEffect>,
     ) {
         match &mut self.phase {
-            ClaimPhase::Reading { reading: reading @ None, due } if *due <= now => {
+            ClaimPhase::Reading { range, reading: reading @ None, due } if *due <= now => {
                 let id = requests.next_id();
                 *reading = Some(id);
                 *due = now + RECONCILE_EVERY;
                 out.push(OwnershipEffect::Store(StoreRequest::Get {
                     id,
-                    key: ObjectKey::Manifest(self.range),
+                    key: ObjectKey::Manifest(*range),
                     bytes: None,
                 }));
             }
@@ -108,14 +139,15 @@ impl RangeClaim {
         out: &mut Vec<OwnershipEffect>,
     ) -> bool {
         match (&mut self.phase, reply) {
-            (ClaimPhase::Reading { reading, .. }, StoreReply::Get { id, outcome }) if *reading == Some(*id) => {
+            (ClaimPhase::Reading { range, reading, .. }, StoreReply::Get { id, outcome }) if *reading == Some(*id) => {
+                let range = *range;
                 *reading = None;
                 let found = match outcome {
                     GetOutcome::Unavailable => return true,
                     GetOutcome::Absent => None,
                     GetOutcome::Found(object) => Some(object),
                 };
-                if let Some(phase) = self.evaluate_manifest(found, fenced, out) {
+                if let Some(phase) = self.evaluate_manifest(range, found, fenced, out) {
                     self.phase = phase;
                 }
                 true
@@ -139,7 +171,7 @@ impl RangeClaim {
                     }
                 };
                 // A manifest that vanished or does not decode is read again.
-                let again = ClaimPhase::Reading { reading: None, due: now + RECONCILE_EVERY };
+                let again = ClaimPhase::Reading { range: self.range, reading: None, due: now + RECONCILE_EVERY };
                 self.phase = ended.map_or(again, ClaimPhase::Ended);
                 true
             }
@@ -147,18 +179,26 @@ impl RangeClaim {
         }
     }
 
+    /// `range` is this one or its parent.
     fn evaluate_manifest(
         &self,
+        range: RangeId,
         found: Option<&StoredObject>,
         fenced: &FencedNodes,
         out: &mut Vec<OwnershipEffect>,
     ) -> Option<ClaimPhase> {
         let key = ObjectKey::Manifest(self.range);
-        let (manifest, condition) = match found {
-            None => (self.first_manifest(), PutCondition::Absent),
-            Some(object) => {
-                let mut found: Manifest = decode_or_report(&key, object, out)?;
-                if found.owner == Some(self.claimant.me) {
+        let (manifest, condition) = match (found, &self.claimant.origin, self.claimant.origin.parent()) {
+            (None, RangeOrigin::OwnedParent(parent), _) => (self.next_manifest(parent), PutCondition::Absent),
+            (None, _, Some(parent)) => {
+                let reading = ClaimPhase::Reading { range: parent, reading: None, due: MonotonicTime::MIN };
+                return (range == self.range).then_some(reading);
+            }
+            (None, _, None) => (self.first_manifest(), PutCondition::Absent),
+            (Some(object), ..) => {
+                let is_parent = range != self.range;
+                let mut found: Manifest = decode_or_report(&ObjectKey::Manifest(range), object, out)?;
+                if found.owner == Some(self.claimant.me) && !is_parent {
                     let known = VersionedManifest { manifest: found, etag: object.etag.clone() };
                     return Some(ClaimPhase::Ended(ClaimOutcome::Acquired(known)));
                 }
@@ -169,10 +209,13 @@ impl RangeClaim {
                 // records.
                 if let Some(record) = found.owner.and_then(|owner| fenced.get(&owner))
                     && !enabled(Mutation::C6RecordIgnored)
+                    && !(is_parent && enabled(Mutation::H5ChildLacksIdlePositions))
                 {
                     record.raise(&mut found);
                 }
-                (self.next_manifest(found), PutCondition::Matches(object.etag.clone()))
+                let condition =
+                    if is_parent { PutCondition::Absent } else { PutCondition::Matches(object.etag.clone()) };
+                (self.next_manifest(&found), condition)
             }
         };
         let write = ConditionalWrite::new(key.clone(), encode_or_report(&key, &manifest, out)?, condition);
@@ -204,13 +247,13 @@ impl RangeClaim {
         }
     }
 
-    fn next_manifest(&self, found: Manifest) -> Manifest {
+    fn next_manifest(&self, found: &Manifest) -> Manifest {
         Manifest {
             epoch: Epoch(found.epoch.0 + 1),
             owner: Some(self.claimant.me),
             released_to: None,
             nonce: self.claimant.nonce,
-            ..found
+            ..found.for_child(self.range)
         }
     }
 }

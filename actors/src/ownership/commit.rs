@@ -161,6 +161,12 @@ impl ManifestCommit {
         self.part.is_none()
     }
 
+    /// Whether its manifest may still be written.
+    #[must_use]
+    pub fn may_land(&self) -> bool {
+        self.write.was_sent()
+    }
+
     /// Whether the pending manifest refers to this part.
     #[must_use]
     pub fn refers_to(&self, name: &str) -> bool {

@@ -44,6 +44,9 @@ pub enum OwnershipEffect {
     /// [`ActivationHistory`](crate::ownership::control::ActivationHistory), and switch at these offsets. Ends its hold.
     /// `level` is the format level from now on.
     Activate { entry: ControlEntry, at: ActivationPoint, level: FormatLevel },
+    /// The entry that was just activated has replaced all ranges by their children of `bits` bits. None of these is owned
+    /// yet, and the commits, transfers and restores of their parents have ended without a result.
+    Split { bits: u8 },
     /// The entry was aborted. Ends its hold.
     Abort { index: ControlIndex },
     /// This node's proposal ended, or will be tried again.
@@ -95,6 +98,6 @@ pub enum ProposalOutcome {
     /// Another proposal took the index or was activated first. Review it, and propose again if needed.
     Superseded,
     /// A range's manifest stores an older index than the one in force: its owner is behind, or there is none. It is
-    /// tried again; an operator may override.
+    /// tried again; an operator may override, except for a split and for a range from one.
     NotReady(RangeId),
 }

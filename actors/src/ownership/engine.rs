@@ -6,10 +6,11 @@
 //! calls [`OwnershipEngine::tick`] at least every 50 ms. Each effect is returned once, and late replies are dropped by
 //! their id.
 //!
-//! Parts: `start` (boot sequence), `dispatch` (input dispatch), `idle_ranges` and `part_references`.
+//! Parts: `start` (boot sequence), `dispatch` (input dispatch), `ranges` (genesis and splits), `idle_ranges` and `part_references`.
 
 mod part_references;
 mod idle_ranges;
+mod ranges;
 mod start;
 mod dispatch;
 
@@ -34,8 +35,8 @@ use crate::ownership::{
 use crate::ports::batch_get::BatchGet;
 use crate::ports::{MonotonicTime, NonceGenerator, RequestIdAllocator, StoreReply};
 
-/// A range's state machine has this id plus the range index; all other machines are numbered from [`OTHER_MACHINE_IDS`]
-/// on.
+/// The state machines of ranges are numbered from this id on, those of a split after their parents. All other machines
+/// are numbered from [`OTHER_MACHINE_IDS`] on.
 const RANGE_MACHINE_IDS: u32 = 1 << 16;
 /// See [`RANGE_MACHINE_IDS`].
 const OTHER_MACHINE_IDS: u32 = 1 << 17;
@@ -71,6 +72,8 @@ pub struct OwnershipEngine {
     unreported: Vec<Incarnation>,
     /// By index; empty until genesis is known.
     ownerships: Vec<RangeOwnership>,
+    /// That of the first of them.
+    first_range_machine_id: u32,
     v0: OffsetVector,
     takeovers: BTreeMap<Incarnation, LeaseTakeover>,
     /// Grows by one entry per completed takeover.
@@ -117,6 +120,7 @@ impl OwnershipEngine {
             coordinator: None,
             unreported: Vec::new(),
             ownerships: Vec::new(),
+            first_range_machine_id: RANGE_MACHINE_IDS,
             v0: OffsetVector::default(),
             takeovers: BTreeMap::new(),
             fenced: FencedNodes::new(),
@@ -372,12 +376,16 @@ impl OwnershipEngine {
         self.commit_by(now, range, |ownership, context, out| ownership.commit_and_release(context, snapshot, out))
     }
 
-    /// Reads the newest durable state of a range; answered by [`OwnershipEffect::Restored`].
+    /// Reads the newest durable state of a range; answered by [`OwnershipEffect::Restored`], unless the range is split.
     pub fn restore(&mut self, now: MonotonicTime, range: RangeId) -> Vec<OwnershipEffect> {
         self.dispatch(now, |engine, _| {
+            if range.bits < RangeId::bits_of(engine.ownerships.len()) {
+                return;
+            }
             let requests = engine.new_request_ids();
             let manifest = engine.manifest(range).cloned();
-            engine.restores.insert(range, RangeRestore::new(range, requests, manifest));
+            let parent = engine.ownership(range).and_then(RangeOwnership::parent);
+            engine.restores.insert(range, RangeRestore::new(range, requests, manifest).with_parent(parent));
         })
     }
 

@@ -8,6 +8,9 @@
 //! - A write by any other node is conditional on a manifest version that the owner's claim has replaced, so it cannot
 //!   land.
 //!
+//! The parts of a range that was split are collected by the owner of its first child, when all children have manifests
+//! and none names them. No later manifest can name them again (PROTOCOLS H3).
+//!
 //! The minimum age, measured by the store's clock, protects nodes that still read the parts of an older manifest.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -15,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use featuregrid_protocol::ids::Incarnation;
 use featuregrid_protocol::limits::{GARBAGE_AGE, GARBAGE_EVERY, STORE_READS_MAX, STORE_RETRY_AFTER};
 use featuregrid_protocol::manifest::Manifest;
+use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
 
@@ -41,6 +45,11 @@ impl Default for GarbageSettings {
 
 /// The local ownership state that garbage collection needs.
 pub trait PartReferences {
+    /// The bits of the cluster's ranges.
+    fn bits(&self) -> u8 {
+        0
+    }
+
     /// Whether the range is owned here.
     fn owns(&self, range: RangeId) -> bool;
     /// Whether a pending write refers to this part.
@@ -59,7 +68,7 @@ pub struct GarbageCollector {
 enum CollectorPhase {
     Idle { until: MonotonicTime },
     Listing { listing: Option<RequestId>, due: MonotonicTime },
-    Reading { old: BTreeMap<RangeId, Vec<String>>, gather: BatchGet },
+    Reading { old: BTreeMap<RangeId, Vec<String>>, bits: u8, gather: BatchGet },
     Removing { garbage: VecDeque<ObjectKey>, removing: BTreeSet<RequestId> },
 }
 
@@ -106,16 +115,18 @@ impl GarbageCollector {
                     ListOutcome::Unavailable => *due = now + STORE_RETRY_AFTER,
                     ListOutcome::Objects(objects) => {
                         let mut old: BTreeMap<RangeId, Vec<String>> = BTreeMap::new();
+                        let bits = references.bits();
                         for listed in objects.iter().filter(|listed| listed.age >= self.settings.age) {
                             if let ObjectKey::Part(range, name) = &listed.key
-                                && references.owns(*range)
+                                && references.owns(range.with_bits(bits.max(range.bits)))
                                 && !references.may_refer_to(*range, name)
                             {
                                 old.entry(*range).or_default().push(name.clone());
                             }
                         }
-                        let gather = BatchGet::keys(old.keys().map(|range| ObjectKey::Manifest(*range)));
-                        self.phase = CollectorPhase::Reading { old, gather };
+                        let gather =
+                            BatchGet::keys(old.keys().flat_map(|range| range.split(bits)).map(ObjectKey::Manifest));
+                        self.phase = CollectorPhase::Reading { old, bits, gather };
                     }
                 }
                 true
@@ -137,17 +148,20 @@ impl GarbageCollector {
                 (*until <= now).then_some(CollectorPhase::Listing { listing: None, due: now })
             }
             CollectorPhase::Listing { .. } => None,
-            CollectorPhase::Reading { old, gather } => {
+            CollectorPhase::Reading { old, bits, gather } => {
                 let read = gather.done()?;
                 let mut garbage = VecDeque::new();
                 for (range, names) in old {
-                    let key = ObjectKey::Manifest(*range);
-                    let Some(object) = read.get(&key).and_then(Option::as_ref) else { continue };
-                    let Some(manifest) = decode_or_report::<Manifest>(&key, object, out) else { continue };
-                    if manifest.owner != Some(self.me) || !references.owns(*range) {
+                    let keys = range.split(*bits).map(ObjectKey::Manifest);
+                    let keys = keys.take(if enabled(Mutation::H3DeletesPartsOfSibling) { 1 } else { usize::MAX });
+                    let manifests = keys.map(|key| decode_or_report::<Manifest>(&key, read.get(&key)?.as_ref()?, out));
+                    let Some(manifests) = manifests.collect::<Option<Vec<_>>>() else { continue };
+                    if manifests[0].owner != Some(self.me) || !references.owns(manifests[0].range) {
                         continue;
                     }
-                    let refers = |name: &str| manifest.parts.iter().any(|part| part.name == name);
+                    let refers = |name: &str| {
+                        manifests.iter().any(|it| it.parts.iter().any(|part| it.location_of(part) == (*range, name)))
+                    };
                     let unused = names.iter().filter(|name| !refers(name));
                     garbage.extend(unused.map(|name| ObjectKey::Part(*range, name.clone())));
                 }

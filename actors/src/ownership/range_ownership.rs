@@ -14,7 +14,7 @@ use featuregrid_protocol::position::{OffsetVector, PartitionPositions, offsets};
 use featuregrid_protocol::range::RangeId;
 use thiserror::Error;
 
-use super::claim::{ClaimOutcome, ClaimRequest, RangeClaim};
+use super::claim::{ClaimOutcome, ClaimRequest, RangeClaim, RangeOrigin};
 use super::commit::{CommitError, CommitOutcome, EncodedSnapshot, ManifestChange, ManifestCommit, VersionedManifest};
 use super::takeover::FencedNodes;
 use super::transfer::{TransferPhase, TransferSource, TransferTarget};
@@ -37,7 +37,7 @@ pub enum RangeRole {
 pub struct OwnershipContext<'a> {
     /// The node's clock.
     pub now: MonotonicTime,
-    /// Whether its lease is valid.
+    /// Whether it may begin to write a manifest: its lease is valid, and no split holds it.
     pub leased: bool,
     /// Incarnations that are known to have stopped.
     pub fenced: &'a FencedNodes,
@@ -66,6 +66,7 @@ pub struct RangeOwnership {
     me: Incarnation,
     requests: RequestIdAllocator,
     nonces: NonceGenerator,
+    origin: RangeOrigin,
     /// Whether placement assigns the range to this node.
     desired: bool,
     /// The manifest, while it names this incarnation as owner and no release is confirmed.
@@ -103,6 +104,7 @@ impl RangeOwnership {
             me,
             requests,
             nonces,
+            origin: RangeOrigin::Genesis,
             desired: false,
             known: None,
             recorded: false,
@@ -121,6 +123,33 @@ impl RangeOwnership {
             (Some(_), _) => RangeRole::Owner,
             (None, Some(_)) => RangeRole::Standby,
             (None, None) => RangeRole::None,
+        }
+    }
+
+    /// Makes this a range that was split from `parent`. If this node `owned` that, it claims the range at once.
+    pub fn set_parent(&mut self, parent: RangeId, owned: Option<&Manifest>) {
+        self.origin = owned.map_or(RangeOrigin::Parent(parent), |it| RangeOrigin::OwnedParent(Box::new(it.clone())));
+    }
+
+    /// The range from which it was split.
+    #[must_use]
+    pub fn parent(&self) -> Option<RangeId> {
+        self.origin.parent()
+    }
+
+    /// Whether this node owned the parent, and the range may still lack a manifest.
+    #[must_use]
+    pub fn is_inheriting(&self) -> bool {
+        matches!(self.origin, RangeOrigin::OwnedParent(_))
+    }
+
+    /// Whether a manifest was sent whose outcome is unknown.
+    #[must_use]
+    pub fn has_write_in_flight(&self) -> bool {
+        match &self.pending_write {
+            Some(PendingManifestWrite::Claim(claim)) => claim.may_land(),
+            Some(PendingManifestWrite::Commit(commit)) => commit.may_land(),
+            None => false,
         }
     }
 
@@ -340,7 +369,7 @@ impl RangeOwnership {
             Some(ActiveTransfer::Incoming(_)) => true,
             None => false,
         };
-        if self.desired && self.known.is_none() && !waits && self.claim_due <= context.now {
+        if (self.desired || self.is_inheriting()) && self.known.is_none() && !waits && self.claim_due <= context.now {
             self.claim(context, None);
         }
         match &mut self.pending_write {
@@ -377,7 +406,8 @@ impl RangeOwnership {
         if self.pending_write.is_none() && self.known.is_none() {
             let me = self.me;
             let nonce = self.nonces.next_nonce();
-            let claimant = ClaimRequest { me, nonce, released, v0: context.v0.clone(), index: context.index };
+            let origin = self.origin.clone();
+            let claimant = ClaimRequest { me, nonce, released, v0: context.v0.clone(), index: context.index, origin };
             self.pending_write = Some(PendingManifestWrite::Claim(Box::new(RangeClaim::new(self.range, claimant))));
         }
     }
@@ -406,6 +436,7 @@ impl RangeOwnership {
         let range = self.range;
         self.claim_due = context.now + RECONCILE_EVERY;
         self.blocked_by = None;
+        self.origin = self.parent().map_or(RangeOrigin::Genesis, RangeOrigin::Parent);
         match outcome {
             ClaimOutcome::Acquired(known) => {
                 if let Some(ActiveTransfer::Incoming(target)) = &self.active_transfer {

@@ -17,6 +17,8 @@ use crate::ports::{MonotonicTime, ObjectKey, RequestIdAllocator, StoreReply};
 #[derive(Clone, Debug)]
 pub struct RangeRestore {
     range: RangeId,
+    /// Its manifest counts while the range has none.
+    parent: Option<RangeId>,
     requests: RequestIdAllocator,
     phase: RestorePhase,
     /// The part that the last attempt could not read.
@@ -27,7 +29,7 @@ pub struct RangeRestore {
 enum RestorePhase {
     /// Starts or retries at this time.
     Due(MonotonicTime),
-    Manifest(BatchGet),
+    Manifest(RangeId, BatchGet),
     /// Reads the owner's lease, which may hold later positions for the range.
     Lease(Manifest, ObjectKey, BatchGet),
     Parts(Arc<Manifest>, BatchGet),
@@ -39,7 +41,14 @@ impl RangeRestore {
     /// it.
     #[must_use]
     pub fn new(range: RangeId, requests: RequestIdAllocator, manifest: Option<Manifest>) -> Self {
-        Self { range, requests, phase: manifest.map_or(RestorePhase::Due(MonotonicTime::MIN), parts_of), missing: None }
+        let phase = manifest.map_or(RestorePhase::Due(MonotonicTime::MIN), parts_of);
+        Self { range, parent: None, requests, phase, missing: None }
+    }
+
+    /// Sets the range from which this one was split.
+    #[must_use]
+    pub fn with_parent(self, parent: Option<RangeId>) -> Self {
+        Self { parent, ..self }
     }
 
     #[must_use]
@@ -50,7 +59,7 @@ impl RangeRestore {
     /// Handles a store reply. Returns whether it belongs to a pending request.
     pub fn reply(&mut self, now: MonotonicTime, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) -> bool {
         let awaited = match &mut self.phase {
-            RestorePhase::Manifest(gather) | RestorePhase::Lease(_, _, gather) | RestorePhase::Parts(_, gather) => {
+            RestorePhase::Manifest(_, gather) | RestorePhase::Lease(_, _, gather) | RestorePhase::Parts(_, gather) => {
                 gather.accept(now, reply)
             }
             RestorePhase::Due(_) | RestorePhase::Ended => false,
@@ -65,7 +74,7 @@ impl RangeRestore {
         while let Some(next) = self.step(now, out) {
             self.phase = next;
         }
-        if let RestorePhase::Manifest(gather) | RestorePhase::Lease(_, _, gather) | RestorePhase::Parts(_, gather) =
+        if let RestorePhase::Manifest(_, gather) | RestorePhase::Lease(_, _, gather) | RestorePhase::Parts(_, gather) =
             &mut self.phase
         {
             out.extend(gather.poll(now, &mut self.requests).into_iter().map(OwnershipEffect::Store));
@@ -74,18 +83,20 @@ impl RangeRestore {
 
     fn step(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) -> Option<RestorePhase> {
         let range = self.range;
-        let key = ObjectKey::Manifest(self.range);
+        let read_manifest = |range| RestorePhase::Manifest(range, BatchGet::keys([ObjectKey::Manifest(range)]));
         match &self.phase {
-            RestorePhase::Due(due) => (*due <= now).then(|| RestorePhase::Manifest(BatchGet::keys([key]))),
-            RestorePhase::Manifest(gather) => match gather.done()?.get(&key)? {
+            RestorePhase::Due(due) => (*due <= now).then(|| read_manifest(range)),
+            RestorePhase::Manifest(of, gather) => match gather.done()?.get(&ObjectKey::Manifest(*of))? {
+                None if *of != range => Some(RestorePhase::Due(now + RECONCILE_EVERY)),
+                None if self.parent.is_some() => self.parent.map(read_manifest),
                 None => {
                     out.push(OwnershipEffect::Restored { range, manifest: None, parts: Vec::new() });
                     Some(RestorePhase::Ended)
                 }
-                Some(object) => Some(match decode_or_report::<Manifest>(&key, object, out) {
+                Some(object) => Some(match decode_or_report::<Manifest>(&ObjectKey::Manifest(*of), object, out) {
                     None => RestorePhase::Due(now + RECONCILE_EVERY),
                     Some(manifest) => match manifest.owner.map(ObjectKey::Lease) {
-                        None => parts_of(manifest),
+                        None => parts_of(manifest.for_child(range)),
                         Some(lease) => RestorePhase::Lease(manifest, lease.clone(), BatchGet::keys([lease])),
                     },
                 }),
@@ -101,12 +112,12 @@ impl RangeRestore {
                     };
                     record.raise(&mut manifest);
                 }
-                Some(parts_of(manifest))
+                Some(parts_of(manifest.for_child(range)))
             }
             RestorePhase::Parts(manifest, gather) => {
                 let read = gather.done()?;
                 let named = manifest.parts.iter().map(|part| {
-                    let key = ObjectKey::Part(range, part.name.clone());
+                    let key = ObjectKey::of_part(manifest, part);
                     let object = read.get(&key).and_then(Option::as_ref);
                     object.filter(|it| it.bytes.len() as u64 == part.bytes).map(|it| Arc::clone(&it.bytes)).ok_or(key)
                 });
@@ -129,7 +140,7 @@ impl RangeRestore {
 }
 
 fn parts_of(manifest: Manifest) -> RestorePhase {
-    let parts = BatchGet::keys(manifest.parts.iter().map(|part| ObjectKey::Part(manifest.range, part.name.clone())));
+    let parts = BatchGet::keys(manifest.parts.iter().map(|part| ObjectKey::of_part(&manifest, part)));
     RestorePhase::Parts(Arc::new(manifest), parts)
 }
 

@@ -33,6 +33,7 @@ use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce, PartitionId, SourceId};
 use featuregrid_protocol::import::ImportId;
 use featuregrid_protocol::limits::{PART_DEADLINE, STORE_DEADLINE};
+use featuregrid_protocol::manifest::{Manifest, SnapshotPart};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::schema::SchemaId;
 use featuregrid_protocol::time::Span;
@@ -114,6 +115,13 @@ pub enum ObjectPrefix {
 }
 
 impl ObjectKey {
+    /// That of a part which `manifest` names.
+    #[must_use]
+    pub fn of_part(manifest: &Manifest, part: &SnapshotPart) -> Self {
+        let (range, name) = manifest.location_of(part);
+        Self::Part(range, name.to_owned())
+    }
+
     /// The name of a part. It is random, so it has a single writer.
     #[must_use]
     pub fn part_name(nonce: Nonce) -> String {

@@ -28,6 +28,8 @@ pub enum ReplicaCommand {
     Detach(RangeSet),
     /// Remove these ranges from their shards.
     Drop(RangeSet),
+    /// Split the ranges in all shards into their children of this many bits.
+    Split(u8),
     /// Ask the shard for the offsets of a range in transfer. The reply, [`ReplicaEvent::Offsets`], may be lost.
     ReportOffsets(RangeId),
     /// Take the final snapshot of a transfer: the changes after `since`, or a base. Reply: [`ReplicaEvent::Cut`].

@@ -186,6 +186,10 @@ impl RangeController {
         for effect in effects {
             match &effect {
                 OwnershipEffect::Restore => is_booting = true,
+                OwnershipEffect::Split { bits } => {
+                    self.handovers.clear();
+                    self.table.split(now, *bits);
+                }
                 OwnershipEffect::Send { message, .. } => self.request_offsets(message, ReplicaState::CatchingUp),
                 OwnershipEffect::StandBy { range }
                 | OwnershipEffect::LeaveStandby { range }

@@ -3,15 +3,13 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::manifest::Manifest;
-use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::position::PartitionPositions;
 use featuregrid_protocol::position::all_offsets;
 use featuregrid_protocol::range::RangeId;
 
 use crate::ownership::control::ActivationHistory;
-use crate::shard::InstallError;
 use crate::shard::Shard;
-use crate::snapshot::{RebuildError, rebuild};
+use crate::snapshot::{RangeLoader, RebuildError};
 
 /// The snapshot from which a range is restored.
 #[derive(Debug)]
@@ -28,26 +26,32 @@ pub struct InstallRequest {
 }
 
 impl InstallRequest {
-    /// Restores the range and switches it to the newest plan.
-    pub fn install(&self, shard: &mut Shard) -> Result<(), RebuildError> {
+    /// Reads the heads of the parts. The range will have the newest plan.
+    ///
+    /// # Errors
+    /// A head is damaged, or the parts do not fit together or to the definitions.
+    pub fn loader(&self) -> Result<RangeLoader, RebuildError> {
         let Self { range, manifest, parts, history, starts } = self;
-        history.iter().for_each(|activation| shard.register_plan(Arc::clone(&activation.plan)));
+        let mut empty = Shard::new(Arc::clone(&history.latest().plan));
+        history.iter().for_each(|activation| empty.register_plan(Arc::clone(&activation.plan)));
         let reached = manifest.as_ref().map(|manifest| all_offsets(&manifest.positions)).unwrap_or_default();
-        let is_complete =
-            [&history.latest().plan, shard.plan()].iter().all(|it| reached.covers(&it.backfills.required));
-        if !is_complete && !enabled(Mutation::G2IncompleteReplica) {
-            return Err(InstallError::Outdated { range: *range }.into());
-        }
+        empty.check_backfills(*range, &reached)?;
         let mut positions = starts.clone();
-        match manifest {
+        let loader = match manifest {
             Some(manifest) => {
                 positions.extend(manifest.positions.clone());
-                rebuild(shard, manifest, parts, |index| history.plan(index).cloned())?;
-                shard.switch_range(*range, Arc::clone(&history.latest().plan));
-                shard.advance_to(*range, &positions);
+                RangeLoader::new(empty, manifest, parts, |index| history.plan(index).cloned(), &positions)?
             }
-            None => shard.add_range(*range, positions),
-        }
-        Ok(())
+            None => RangeLoader::without_parts(empty, *range, positions),
+        };
+        Ok(loader.having_reached(reached))
+    }
+
+    /// Restores the range in one step.
+    ///
+    /// # Errors
+    /// Those of [`Self::loader`], and a damaged page.
+    pub fn install(&self, shard: &mut Shard) -> Result<(), RebuildError> {
+        self.loader()?.load_into(shard)
     }
 }

@@ -88,6 +88,21 @@ impl ReplicaTable {
         );
     }
 
+    /// Gives each child the entry of its parent, without a role. Running restores are repeated for the children.
+    pub fn split(&mut self, now: MonotonicTime, bits: u8) {
+        if self.entries.is_empty() {
+            return;
+        }
+        let children = |parent: ReplicaEntry| {
+            parent.range.split(bits).map(move |range| ReplicaEntry { range, role: ReplicaRole::None, ..parent })
+        };
+        self.entries = std::mem::take(&mut self.entries).into_iter().flat_map(children).collect();
+        self.restores.values_mut().for_each(|restore| restore.is_void = true);
+        self.settled_at = now + PLACEMENT_SETTLED_AFTER;
+        self.has_changed = true;
+        self.commands.push_back(ReplicaCommand::Split(bits));
+    }
+
     pub fn set_demands(&mut self, now: MonotonicTime, demand: impl Fn(RangeId) -> ReplicaDemand) {
         for entry in &mut self.entries {
             let before = std::mem::replace(&mut entry.demand, demand(entry.range));

@@ -1,6 +1,7 @@
 //! An immutable copy of the replica table, for any thread.
 
 use featuregrid_protocol::ids::Epoch;
+use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 
@@ -48,7 +49,7 @@ impl EffectRights {
 
     #[must_use]
     pub fn epoch_if_leased(&self, range: RangeId) -> Option<Epoch> {
-        self.epochs.get(range.index()).copied().flatten()
+        self.epochs.get(range.index()).copied().flatten().filter(|_| range.bits == RangeId::bits_of(self.epochs.len()))
     }
 }
 
@@ -79,7 +80,16 @@ impl ReplicaView {
 
     #[must_use]
     pub fn state(&self, range: RangeId) -> ReplicaState {
-        self.states.get(range.index()).map_or(ReplicaState::Absent, |(_, state)| *state)
+        // A shard may have split its ranges earlier or later than the table.
+        let [first, last] = [range.prefix, range.last()].map(|hash| self.range_of(KeyHash(hash)).index());
+        let states = self.states.get(first..=last).unwrap_or_default();
+        states.iter().map(|(_, state)| *state).min().unwrap_or(ReplicaState::Absent)
+    }
+
+    /// The range of the cluster that has a hash.
+    #[must_use]
+    pub fn range_of(&self, hash: KeyHash) -> RangeId {
+        RangeId::of(hash, RangeId::bits_of(self.states.len()))
     }
 
     /// All ranges of the cluster.

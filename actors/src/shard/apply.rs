@@ -6,7 +6,7 @@ use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPositions;
-use featuregrid_protocol::range::RangeSet;
+use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::row::Row;
 
 use super::hot_keys::SAMPLE_INTERVAL;
@@ -32,7 +32,12 @@ impl Shard {
         if frame.partition.is_backfill() {
             return AppliedFrame { rows: self.apply_backfill(frame, ranges) };
         }
-        self.mark_moving(ranges);
+        while let Some(child) = self.find_moving(ranges) {
+            self.split_for(child);
+        }
+        for (state, _) in self.ranges.iter().zip(&self.scratch.moving).filter(|(_, moving)| **moving) {
+            self.frontiers.mark(state.frontier);
+        }
         // Advancing T first is safe: any row that it tiles is also tiled in the canonical page at the new offsets.
         self.frontiers.advance(frame);
         let mut last = None;
@@ -52,24 +57,28 @@ impl Shard {
         AppliedFrame { rows }
     }
 
-    fn mark_moving(&mut self, ranges: &RangeSet) {
+    /// Marks the ranges of the set in the scratch buffer, unless it returns one for which the shard must split first.
+    fn find_moving(&mut self, ranges: &RangeSet) -> Option<RangeId> {
         let moving = &mut self.scratch.moving;
         moving.clear();
         moving.resize(self.ranges.len(), false);
-        let Some(first) = self.ranges.first() else { return };
+        let first = self.ranges.first()?;
         // Both are sorted, so one merge pass finds every range of the set.
         let mut advanced = ranges.iter_from(first.range).peekable();
-        for (state, moving) in self.ranges.iter().zip(moving) {
-            while advanced.next_if(|range| *range < state.range).is_some() {}
-            if advanced.next_if_eq(&state.range).is_some() {
-                *moving = true;
-                self.frontiers.mark(state.frontier);
+        for (state, moving) in self.ranges.iter().zip(moving).filter(|(state, _)| !state.is_loading) {
+            while advanced.next_if(|range| range.last() < state.range.prefix).is_some() {}
+            let next = *advanced.peek()?;
+            *moving = next.includes(state.range);
+            if !*moving && state.range.includes(next) {
+                return Some(next);
             }
         }
+        None
     }
 
     fn apply_rows(&mut self, frame: &Frame) -> usize {
-        self.router.get_or_insert_with(|| RangeLookupTable::new(self.ranges.iter().map(|state| state.range)));
+        let loaded = self.ranges.iter().enumerate().filter(|(_, state)| !state.is_loading);
+        self.router.get_or_insert_with(|| RangeLookupTable::new(loaded.map(|(at, state)| (at, state.range))));
         let mut rows = 0;
         // Bounds are shared by ranges with the same plan and frontier.
         let mut bounds_of: Option<(usize, *const super::layout::PlanLayout)> = None;

@@ -4,7 +4,7 @@ use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::row::{Row, RowBatch};
 
-/// Each shard has an equal, contiguous share of all ranges.
+/// Each shard has an equal, contiguous share of all ranges. After a split, it has their children.
 #[derive(Clone, Copy, Debug)]
 pub struct ShardAssignment {
     bits: u8,
@@ -45,7 +45,7 @@ impl ShardAssignment {
     #[must_use]
     #[inline]
     pub fn shard_of(self, range: RangeId) -> usize {
-        (range.index() * self.shards) >> self.bits
+        (range.with_bits(self.bits).index() * self.shards) >> self.bits
     }
 
     /// The ranges of each shard.

@@ -84,7 +84,8 @@ impl Shard {
         let partition = frame.partition.live();
         let step = |state: &RangeState| {
             let positions = self.frontiers.positions(state.frontier);
-            ranges.contains(state.range).then(|| state.backfill_step(partition, &frame.chunk, positions))?
+            (!state.is_loading && ranges.contains(state.range))
+                .then(|| state.backfill_step(partition, &frame.chunk, positions))?
         };
         let steps: Vec<Option<BackfillStep>> = self.ranges.iter().map(step).collect();
         let mut bounds_of = None;

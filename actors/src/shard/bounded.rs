@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::limits::SLICE_WORDS;
 use featuregrid_protocol::limits::{EVICTED_BYTES_MIN, RELOAD_BATCH_MAX};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
@@ -165,6 +166,9 @@ impl BoundedShard {
     pub fn enforce_limit(&mut self) -> io::Result<usize> {
         let mut bytes = self.shard.bytes();
         let Some(most) = self.bound.as_ref().map(|bound| bound.bytes) else { return Ok(bytes) };
+        while bytes > most && self.shard.free_dropped(SLICE_WORDS) {
+            bytes = self.shard.bytes();
+        }
         let was_above = bytes > most;
         while bytes > most && self.shard.index_bytes() < bytes && self.evict((bytes - most).max(EVICTED_BYTES_MIN))? {
             let before = std::mem::replace(&mut bytes, self.shard.bytes());

@@ -95,6 +95,13 @@ impl EvictedIndex {
         numbers
     }
 
+    /// Moves each entity to the child that has its hash, with a new mark.
+    pub(super) fn distribute(self, children: &mut [RangeState], child_of: impl Fn(u64) -> usize, mark: PageMark) {
+        for evicted in self.entities {
+            children[child_of(evicted.hash)].evicted.insert(EvictedEntity { mark, ..evicted });
+        }
+    }
+
     fn insert(&mut self, evicted: EvictedEntity) {
         self.keys += evicted.keys as usize;
         self.first_expiry = Some(self.first_expiry.map_or(evicted.expires_at, |first| first.min(evicted.expires_at)));

@@ -11,13 +11,14 @@ use featuregrid_protocol::snapshot::SnapshotPage;
 use featuregrid_protocol::varint::CorruptState;
 use thiserror::Error;
 
+use super::layout::PlanLayout;
 use super::mark::PageMark;
 use super::range::first_id_after;
 use super::range::{PageEntry, RangeState, find, horizon_of, spread};
 use super::scan::{FIRST_GENERATION, GenerationStarts};
 use super::slab::PageSlab;
 use super::{RangeSnapshot, Shard};
-use crate::entity::{decode, tail_words};
+use crate::entity::{StandalonePage, decode, tail_words};
 
 /// Why a part cannot be installed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -145,23 +146,35 @@ impl Shard {
     }
 }
 
+/// Validates a page, and returns it with its ladder in the layout.
+pub(super) fn decode_page(
+    range: RangeId,
+    layout: &PlanLayout,
+    SnapshotPage { view, ladder, key, bytes }: &SnapshotPage,
+) -> Result<(usize, StandalonePage), InstallError> {
+    let unknown = InstallError::Unknown { range, view: *view, ladder: *ladder };
+    let ladders = layout.view(*view).map(|view| layout.views[view].ladders.clone());
+    let ladder = ladders.and_then(|mut ladders| ladders.nth((*ladder).into())).ok_or(unknown)?;
+    let page =
+        decode(&layout.shapes[ladder], key, bytes).map_err(|damaged| InstallError::Damaged { range, damaged })?;
+    Ok((ladder, page))
+}
+
 /// Decodes and validates a page, and inserts it in place of any older one.
 pub(super) fn insert_page(
     state: &mut RangeState,
     slab: &mut PageSlab,
-    SnapshotPage { view, ladder, key, bytes }: &SnapshotPage,
+    stored: &SnapshotPage,
     mark: PageMark,
 ) -> Result<(), InstallError> {
     let RangeState { range, ref layout, ref mut tables, .. } = *state;
-    let unknown = InstallError::Unknown { range, view: *view, ladder: *ladder };
-    let ladders = layout.view(*view).map(|view| layout.views[view].ladders.clone());
-    let ladder = ladders.and_then(|mut ladders| ladders.nth((*ladder).into())).ok_or(unknown)?;
+    let key = &stored.key;
     let hash = KeyHash::of(key);
     if !range.contains(hash) {
         return Err(InstallError::ForeignKey { range });
     }
+    let (ladder, page) = decode_page(range, layout, stored)?;
     let shape = &layout.shapes[ladder];
-    let page = decode(shape, key, bytes).map_err(|damaged| InstallError::Damaged { range, damaged })?;
     let table = &mut tables[ladder];
     let tail = tail_words(shape, &page.words);
     let slot = slab.store(page, tail);

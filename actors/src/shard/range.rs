@@ -43,6 +43,8 @@ pub(crate) type PageTable = HashTable<PageEntry>;
 #[derive(Debug)]
 pub(crate) struct RangeState {
     pub(crate) range: RangeId,
+    /// Whether slices of its snapshot are still to come.
+    pub(crate) is_loading: bool,
     pub(crate) layout: Arc<PlanLayout>,
     /// Index into the shard's frontiers.
     pub(crate) frontier: usize,
@@ -85,6 +87,7 @@ impl RangeState {
         let rows = vec![RowCounts::default(); layout.views.len()];
         Self {
             range,
+            is_loading: false,
             layout,
             frontier,
             tables,

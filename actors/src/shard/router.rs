@@ -32,11 +32,11 @@ impl Default for RangeLookupTable {
 }
 
 impl RangeLookupTable {
-    /// `ranges` must be disjoint and sorted by prefix.
-    pub(crate) fn new(ranges: impl Iterator<Item = RangeId> + Clone) -> Self {
-        let bits = ranges.clone().map(|range| range.bits).max().unwrap_or(0).min(BITS_MAX);
+    /// `ranges` must be disjoint and sorted by prefix. Each has its index.
+    pub(crate) fn new(ranges: impl Iterator<Item = (usize, RangeId)> + Clone) -> Self {
+        let bits = ranges.clone().map(|(_, range)| range.bits).max().unwrap_or(0).min(BITS_MAX);
         let mut places = vec![NONE; 1 << bits];
-        for (index, range) in ranges.enumerate() {
+        for (index, range) in ranges {
             let first = place(range.prefix, bits);
             if range.bits > bits {
                 places[first] = SEVERAL;
@@ -87,7 +87,7 @@ mod tests {
                 }
             }
             ranges.sort();
-            let router = RangeLookupTable::new(ranges.iter().copied());
+            let router = RangeLookupTable::new(ranges.iter().copied().enumerate());
             let inside = ranges.iter().map(|range| range.prefix | 1);
             for hash in hashes.into_iter().chain(inside).map(KeyHash) {
                 let want = ranges.iter().position(|range| range.contains(hash));

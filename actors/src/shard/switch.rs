@@ -123,20 +123,37 @@ fn switch_state(state: &mut RangeState, slab: &mut PageSlab, new: Arc<PlanLayout
     }
     // If pages change, the caller has reloaded all evicted entities.
     let mut tables: Vec<_> = new.shapes.iter().map(|_| PageTable::new()).collect();
+    for LadderMove { from, to, columns } in ladder_moves(&old, &new) {
+        let pages = std::mem::take(&mut state.tables[from]);
+        tables[to] = move_pages(pages, slab, (&old, from), (&new, to), &columns);
+    }
+    state.free_pages(slab);
+    state.tables = tables;
+}
+
+/// How the pages of a ladder become those of a ladder in a later layout.
+#[derive(Debug)]
+pub(super) struct LadderMove {
+    pub(super) from: usize,
+    pub(super) to: usize,
+    pub(super) columns: ColumnRemap,
+}
+
+/// The pages of all other ladders are dropped.
+pub(super) fn ladder_moves(old: &PlanLayout, new: &PlanLayout) -> Vec<LadderMove> {
+    let backfill = old.plan.backfill();
+    let mut moves = Vec::new();
     for (at, (before, places)) in old.plan.all_views().zip(&old.views).enumerate() {
         let id = backfill.filter(|it| at >= it.first_view).map_or(before.id, |it| it.served_id(before));
         let Some((view, layout)) = new.plan.views.iter().zip(&new.views).find(|(view, _)| view.id == id) else {
             continue;
         };
-        for (index, ladder) in layout.ladders.clone().enumerate() {
-            let Some((from, map)) = ancestor(before, view, index) else { continue };
-            let from = places.ladders.start + from;
-            let pages = std::mem::take(&mut state.tables[from]);
-            tables[ladder] = move_pages(pages, slab, (&old, from), (&new, ladder), &map);
+        for (index, to) in layout.ladders.clone().enumerate() {
+            let Some((from, columns)) = ancestor(before, view, index) else { continue };
+            moves.push(LadderMove { from: places.ladders.start + from, to, columns });
         }
     }
-    state.free_pages(slab);
-    state.tables = tables;
+    moves
 }
 
 /// The ladder of `old` that becomes ladder `index` of `new`, and its column mapping.

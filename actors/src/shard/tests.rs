@@ -6,6 +6,7 @@ mod canonical;
 mod examples;
 mod ids;
 mod inspect;
+mod loading;
 mod memory;
 mod merge_cache;
 mod naive;

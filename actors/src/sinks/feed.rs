@@ -102,7 +102,7 @@ pub struct SinkFeed {
     /// The caller updates them before each tick.
     pub partitions: BTreeMap<PartitionId, SourcePartition>,
     pub(super) sources: BTreeMap<SourceId, SourcePace>,
-    /// How far frames were handed to the shards.
+    /// How far frames were handed to the shards. After a split, the entry of a parent counts until its child has one.
     applied: BTreeMap<(RangeId, PartitionId), LogCursor>,
     recent: BTreeMap<ChunkKey, TriggerChunk>,
     oldest_first: VecDeque<ChunkKey>,
@@ -113,10 +113,9 @@ impl SinkFeed {
     /// A reader begins to feed these ranges from `partition`.
     pub fn attach(&mut self, partition: PartitionId, ranges: &RangePositions) {
         for (range, positions) in ranges {
-            match positions.get(&partition) {
-                Some(at) => self.applied.insert((*range, partition), LogCursor { next: at.next, max: at.max }),
-                None => self.applied.remove(&(*range, partition)),
-            };
+            let at =
+                positions.get(&partition).map_or(LogCursor::start(0), |at| LogCursor { next: at.next, max: at.max });
+            self.applied.insert((*range, partition), at);
         }
     }
 
@@ -144,7 +143,11 @@ impl SinkFeed {
     }
 
     pub(super) fn applied(&self, range: RangeId, partition: PartitionId) -> LogCursor {
-        self.applied.get(&(range, partition)).copied().unwrap_or(LogCursor { next: 0, max: Timestamp::MIN })
+        range
+            .and_ancestors()
+            .find_map(|range| self.applied.get(&(range, partition)))
+            .copied()
+            .unwrap_or(LogCursor::start(0))
     }
 
     /// T(v) of a range.

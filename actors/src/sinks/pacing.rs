@@ -191,7 +191,7 @@ impl HeldFrames {
     /// Like [`Self::pop`], for the separate replay of a new replica, which no sink reads yet.
     pub fn pop_following(&mut self, feed: &SinkFeed) -> Option<(Frame, Arc<RangeSet>)> {
         let at = self.0.iter().enumerate().position(|(at, (frame, ranges))| {
-            let overlaps = |(_, earlier): &(Frame, Arc<RangeSet>)| ranges.iter().any(|range| earlier.contains(range));
+            let overlaps = |(_, earlier): &(Frame, Arc<RangeSet>)| ranges.iter().any(|range| earlier.overlaps(range));
             feed.may_follow(frame) && !self.0.range(..at).any(overlaps)
         })?;
         self.0.remove(at)
@@ -200,7 +200,7 @@ impl HeldFrames {
     /// These ranges get no more frames from before this call.
     pub fn detach(&mut self, detached: &RangeSet) {
         for (_, ranges) in &mut self.0 {
-            *ranges = Arc::new(ranges.iter().filter(|range| !detached.contains(*range)).collect());
+            *ranges = Arc::new(ranges.difference(detached));
         }
     }
 }

@@ -19,7 +19,7 @@ pub fn base_is_due(parts: &[SnapshotPart]) -> bool {
 /// The offsets after which the next part holds changes; `None` if it must be a base.
 #[must_use]
 pub fn next_delta_start(manifest: &Manifest) -> Option<OffsetVector> {
-    (!base_is_due(&manifest.parts)).then(|| manifest.parts_offsets())
+    (!base_is_due(&manifest.parts) && !manifest.has_inherited_parts()).then(|| manifest.parts_offsets())
 }
 
 #[cfg(test)]

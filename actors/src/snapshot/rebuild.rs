@@ -1,14 +1,20 @@
-//! Rebuilds a range in a shard from its manifest and parts.
+//! Rebuilds a range from its manifest and parts, outside its shard. The blocks of all parts are merged by key hash, so
+//! each entity is complete when it is passed on, and only one block of each part is decoded at a time.
 
+use std::ops::Range;
 use std::sync::Arc;
+use std::vec;
 
 use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::snapshot::PartError;
+use featuregrid_protocol::position::{OffsetVector, PartitionPositions};
+use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::snapshot::{PartError, PartIndex, RangeHead, SnapshotPage, check_order, read_index};
 use thiserror::Error;
 
-use crate::shard::{InstallError, RangeSnapshot, Shard};
+use crate::shard::{InstallError, RangeAssembler, RangeSnapshot, RestoreSlice, Shard};
 
 /// Why a range could not be rebuilt. It was not added to the shard, and nothing was written.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -21,28 +27,187 @@ pub enum RebuildError {
     Install(#[from] InstallError),
 }
 
-/// Installs the range of `manifest` in `shard`, at the manifest's positions and index, replacing any existing state.
-/// `parts` must be in the manifest's order.
+/// The pages that one part has of a range, in order. A part of an ancestor also has those of other ranges.
+#[derive(Debug)]
+struct PartCursor {
+    name: String,
+    bytes: Arc<[u8]>,
+    index: PartIndex,
+    range: RangeId,
+    /// Those that are still to be read.
+    blocks: Range<usize>,
+    pages: vec::IntoIter<(KeyHash, SnapshotPage)>,
+    /// The last page of the block before.
+    last: Option<SnapshotPage>,
+}
+
+impl PartCursor {
+    fn new(name: &str, bytes: &Arc<[u8]>, range: RangeId) -> Result<Self, RebuildError> {
+        let name = name.to_owned();
+        let index = read_index(bytes).map_err(|error| RebuildError::Part { name: name.clone(), error })?;
+        let blocks = index.find(KeyHash(range.prefix)).unwrap_or(0)
+            ..index.find(KeyHash(range.last())).map_or(0, |last| last + 1);
+        Ok(Self { name, bytes: Arc::clone(bytes), index, range, blocks, pages: vec::IntoIter::default(), last: None })
+    }
+
+    /// The head for the range, if the part is stored under `stored`. The first child inherits the row counts.
+    fn take_head(&mut self, stored: RangeId) -> RangeHead {
+        let ids = std::mem::take(&mut self.index.head.ids);
+        let mut head = RangeHead { ids, ..self.index.head.clone() };
+        if head.range == stored && stored != self.range {
+            head.range = self.range;
+            head.ids.iter_mut().for_each(|list| list.known.retain(|known| self.range.contains(known.key)));
+            head.rows.retain(|_, _| stored.prefix == self.range.prefix);
+        }
+        head
+    }
+
+    /// The hash of the next page.
+    fn peek(&mut self) -> Result<Option<KeyHash>, RebuildError> {
+        while self.pages.as_slice().is_empty()
+            && let Some(number) = self.blocks.next()
+        {
+            self.read_block(number).map_err(|error| RebuildError::Part { name: self.name.clone(), error })?;
+        }
+        Ok(self.pages.as_slice().first().map(|(hash, _)| *hash))
+    }
+
+    fn read_block(&mut self, number: usize) -> Result<(), PartError> {
+        let Range { start, end } = self.index.blocks[number].stored;
+        let pages = self.index.read_block(number, self.bytes.get(start as usize..end as usize).unwrap_or_default())?;
+        check_order(number, self.last.as_ref(), &pages)?;
+        self.last = pages.last().cloned();
+        let hashed = pages.into_iter().map(|page| (KeyHash::of(&page.key), page));
+        self.pages = hashed.filter(|(hash, _)| self.range.contains(*hash)).collect::<Vec<_>>().into_iter();
+        Ok(())
+    }
+}
+
+/// Yields the slices of a range for [`Shard::load`]. After an error, the shard must remove the range.
+#[derive(Debug)]
+pub struct RangeLoader {
+    range: RangeId,
+    parts: Vec<PartCursor>,
+    /// `None` after the last slice.
+    assembler: Option<RangeAssembler>,
+}
+
+impl RangeLoader {
+    /// The range will be at `positions`, under the plan of the `empty` shard. `parts` must be in the manifest's order.
+    ///
+    /// # Errors
+    /// A head is damaged, or the parts do not fit together or to the plans.
+    pub fn new(
+        mut empty: Shard,
+        manifest: &Manifest,
+        parts: &[Arc<[u8]>],
+        plan: impl Fn(ControlIndex) -> Option<Arc<Plan>>,
+        positions: &PartitionPositions,
+    ) -> Result<Self, RebuildError> {
+        let range = manifest.range;
+        let mut cursors = Vec::new();
+        let mut heads = Vec::new();
+        for (number, (part, bytes)) in manifest.parts.iter().zip(parts).enumerate() {
+            let mut cursor = PartCursor::new(&part.name, bytes, range)?;
+            let head = cursor.take_head(manifest.location_of(part).0);
+            if head.range != range {
+                return Err(InstallError::Order { range, number }.into());
+            }
+            heads.push(RangeSnapshot { head, pages: Vec::new() });
+            cursors.push(cursor);
+        }
+        if heads.is_empty() {
+            return Ok(Self::without_parts(empty, range, positions.clone()));
+        }
+        empty.install(&heads, &plan)?;
+        let mut plans: Vec<Arc<Plan>> = heads.iter().filter_map(|part| plan(part.head.index)).collect();
+        // The manifest of an idle range may be ahead of its parts.
+        for (plan, positions) in
+            [(plan(manifest.index), &manifest.positions), (Some(Arc::clone(empty.plan())), positions)]
+        {
+            if let Some(plan) = plan {
+                empty.switch_range(range, Arc::clone(&plan));
+                plans.push(plan);
+            }
+            empty.advance_to(range, positions);
+        }
+        Ok(Self { range, parts: cursors, assembler: RangeAssembler::new(empty, plans) })
+    }
+
+    /// For a range without rows.
+    #[must_use]
+    pub fn without_parts(mut empty: Shard, range: RangeId, positions: PartitionPositions) -> Self {
+        empty.add_range(range, positions);
+        Self { range, parts: Vec::new(), assembler: RangeAssembler::new(empty, Vec::new()) }
+    }
+
+    /// Lets the shard refuse the range if a backfill has ended that these offsets of its snapshot do not include.
+    #[must_use]
+    pub fn having_reached(mut self, offsets: OffsetVector) -> Self {
+        if let Some(assembler) = &mut self.assembler {
+            assembler.reached = Some(offsets);
+        }
+        self
+    }
+
+    #[must_use]
+    pub fn range(&self) -> RangeId {
+        self.range
+    }
+
+    /// Passes all slices at once.
+    ///
+    /// # Errors
+    /// A page is damaged, or the snapshot is outdated. The range is absent then.
+    pub fn load_into(mut self, shard: &mut Shard) -> Result<(), RebuildError> {
+        let loaded = self.try_for_each(|slice| Ok(shard.load(slice?)?));
+        loaded.inspect_err(|_| _ = shard.remove_range(self.range))
+    }
+
+    /// Returns whether entities remain.
+    fn fill(&mut self, assembler: &mut RangeAssembler) -> Result<bool, RebuildError> {
+        let mut versions = Vec::new();
+        loop {
+            let mut least = None;
+            for part in &mut self.parts {
+                least = least.into_iter().chain(part.peek()?).min();
+            }
+            let Some(hash) = least else { return Ok(false) };
+            if assembler.is_full() {
+                return Ok(true);
+            }
+            for (number, part) in self.parts.iter_mut().enumerate() {
+                while part.peek()? == Some(hash) {
+                    versions.extend(part.pages.next().map(|(_, page)| (number, page)));
+                }
+            }
+            assembler.add_entity(hash, versions.drain(..))?;
+        }
+    }
+}
+
+impl Iterator for RangeLoader {
+    type Item = Result<RestoreSlice, RebuildError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let mut assembler = self.assembler.take()?;
+        Some(self.fill(&mut assembler).map(|has_more| {
+            let slice = assembler.take_slice(!has_more);
+            self.assembler = has_more.then_some(assembler);
+            slice
+        }))
+    }
+}
+
+/// Installs the range of `manifest` in `shard` under the plan of the shard, replacing any existing state.
+///
+/// # Errors
+/// Those of [`RangeLoader::new`] and [`RangeLoader::load_into`].
 pub fn rebuild(
     shard: &mut Shard,
     manifest: &Manifest,
     parts: &[Arc<[u8]>],
     plan: impl Fn(ControlIndex) -> Option<Arc<Plan>>,
 ) -> Result<(), RebuildError> {
-    let named = manifest.parts.iter().zip(parts);
-    let decoded = named.map(|(part, bytes)| {
-        RangeSnapshot::decode(bytes).map_err(|error| RebuildError::Part { name: part.name.clone(), error })
-    });
-    let decoded = decoded.collect::<Result<Vec<RangeSnapshot>, RebuildError>>()?;
-    if decoded.is_empty() {
-        shard.add_range(manifest.range, manifest.positions.clone());
-    } else {
-        shard.install(&decoded, &plan)?;
-        if let Some(plan) = plan(manifest.index) {
-            shard.switch_range(manifest.range, plan);
-        }
-        // The manifest of an idle range may be ahead of its parts.
-        shard.advance_to(manifest.range, &manifest.positions);
-    }
-    Ok(())
+    RangeLoader::new(Shard::new(Arc::clone(shard.plan())), manifest, parts, plan, &manifest.positions)?.load_into(shard)
 }

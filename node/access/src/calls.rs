@@ -104,7 +104,7 @@ fn grpc_entry(path: &str) -> Option<CallEntry> {
         | "FeatureGrid/Describe"
         | "Admin/GetMembers" => plain(CallAudience::AnyIdentity),
         "Admin/GetRanges" => inspected(CallAudience::AnyIdentity, |message| {
-            let v1::GetRangesRequest { busy } = Message::decode(message)?;
+            let v1::GetRangesRequest { busy, .. } = Message::decode(message)?;
             Ok(CallDetails { audience: busy.then_some(OPERATE), object: marked("", &[("busy", busy)]) })
         }),
         "Admin/GetStatus" | "Admin/GetBackfill" | "Tables/ListTables" => plain(STATUS),
@@ -138,6 +138,9 @@ fn grpc_entry(path: &str) -> Option<CallEntry> {
             let v1::MoveRangeRequest { range, node } = Message::decode(message)?;
             about(format!("{range} to {node}"))
         }),
+        "Admin/SplitRanges" => {
+            inspected(OPERATE, |message| about(format!("to {}", v1::SplitRangesRequest::decode(message)?.ranges)))
+        }
         "Admin/Drain" => inspected(OPERATE, |message| {
             let v1::DrainRequest { node, undo } = Message::decode(message)?;
             about(marked(&node, &[("undo", undo)]))

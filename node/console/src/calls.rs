@@ -143,7 +143,7 @@ impl NodeCalls {
 
     pub(crate) async fn ranges(&self, busy: bool) -> Result<Vec<v1::Range>, PageError> {
         let mut client = self.admin(if busy { "operate" } else { "read" })?;
-        Ok(within(CALL_TIMEOUT, client.get_ranges(v1::GetRangesRequest { busy })).await?.ranges)
+        Ok(within(CALL_TIMEOUT, client.get_ranges(v1::GetRangesRequest { busy, sizes: false })).await?.ranges)
     }
 
     /// Oldest first.

@@ -38,7 +38,14 @@ pub async fn connect(address: &str, timeout: Duration) -> anyhow::Result<Feature
 }
 
 pub async fn all_ranges(client: &mut AdminClient<AuthorizedChannel>, busy: bool) -> anyhow::Result<Vec<Range>> {
-    match client.get_ranges(GetRangesRequest { busy }).await {
+    described_ranges(client, GetRangesRequest { busy, sizes: false }).await
+}
+
+pub async fn described_ranges(
+    client: &mut AdminClient<AuthorizedChannel>,
+    request: GetRangesRequest,
+) -> anyhow::Result<Vec<Range>> {
+    match client.get_ranges(request).await {
         Ok(reply) => Ok(reply.into_inner().ranges),
         Err(status) => bail!("{}", status.message()),
     }

@@ -261,7 +261,7 @@ impl Node {
     #[must_use]
     pub fn durable(&self) -> Option<OffsetVector> {
         if let Some(cluster_members) = &self.cluster_members {
-            return cluster_members.durable(self.router.ranges());
+            return cluster_members.durable();
         }
         let owned = self.ownership.owned().all();
         (owned.len() == self.router.ranges() as usize).then(|| durable(&owned, &self.progress))
@@ -412,7 +412,7 @@ impl Node {
         if let Some(cluster_members) = self.cluster_members.take() {
             cluster_members.announce_departure().await;
             // Reads that still arrive are refused at once, so that their nodes ask another replica.
-            self.ownership.report_shard_lost(RangeId::split_evenly(self.router.ranges()).into_iter().collect()).await;
+            self.ownership.report_shard_lost([RangeId::WHOLE].into_iter().collect()).await;
         }
         self.sink_task.flush().await;
         if let Some(health_task) = health_task {

@@ -171,7 +171,7 @@ impl ReadRouter {
     /// How many ranges there are.
     #[must_use]
     pub fn ranges(&self) -> u32 {
-        self.assignment.ranges()
+        self.assignment.ranges().max(self.replicas.view().states().len() as u32)
     }
 
     #[must_use]
@@ -208,7 +208,7 @@ impl ReadRouter {
 
     fn lacks_serving_replica(&self, read: &RoutedRead) -> bool {
         let view = self.replicas.view();
-        let mut ranges = read.entities.iter().map(|entity| self.range_of(&entity.key));
+        let mut ranges = read.entities.iter().map(|entity| view.range_of(KeyHash::of(&entity.key)));
         ranges.any(|range| !view.serves_reads(range) && !self.is_served_elsewhere(range))
     }
 
@@ -227,7 +227,7 @@ impl ReadRouter {
     async fn read_anywhere(&self, read: RoutedRead, accepts: ReadConsistency) -> Result<ReadAnswers, ReadError> {
         let Some(remote_reads) = &self.remote_reads else { return self.read_local(&read, accepts).await };
         let view = self.replicas.view();
-        if read.entities.iter().all(|entity| view.serves_reads(self.range_of(&entity.key))) {
+        if read.entities.iter().all(|entity| view.serves_reads(view.range_of(KeyHash::of(&entity.key)))) {
             match self.read_local(&read, accepts).await {
                 // A replica has just been dropped or lost.
                 Err(ReadError::NoReplica) => {}
@@ -238,7 +238,7 @@ impl ReadRouter {
     }
 
     fn range_of(&self, key: &[u8]) -> RangeId {
-        self.assignment.range_of(KeyHash::of(key))
+        self.replicas.view().range_of(KeyHash::of(key))
     }
 
     fn is_served_elsewhere(&self, range: RangeId) -> bool {
@@ -350,7 +350,7 @@ impl ReadRouter {
                     }
                     ShardReadOutcome::Redefined => return Err(ReadError::Redefined),
                     outcome => {
-                        let is_awaited = self.awaits(&view, self.assignment.range_of(item.hash))?;
+                        let is_awaited = self.awaits(&view, view.range_of(item.hash))?;
                         if !is_awaited && matches!(outcome, ShardReadOutcome::NotLocal) {
                             return Err(ReadError::NoReplica);
                         }

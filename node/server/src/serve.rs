@@ -25,6 +25,7 @@ mod response;
 mod security;
 mod service;
 mod sinks;
+mod split;
 mod requested;
 mod tables;
 mod upgrade;

@@ -1,4 +1,4 @@
-//! `featuregrid members`, `ranges`, `move` and `drain`: cluster administration through any node.
+//! `featuregrid members`, `ranges`, `ranges split`, `move` and `drain`: cluster administration through any node.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -8,7 +8,8 @@ use featuregrid_base::say;
 use featuregrid_protocol::client::AuthorizedChannel;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::{
-    BusyKey, DrainRequest, GetMembersRequest, GetStatusRequest, Member, MoveRangeRequest, Range,
+    BusyKey, DrainRequest, GetMembersRequest, GetRangesRequest, GetStatusRequest, Member, MoveRangeRequest, Range,
+    SplitRangesRequest, SplitRangesResponse,
 };
 use featuregrid_server::client::{self, all_ranges};
 use serde_json::json;
@@ -47,7 +48,10 @@ pub(super) struct MembersArguments {
 
 /// `featuregrid ranges`
 #[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true)]
 pub(super) struct RangesArguments {
+    #[command(subcommand)]
+    command: Option<RangesCommand>,
     #[command(flatten)]
     query: QueryArguments,
     /// Only ranges that are still to move to another owner.
@@ -56,6 +60,25 @@ pub(super) struct RangesArguments {
     /// Also show hot keys and their share of the events.
     #[arg(long)]
     busy: bool,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum RangesCommand {
+    /// Doubles all ranges of a running cluster, once or several times. It cannot be undone.
+    Split(SplitArguments),
+}
+
+/// `featuregrid ranges split`
+#[derive(Debug, clap::Args)]
+struct SplitArguments {
+    /// The new number of ranges, a power of two up to 16384.
+    #[arg(long, value_name = "RANGES")]
+    to: u32,
+    /// How long to wait until the ranges are split and have owners.
+    #[arg(long, value_parser = duration, default_value = "60s")]
+    wait: Duration,
+    #[command(flatten)]
+    query: QueryArguments,
 }
 
 /// `featuregrid move`
@@ -165,13 +188,18 @@ pub(super) async fn members(arguments: MembersArguments) -> anyhow::Result<ExitC
 }
 
 pub(super) async fn ranges(arguments: RangesArguments) -> anyhow::Result<ExitCode> {
+    if let Some(RangesCommand::Split(arguments)) = arguments.command {
+        return split(arguments).await;
+    }
     let mut client = client::admin(&arguments.query.address, Duration::ZERO).await?;
-    let mut ranges = all_ranges(&mut client, arguments.busy).await?;
+    let request = GetRangesRequest { busy: arguments.busy, sizes: true };
+    let mut ranges = client::described_ranges(&mut client, request).await?;
     ranges.retain(|range| !arguments.misplaced || range.is_misplaced());
     if arguments.query.output == OutputFormat::Json {
         for it in &ranges {
             let busy = |busy: &BusyKey| json!({ "key": busy.parts, "share": f64::from(busy.per_mille) / 1000.0 });
             let mut line = json!({ "range": it.range, "owner": it.owner, "epoch": it.epoch, "placed": it.placed });
+            line["snapshot_bytes"] = it.snapshot_bytes.into();
             if arguments.busy {
                 line["busy"] = it.busy.iter().map(busy).collect();
             }
@@ -181,12 +209,49 @@ pub(super) async fn ranges(arguments: RangesArguments) -> anyhow::Result<ExitCod
     }
     let busy = |busy: &BusyKey| format!("{} {}%", busy.parts.join(","), busy.per_mille / 10);
     let row = |it: &Range| {
-        let mut row = vec![it.range.clone(), it.owner.clone(), it.epoch.to_string(), it.placed.join(", ")];
+        let size =
+            it.snapshot_bytes.map_or("-".to_owned(), |bytes| format!("{:.1}", bytes as f64 / f64::from(1 << 20)));
+        let mut row = vec![it.range.clone(), it.owner.clone(), it.epoch.to_string(), it.placed.join(", "), size];
         row.extend(arguments.busy.then(|| it.busy.iter().map(busy).collect::<Vec<_>>().join(", ")));
         row
     };
-    let heading = ["range", "owner", "epoch", "placed on", "hot keys"];
-    table(&heading[..4 + usize::from(arguments.busy)], &ranges.iter().map(row).collect::<Vec<_>>());
+    let heading = ["range", "owner", "epoch", "placed on", "snapshot MiB", "hot keys"];
+    table(&heading[..5 + usize::from(arguments.busy)], &ranges.iter().map(row).collect::<Vec<_>>());
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn split(SplitArguments { to, wait, query }: SplitArguments) -> anyhow::Result<ExitCode> {
+    let mut client = client::admin(&query.address, Duration::ZERO).await?;
+    let mut request = tonic::Request::new(SplitRangesRequest { ranges: to });
+    request.set_timeout(wait);
+    let SplitRangesResponse { ranges, previous_ranges, paused_micros, unowned_ranges } = match client
+        .split_ranges(request)
+        .await
+    {
+        Ok(reply) => reply.into_inner(),
+        Err(status) if status.code() == Code::Unimplemented => bail!(
+            "the node at {} runs a release without splits; restart all nodes with this release, and run `featuregrid upgrade`",
+            query.address
+        ),
+        Err(status) if status.code() == Code::Cancelled => {
+            bail!("the ranges were not split in time; check `featuregrid members`, then split again")
+        }
+        Err(status) => bail!("{}", status.message()),
+    };
+    let paused_ms = paused_micros / 1000;
+    match query.output {
+        OutputFormat::Json => say!(
+            "{}",
+            json!({ "ranges": ranges, "previous_ranges": previous_ranges, "paused_ms": paused_ms, "unowned_ranges": unowned_ranges })
+        ),
+        OutputFormat::Table if ranges == previous_ranges => say!("the cluster already has {ranges} ranges"),
+        OutputFormat::Table => {
+            say!("{previous_ranges} ranges were split into {ranges}; ingest paused for {paused_ms} ms")
+        }
+    }
+    if unowned_ranges > 0 && query.output == OutputFormat::Table {
+        say!("{unowned_ranges} of them have no owner yet; check `featuregrid members`");
+    }
     Ok(ExitCode::SUCCESS)
 }
 

@@ -180,7 +180,7 @@ impl<'c> PreparedNode<'c> {
         };
         let node = Node::start(settings).await?;
         if config.has_explicit_ranges && config.ranges != node.router.ranges() {
-            let advice = "remove the setting, or replace the cluster";
+            let advice = "remove the setting; `featuregrid ranges split` raises the number";
             tracing::warn!(
                 advice,
                 "node.ranges is {}, but the cluster keeps its {} ranges",

@@ -111,6 +111,7 @@ fn durability_as_json(durability: &DurabilityStatus) -> serde_json::Value {
         "oldest_ms": durability.oldest_micros / 1000, "alarm": durability.alarm, "debt_bytes": durability.debt_bytes,
         "bases": durability.bases, "deltas": durability.deltas, "quiet": durability.quiet, "failed": durability.failed,
         "debt_bytes_max": durability.debt_bytes_max, "bytes": durability.bytes,
+        "largest_bytes": durability.largest_bytes, "advised_ranges": durability.advised_ranges,
     })
 }
 
@@ -168,6 +169,13 @@ fn snapshot_line(durability: &DurabilityStatus) -> String {
         let debt = mib(durability.debt_bytes);
         let most = mib(durability.debt_bytes_max);
         line += &format!("; {debt:.2} MiB are waiting for upload, of at most {most:.0}");
+    }
+    if durability.advised_ranges > 0 {
+        line += &format!(
+            "; a snapshot has {} MiB, so run `featuregrid ranges split --to {}`",
+            durability.largest_bytes >> 20,
+            durability.advised_ranges
+        );
     }
     if durability.alarm {
         line += "; ALARM: snapshots fail, check the object store";

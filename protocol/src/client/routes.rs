@@ -50,7 +50,7 @@ impl RoutingTable {
             key::encode(entity.parts.iter().map(String::as_str), &mut bytes);
             let hash = KeyHash::of(&bytes);
             spread = hash.0 as usize;
-            let bits = self.holders.len().checked_ilog2().unwrap_or_default() as u8;
+            let bits = RangeId::bits_of(self.holders.len());
             let holders = self.holders.get(RangeId::of(hash, bits).index()).map_or(&[][..], Vec::as_slice);
             for (rank, place) in holders.iter().enumerate() {
                 points[*place] += if rank == 0 { 2 } else { 1 };

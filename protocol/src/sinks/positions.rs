@@ -10,6 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::ids::{ControlIndex, Epoch, NodeId, PartitionId};
 use crate::key::KeyHash;
+use crate::mutations::{Mutation, enabled};
 use crate::position::LogCursor;
 use crate::range::RangeId;
 use crate::time::Timestamp;
@@ -49,6 +50,13 @@ pub struct PositionTable(pub BTreeMap<RangeId, (PositionVersion, Arc<SinkPositio
 pub struct SinkPositions(pub BTreeMap<(String, ControlIndex), PositionTable>);
 
 impl PositionTable {
+    /// The position of a range, or else that of the range from which it was split (PROTOCOLS H4).
+    #[must_use]
+    pub fn get(&self, range: RangeId) -> Option<&(PositionVersion, Arc<SinkPosition>)> {
+        let looked_up = if enabled(Mutation::H4SinkIgnoresParent) { 1 } else { usize::MAX };
+        range.and_ancestors().take(looked_up).find_map(|range| self.0.get(&range))
+    }
+
     pub fn merge(&mut self, other: Self) {
         for (range, theirs) in other.0 {
             if self.0.get(&range).is_none_or(|mine| mine.0 < theirs.0) {

@@ -272,16 +272,27 @@ pub fn check_order(number: usize, last: Option<&SnapshotPage>, pages: &[Snapshot
     }
 }
 
+/// Reads the head and the index of a whole part.
+///
+/// # Errors
+/// They are damaged.
+pub fn read_index(bytes: &[u8]) -> Result<PartIndex, PartError> {
+    check_start(bytes)?;
+    let footer = bytes.last_chunk::<{ FOOTER_BYTES as usize }>().ok_or(PartError::Foreign)?;
+    let footer = PartFooter::read(footer, bytes.len() as u64)?;
+    PartIndex::read(&footer, within(bytes, &footer.index())?)
+}
+
+fn within<'b>(bytes: &'b [u8], range: &Range<u64>) -> Result<&'b [u8], PartError> {
+    bytes.get(range.start as usize..range.end as usize).ok_or(PartError::Foreign)
+}
+
 /// Reads a whole part.
 pub fn read_part(bytes: &[u8]) -> Result<(RangeHead, Vec<SnapshotPage>), PartError> {
-    check_start(bytes)?;
-    let (front, footer) = bytes.split_last_chunk::<{ FOOTER_BYTES as usize }>().ok_or(PartError::Foreign)?;
-    let footer = PartFooter::read(footer, bytes.len() as u64)?;
-    let within = |range: &Range<u64>| front.get(range.start as usize..range.end as usize).ok_or(PartError::Foreign);
-    let index = PartIndex::read(&footer, within(&footer.index())?)?;
+    let index = read_index(bytes)?;
     let mut pages: Vec<SnapshotPage> = Vec::new();
     for (number, block) in index.blocks.iter().enumerate() {
-        let read = index.read_block(number, within(&block.stored)?)?;
+        let read = index.read_block(number, within(bytes, &block.stored)?)?;
         check_order(number, pages.last(), &read)?;
         pages.extend(read);
     }

@@ -16,6 +16,9 @@ pub struct ModelArguments {
     /// Number of planned moves.
     #[arg(long, default_value_t = 1)]
     moves: u8,
+    /// Number of attempts to split the range.
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=1))]
+    splits: u8,
     /// Number of commits of new state.
     #[arg(long, default_value_t = 0)]
     news: u8,
@@ -40,13 +43,24 @@ pub struct ModelArguments {
 }
 
 pub(super) fn run(arguments: &ModelArguments) -> Result<bool, CliError> {
-    let ModelArguments { troubles, moves, news, processes, tick_ms, level, states_max, mutation, report: format } =
-        arguments;
+    let ModelArguments {
+        troubles,
+        moves,
+        splits,
+        news,
+        processes,
+        tick_ms,
+        level,
+        states_max,
+        mutation,
+        report: format,
+    } = arguments;
     enable_mutation(mutation.as_deref().map(find_mutation).transpose()?)?;
     let tick = Span::millis(i64::from(*tick_ms));
     let size = ModelBounds {
         faults: *troubles,
         moves: *moves,
+        splits: *splits,
         commits: *news,
         processes: usize::from(*processes),
         tick,

@@ -1,4 +1,4 @@
-//! The epoch of a range rises by one with every claim, and with nothing else.
+//! The epoch of a range rises by one with every claim, and with nothing else. A child continues that of its parent.
 
 use super::{ObservedFact, SimInvariant};
 use crate::environment::event_queue::SimMicros;
@@ -15,7 +15,7 @@ impl SimInvariant for EpochsRiseByOne {
         let ObservedFact::Manifest { before: Some(before), after } = fact else { return Ok(()) };
         let from = before.epoch.0;
         let to = after.epoch.0;
-        let claimed = after.owner.is_some() && after.owner != before.owner;
+        let claimed = after.owner.is_some() && (after.owner != before.owner || after.range != before.range);
         let holds = if claimed { to == from + 1 } else { to == from };
         if holds {
             Ok(())

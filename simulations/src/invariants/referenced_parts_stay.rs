@@ -13,7 +13,8 @@ impl SimInvariant for ReferencedPartsStay {
 
     fn observe(&mut self, _: SimMicros, fact: &ObservedFact<'_>) -> Result<(), String> {
         let ObservedFact::Removed { part, manifests } = fact else { return Ok(()) };
-        let refers = manifests.iter().find(|manifest| manifest.parts.iter().any(|named| named.name == *part));
+        let refers =
+            manifests.iter().find(|manifest| manifest.parts.iter().any(|named| manifest.location_of(named).1 == *part));
         refers.map_or(Ok(()), |manifest| {
             Err(format!(
                 "part {part} was removed, but {} {} of {:?} names it",

@@ -5,7 +5,6 @@
 
 use featuregrid_actors::ports::{ObjectKey, StoreRequest};
 
-use super::RANGE;
 use super::process::{InFlightRequest, ModelProcess, ReplyDelay};
 use super::step::{ModelStep, ProcessIndex};
 use super::world::ModelState;
@@ -59,8 +58,9 @@ impl ModelState {
         if process.owns() && self.size.commits > 0 {
             steps.extend([ModelStep::Commit(process_index), ModelStep::AdvanceIdle(process_index)]);
         }
+        steps.extend((self.size.splits > 0 && !process.owns()).then_some(ModelStep::Split(process_index)));
         let is_transferring =
-            process.engine.ownership(RANGE).is_some_and(|ownership| ownership.outgoing_transfer().is_some());
+            process.engine.ownership(process.range()).is_some_and(|ownership| ownership.outgoing_transfer().is_some());
         for (other_index, other) in self.processes.iter().enumerate().filter(|(_, other)| other.node != process.node) {
             let Some(incarnation) = other.engine.incarnation() else { continue };
             if !process.suspected.contains(&incarnation) {

@@ -11,10 +11,10 @@ use featuregrid_actors::ownership::{
 use featuregrid_actors::ports::{MonotonicTime, ObjectKey, StoreReply, StoreRequest};
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, PartitionId};
+use featuregrid_protocol::ids::{Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::limits::GARBAGE_AGE;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition, PartitionPositions};
-use featuregrid_protocol::range::RangeSet;
+use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::Span;
 
 use super::RANGE;
@@ -87,12 +87,30 @@ impl ModelProcess {
         }
     }
 
+    /// The range that the model follows, as far as this process knows.
+    pub(super) fn range(&self) -> RangeId {
+        self.engine.ranges().pop().unwrap_or(RANGE)
+    }
+
+    pub(super) fn propose_split(&mut self, store: &mut CopyOnWrite<ModelStore>) -> Result<(), String> {
+        let change = ControlChange::Split { definitions: String::new(), ranges: 2 };
+        let effects = self.engine.propose(self.now, change, false).unwrap_or_default();
+        // Further attempts would make the control log endless.
+        self.engine.withdraw();
+        self.perform(effects, store)
+    }
+
+    fn snapshot(&self, next: u64) -> EncodedSnapshot {
+        let index = self.engine.manifest(self.range()).map(|manifest| manifest.index).unwrap_or_default();
+        EncodedSnapshot { positions: positions(next), index, since: None, part: Arc::from([]) }
+    }
+
     pub(super) fn owns(&self) -> bool {
-        self.engine.role(RANGE) == RangeRole::Owner
+        self.engine.role(self.range()) == RangeRole::Owner
     }
 
     pub(super) fn may_have_effects(&self) -> bool {
-        self.engine.may_have_effects(self.now, RANGE)
+        self.engine.may_have_effects(self.now, self.range())
     }
 
     pub(super) fn has_ended(&self) -> bool {
@@ -126,7 +144,7 @@ impl ModelProcess {
         for what in [ProgressSource::Reader, ProgressSource::Fold, ProgressSource::Disk] {
             self.engine.report_progress(what);
         }
-        let desired: RangeSet = is_desired.then_some(RANGE).into_iter().collect();
+        let desired: RangeSet = is_desired.then_some(self.range()).into_iter().collect();
         self.drive(store, |engine, now| engine.set_desired(now, &desired))?;
         for incarnation in self.suspected.clone() {
             self.drive(store, |engine, now| engine.report_down(now, incarnation))?;
@@ -136,7 +154,7 @@ impl ModelProcess {
 
     /// Commits one more record, regardless of the snapshot schedule. Returns whether the commit started.
     pub(super) fn commit(&mut self, store: &mut CopyOnWrite<ModelStore>) -> Result<bool, String> {
-        match self.engine.commit(self.now, RANGE, snapshot(self.applied + 1)) {
+        match self.engine.commit(self.now, self.range(), self.snapshot(self.applied + 1)) {
             Ok(effects) => {
                 self.applied += 1;
                 self.perform(effects, store).map(|()| true)
@@ -151,7 +169,7 @@ impl ModelProcess {
 
     /// Advances past a record that has no row for this range. Returns whether the offset will be written to the lease.
     pub(super) fn advance_idle(&mut self) -> bool {
-        let stands = [(RANGE, positions(self.applied + 1))];
+        let stands = [(self.range(), positions(self.applied + 1))];
         let begins = self.engine.advance_idle(self.now, &stands).is_ok();
         self.applied += u64::from(begins);
         begins
@@ -159,7 +177,7 @@ impl ModelProcess {
 
     /// Submits the state at the cut, or catches up first.
     pub(super) fn cut(&mut self, store: &mut CopyOnWrite<ModelStore>) -> Result<(), String> {
-        match self.engine.commit_and_release(self.now, RANGE, snapshot(self.applied)) {
+        match self.engine.commit_and_release(self.now, self.range(), self.snapshot(self.applied)) {
             Ok(effects) => {
                 self.is_cutting = false;
                 self.perform(effects, store)
@@ -178,7 +196,7 @@ impl ModelProcess {
         store: &mut CopyOnWrite<ModelStore>,
         input: impl FnOnce(&mut OwnershipEngine, MonotonicTime) -> Vec<OwnershipEffect>,
     ) -> Result<(), String> {
-        self.engine.set_applied(RANGE, at(self.applied));
+        self.engine.set_applied(self.range(), at(self.applied));
         let effects = input(&mut self.engine, self.now);
         self.perform(effects, store)
     }
@@ -200,11 +218,16 @@ impl ModelProcess {
                 OwnershipEffect::Send { to, message } => self.outbox.push((to, message)),
                 OwnershipEffect::Restore => effects.extend(self.engine.on_restored(self.now)),
                 OwnershipEffect::StandBy { .. } => {
-                    self.engine.set_applied(RANGE, at(self.applied));
+                    self.engine.set_applied(self.range(), at(self.applied));
                     effects.extend(self.engine.tick(self.now));
                 }
+                OwnershipEffect::Hold { index } => {
+                    effects.extend(self.engine.on_held(self.now, index, at(self.applied).into()))
+                }
                 OwnershipEffect::Cut { .. } => self.is_cutting = true,
-                OwnershipEffect::CancelCut { .. } | OwnershipEffect::Demote { .. } => self.is_cutting = false,
+                OwnershipEffect::CancelCut { .. } | OwnershipEffect::Demote { .. } | OwnershipEffect::Split { .. } => {
+                    self.is_cutting = false
+                }
                 OwnershipEffect::End(_) => self.end(),
                 OwnershipEffect::Damaged { key, error } => return Err(format!("{key}: {error}")),
                 _ => {}
@@ -223,11 +246,12 @@ impl ModelProcess {
     }
 }
 
-/// Only lease and manifest requests can be delayed or fail. Boot, the control log and parts are not checked.
+/// Only lease and manifest requests can be delayed or fail. Boot, the control log, parts and the first child are not
+/// checked.
 fn decides_ownership(request: &StoreRequest) -> bool {
     match request {
         StoreRequest::Get { key, .. } | StoreRequest::Put { key, .. } => {
-            matches!(key, ObjectKey::Lease(_) | ObjectKey::Manifest(_))
+            matches!(key, ObjectKey::Lease(_)) || matches!(key, ObjectKey::Manifest(range) if range.last() == u64::MAX)
         }
         StoreRequest::List { .. } | StoreRequest::Delete { .. } => false,
     }
@@ -239,8 +263,4 @@ fn at(next: u64) -> OffsetVector {
 
 fn positions(next: u64) -> PartitionPositions {
     [(PartitionId(0), PartitionPosition::start(next))].into()
-}
-
-fn snapshot(next: u64) -> EncodedSnapshot {
-    EncodedSnapshot { positions: positions(next), index: ControlIndex(0), since: None, part: Arc::from([]) }
 }

@@ -1,7 +1,7 @@
 //! The invariants of the model: the simulator's stateless ones, and mutual exclusion of effects.
 
 use super::process::ModelProcess;
-use super::{RANGE, store::ModelStore};
+use super::store::ModelStore;
 use crate::invariants::{DurableVMonotone, EpochsRiseByOne, NoEffectWithoutLease, ObservedFact, SimInvariant};
 
 /// Checks a fact against the stateless invariants.
@@ -20,15 +20,18 @@ pub(super) fn check_effects<'a>(
     store: &ModelStore,
     processes: impl Iterator<Item = &'a ModelProcess>,
 ) -> Result<bool, String> {
-    let current = store.manifest();
     let mut acting = None;
     for (process, here) in processes.enumerate().filter(|(_, process)| process.may_have_effects()) {
-        let (Some(node), Some(manifest)) = (here.engine.incarnation(), here.engine.manifest(RANGE)) else { continue };
+        let (Some(node), Some(manifest)) = (here.engine.incarnation(), here.engine.manifest(here.range())) else {
+            continue;
+        };
+        let range = manifest.range;
+        let current = store.manifest();
         let epoch = manifest.epoch;
         if let Some(other) = acting.replace(node) {
             return Err(format!("two processes may have effects at once: those of {other} and {node}"));
         }
-        check(&ObservedFact::Output { node, range: RANGE, epoch, process: process as u64, current: current.as_ref() })?;
+        check(&ObservedFact::Output { node, range, epoch, process: process as u64, current: current.as_ref() })?;
     }
     Ok(acting.is_some())
 }

@@ -43,6 +43,8 @@ pub(super) enum ModelStep {
     AdvanceIdle(ProcessIndex),
     /// The owner starts to transfer the range.
     Transfer(ProcessIndex, ProcessIndex),
+    /// A process proposes a split, one time.
+    Split(ProcessIndex),
     /// Effects have stopped, and the state at the cut is submitted.
     Cut(ProcessIndex),
 }
@@ -77,6 +79,7 @@ impl fmt::Display for ModelStep {
             Self::Commit(process) => write!(f, "{} commits", name(process)),
             Self::AdvanceIdle(process) => write!(f, "{} has no news, and says how far in its lease", name(process)),
             Self::Transfer(from, to) => write!(f, "{} begins to give the range to {}", name(from), name(to)),
+            Self::Split(process) => write!(f, "{} proposes a split", name(process)),
             Self::Cut(process) => write!(f, "{} hands in the cut", name(process)),
         }
     }

@@ -3,6 +3,8 @@
 use featuregrid_actors::ports::objects::InMemoryObjects;
 use featuregrid_actors::ports::{MonotonicTime, ObjectKey, PutOutcome, StoreReply, StoreRequest};
 use featuregrid_protocol::codec::{self, StoredRecord};
+use featuregrid_protocol::control::ControlDecision;
+use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::lease::Lease;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::{OffsetVector, offsets};
@@ -19,9 +21,14 @@ impl ModelStore {
         self.0.object(key).and_then(|object| codec::decode(&object.bytes).ok())
     }
 
-    /// The stored manifest of the range.
+    /// The stored manifest of the second child, or else of the range.
     pub(super) fn manifest(&self) -> Option<Manifest> {
-        self.read(&ObjectKey::Manifest(RANGE))
+        RANGE.split(1).skip(1).chain([RANGE]).find_map(|range| self.read(&ObjectKey::Manifest(range)))
+    }
+
+    /// Whether the split was activated; `None` without a decision.
+    fn is_split(&self) -> Option<bool> {
+        self.read::<ControlDecision>(&ObjectKey::Decision(ControlIndex(1))).map(|it| it.activation().is_some())
     }
 
     /// The range's durable offsets, from its manifest and the record in its owner's lease.
@@ -44,18 +51,18 @@ impl ModelStore {
                 if codec::decode::<Manifest>(body).is_ok_and(|theirs| theirs.epoch < after.epoch));
             return Ok((reply, refused.then_some(CoverageMark::ZombieRefused)));
         }
+        if matches!(request, StoreRequest::Put { key: ObjectKey::Manifest(RANGE), .. }) && self.is_split() == Some(true)
+        {
+            return Err("the manifest of the range has changed after its split".to_owned());
+        }
         rules::check(&ObservedFact::Manifest { before: Some(&before), after: &after })?;
         if let (Some(before), Some(after)) = (was_durable, self.durable()) {
             rules::check(&ObservedFact::Durable { range: RANGE, before: &before, after: &after })?;
         }
-        if let Some(part) = after.parts.iter().find(|part| !self.has_part(&part.name)) {
+        if let Some(part) = after.parts.iter().find(|part| self.0.object(&ObjectKey::of_part(&after, part)).is_none()) {
             return Err(format!("the manifest of {} names part {}, which is gone", after.epoch, part.name));
         }
         Ok((reply, CoverageMark::of(&before, &after)))
-    }
-
-    fn has_part(&self, name: &str) -> bool {
-        self.0.object(&ObjectKey::Part(RANGE, name.to_owned())).is_some()
     }
 }
 
@@ -73,10 +80,13 @@ impl CopyOnWrite<ModelStore> {
     }
 }
 
-/// Prints only leases and manifests, because unreferenced parts must not distinguish states.
+/// Prints only leases, manifests and the stage of the split, because unreferenced parts must not distinguish states.
 impl std::fmt::Debug for ModelStore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let named = |key: &ObjectKey| matches!(key, ObjectKey::Lease(_) | ObjectKey::Manifest(_));
-        f.debug_map().entries(self.0.iter().filter(|(key, _)| named(key))).finish()
+        f.debug_map()
+            .entries(self.0.iter().filter(|(key, _)| named(key)))
+            .entry(&self.0.object(&ObjectKey::Control(ControlIndex(1))).is_some(), &self.is_split())
+            .finish()
     }
 }

@@ -135,10 +135,15 @@ impl ModelState {
                 self.size.moves -= 1;
                 let to = self.processes[other_index].engine.incarnation().unwrap_or_default();
                 let transfer = |process: &mut ModelProcess, store: &mut CopyOnWrite<ModelStore>| {
+                    let range = process.range();
                     // A refused transfer changes nothing.
-                    process.drive(store, |engine, now| engine.transfer(now, super::RANGE, to).unwrap_or_default())
+                    process.drive(store, |engine, now| engine.transfer(now, range, to).unwrap_or_default())
                 };
                 self.with(process_index, transfer)?;
+            }
+            ModelStep::Split(process_index) => {
+                self.size.splits -= 1;
+                self.with(process_index, ModelProcess::propose_split)?;
             }
             ModelStep::Cut(process_index) => self.with(process_index, ModelProcess::cut)?,
         }

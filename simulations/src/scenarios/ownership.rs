@@ -131,7 +131,7 @@ fn c3(seed: u64) -> RunPlan {
 
 /// Node 1 owns sixteen mostly idle ranges and often records their offsets in its lease. The log deletes records below
 /// the durable offsets.
-fn quiet(name: &'static str, seed: u64) -> RunPlanBuilder {
+pub(super) fn quiet(name: &'static str, seed: u64) -> RunPlanBuilder {
     let mut draft = RunPlanBuilder::script(name, seed, [1, 1, 1, 1], [0, 2]);
     (4..16).for_each(|range| draft.at(0, SimFaultKind::Move { range, to: 1 }));
     let plan = draft.plan();

@@ -51,7 +51,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
 ];
 
-const HEALTHY: SinkWorkload = SinkWorkload {
+pub(super) const HEALTHY: SinkWorkload = SinkWorkload {
     failures: 0,
     delays: 0,
     buffer_bytes: 1 << 20,
@@ -73,7 +73,7 @@ fn mixed(seed: u64) -> RunPlan {
     RunPlan { scenario: "sinks".to_owned(), ..plan }
 }
 
-fn add_sinks(plan: &mut RunPlan, sinks: SinkWorkload) {
+pub(super) fn add_sinks(plan: &mut RunPlan, sinks: SinkWorkload) {
     plan.cluster.begins_at_level_one = false;
     plan.cluster.old_nodes.clear();
     plan.workload = crate::plan::WorkloadPlan {
@@ -90,7 +90,7 @@ fn add_sinks(plan: &mut RunPlan, sinks: SinkWorkload) {
     plan.liveness_ms = 120_000;
 }
 
-fn script(name: &'static str, seed: u64, safety_ms: u32, sinks: SinkWorkload) -> RunPlanBuilder {
+pub(super) fn script(name: &'static str, seed: u64, safety_ms: u32, sinks: SinkWorkload) -> RunPlanBuilder {
     let mut draft = RunPlanBuilder::script(name, seed, [0, 1, 2, 0], [0, 1]);
     add_sinks(draft.plan(), sinks);
     draft.plan().safety_ms = safety_ms;

@@ -32,6 +32,10 @@ impl SimWorld<'_, '_> {
         }
         let previous = self.reference.latest().cloned();
         match &entry.change {
+            ControlChange::Split { ranges, .. } => {
+                self.ranges = *ranges;
+                self.observer.mark("splits");
+            }
             ControlChange::EndBackfill { end: BackfillEnd::Switched, .. } => self.observer.mark("backfills_switched"),
             ControlChange::EndBackfill { end: BackfillEnd::Cancelled, .. } => self.observer.mark("backfills_cancelled"),
             ControlChange::EndBackfill { end: BackfillEnd::Failed(_), .. } => self.observer.mark("backfills_failed"),

@@ -4,6 +4,7 @@ use featuregrid_actors::backfill::{BackfillProgress, may_switch};
 use featuregrid_protocol::backfill::{BackfillEnd, BackfillRequest, PartitionBackfill, SourceBackfill};
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::definition;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, NodeId, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{LogCursor, OffsetVector};
@@ -16,8 +17,13 @@ const SOURCE: SourceId = SourceId(0);
 #[derive(Clone, Debug)]
 pub(super) enum SimChange {
     Definitions(String),
-    Backfill { text: String, rebuilds: bool },
+    Backfill {
+        text: String,
+        rebuilds: bool,
+    },
     Cancel,
+    /// By this factor.
+    Split(u32),
 }
 
 impl SimWorld<'_, '_> {
@@ -75,6 +81,11 @@ impl SimWorld<'_, '_> {
                     request: Box::new(request),
                 })
             }
+            SimChange::Split(factor) => {
+                let is_allowed = self.level >= FormatLevel::THREE && served.backfill().is_none();
+                let ranges = self.ranges * factor;
+                is_allowed.then_some(ControlChange::Split { definitions: self.text_of(served)?, ranges })
+            }
             SimChange::Cancel => {
                 served.backfill()?;
                 Some(ControlChange::EndBackfill { definitions: self.text_of(served)?, end: BackfillEnd::Cancelled })
@@ -117,7 +128,7 @@ impl SimWorld<'_, '_> {
         };
         let members: Vec<_> = node.gossip.living().map(|member| progress(member.node())).collect();
         let definitions = backfill.request.definitions.clone();
-        may_switch(backfill.index, &members, self.plan.cluster.ranges as usize)
+        may_switch(backfill.index, &members, self.ranges as usize)
             .then_some(ControlChange::EndBackfill { definitions, end: BackfillEnd::Switched })
     }
 }

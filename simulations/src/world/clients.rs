@@ -76,7 +76,7 @@ impl SimWorld<'_, '_> {
         let on = |machine: &super::Machine| matches!(machine.state, MachineState::On);
         let nodes: Vec<NodeId> =
             (0..).map(NodeId).zip(&self.machines).filter(|(_, machine)| on(machine)).map(|(node, _)| node).collect();
-        if let Some((to, read)) = self.clients.next(now, &nodes, self.plan.cluster.ranges) {
+        if let Some((to, read)) = self.clients.next(now, &nodes, self.ranges) {
             self.with_node(to, |node, context| node.on_read(context, read, true));
         }
         let pause = self.clients.pause();

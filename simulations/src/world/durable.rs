@@ -9,7 +9,7 @@ use featuregrid_protocol::ids::Incarnation;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::node_record::NodeRecord;
 use featuregrid_protocol::position::{OffsetVector, all_offsets};
-use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::range::{RangeId, RangeSet};
 
 use super::SimWorld;
 use crate::invariants::ObservedFact;
@@ -40,12 +40,26 @@ impl DurabilityTracker {
 
     /// The durable offsets of a range.
     pub(super) fn v(&self, range: RangeId) -> OffsetVector {
-        self.reported.get(&range).cloned().unwrap_or_default()
+        range.and_ancestors().find_map(|range| self.reported.get(&range)).cloned().unwrap_or_default()
     }
 
-    /// Records a written manifest and returns the previous one.
+    /// The manifest of a range, or else that of the range from which it was split.
+    fn own_or_inherited(&self, range: RangeId) -> Option<&Manifest> {
+        range.and_ancestors().find_map(|range| self.manifests.get(&range))
+    }
+
+    /// Whether the range was split, and all of its children have manifests.
+    pub(super) fn is_replaced(&self, range: RangeId) -> bool {
+        let children: RangeSet =
+            self.manifests.keys().copied().filter(|it| it.bits > range.bits && range.includes(*it)).collect();
+        children.contains(range)
+    }
+
+    /// Records a written manifest and returns the previous one, or that of its parent.
     pub(super) fn write_manifest(&mut self, manifest: Manifest) -> Option<Manifest> {
-        self.manifests.insert(manifest.range, manifest)
+        let before = self.own_or_inherited(manifest.range).cloned();
+        self.manifests.insert(manifest.range, manifest);
+        before
     }
 
     /// Records a written lease and returns the ranges whose offsets may have changed.
@@ -80,7 +94,7 @@ impl DurabilityTracker {
             PutCondition::Matches(etag) => current == Some(etag),
         };
         let in_flight = self.in_flight.values().filter(|(condition, _)| may_land(condition)).map(|(_, next)| next);
-        self.manifests.get(&range).into_iter().chain(in_flight.filter(|next| next.range == range)).collect()
+        self.own_or_inherited(range).into_iter().chain(in_flight.filter(|next| next.range == range)).collect()
     }
 }
 
@@ -89,7 +103,8 @@ impl SimWorld<'_, '_> {
     pub(super) fn report_durable(&mut self, range: RangeId) {
         let Some(effective_manifest) = self.durable.effective_manifest(range) else { return };
         let after = all_offsets(&effective_manifest.positions);
-        let before = self.durable.reported.insert(range, after.clone()).unwrap_or_default();
+        let before = self.durable.v(range);
+        self.durable.reported.insert(range, after.clone());
         self.observer.observe(self.heap.now(), &ObservedFact::Durable { range, before: &before, after: &after });
     }
 }

@@ -71,9 +71,10 @@ impl SimWorld<'_, '_> {
                 self.request_change(NodeId(*node), |text| SimChange::Backfill { text, rebuilds: *rebuilds });
             }
             SimFaultKind::Cancel { node } => self.request_change(NodeId(*node), |_| SimChange::Cancel),
+            SimFaultKind::Split { node, factor } => self.request_change(NodeId(*node), |_| SimChange::Split(*factor)),
             SimFaultKind::Upgrade { node } => self.upgrade(NodeId(*node)),
             SimFaultKind::Move { range, to } => {
-                let ranges = RangeId::split_evenly(self.plan.cluster.ranges);
+                let ranges = RangeId::split_evenly(self.ranges);
                 if let Some(range) = ranges.get(*range as usize) {
                     self.overrides.ranges.insert(*range, NodeId(*to));
                 }
@@ -206,7 +207,7 @@ impl SimWorld<'_, '_> {
 
     /// The minimum durable offsets over all ranges.
     fn least_durable(&self) -> OffsetVector {
-        let ranges = RangeId::split_evenly(self.plan.cluster.ranges);
+        let ranges = RangeId::split_evenly(self.ranges);
         let least = |partition| ranges.iter().map(|range| self.durable.v(*range).get(partition)).min().unwrap_or(0);
         OffsetVector(self.log.partitions().keys().map(|partition| (*partition, least(*partition))).collect())
     }
@@ -278,7 +279,7 @@ impl SimWorld<'_, '_> {
                 .map(|it| format!("backfill {} has not ended", it.index)),
         );
         let now = self.heap.now();
-        for range in RangeId::split_evenly(self.plan.cluster.ranges) {
+        for range in RangeId::split_evenly(self.ranges) {
             let owner: Option<Incarnation> = self.durable.manifest(range).and_then(|manifest| manifest.owner);
             let active = owner.is_some_and(|owner| {
                 let machine = &self.machines[owner.node.0 as usize];

@@ -93,6 +93,8 @@ impl SimWorld<'_, '_> {
     fn report_state(&mut self, node: Incarnation, snapshot: &RangeSnapshot) {
         let now = self.heap.now();
         let v = position::offsets(&snapshot.head.positions);
+        // The children of a split cannot tell which of their parent's rows were theirs.
+        let has_counts = snapshot.head.range.bits == RangeId::bits_of(self.plan.cluster.ranges as usize);
         let Ok((accounting, expected)) = self.reference.range(snapshot.head.index, &v, snapshot.head.range) else {
             return;
         };
@@ -101,12 +103,13 @@ impl SimWorld<'_, '_> {
             |name: &str| plan.and_then(|plan| plan.views.iter().find(|view| view.name == name)).map(|view| view.id);
         let rows: Vec<(String, u64, u64)> = expected
             .iter()
+            .filter(|_| has_counts)
             .map(|(name, rows)| {
                 let actual = id(name).and_then(|id| snapshot.head.rows.get(&id)).map_or(0, |rows| rows.applied);
                 (name.to_string(), actual, *rows)
             })
             .collect();
-        let hash = hash_of(snapshot);
+        let hash = hash_of(snapshot, has_counts);
         self.observer.mark("states_compared");
         self.observer
             .note(now, node.node.0, "state", hash, || format!("{} {} {v:?}", snapshot.head.range, snapshot.head.index));
@@ -159,11 +162,14 @@ impl SimWorld<'_, '_> {
 
     fn restore(&self, manifest: &Manifest) -> Result<RangeSnapshot, String> {
         let range = manifest.range;
-        let part = |name: &String| {
-            let object = self.store.object(&ObjectKey::Part(range, name.clone()));
-            object.map(|object| Arc::clone(&object.bytes)).ok_or_else(|| format!("part {name} is missing"))
+        let part = |key: ObjectKey| {
+            self.store.object(&key).map(|object| Arc::clone(&object.bytes)).ok_or_else(|| format!("{key} is missing"))
         };
-        let parts = manifest.parts.iter().map(|named| part(&named.name)).collect::<Result<Vec<_>, String>>()?;
+        let parts = manifest
+            .parts
+            .iter()
+            .map(|named| part(ObjectKey::of_part(manifest, named)))
+            .collect::<Result<Vec<_>, String>>()?;
         let plan = self.reference.plan(manifest.index).ok_or_else(|| format!("{} is not active", manifest.index))?;
         let mut shard = Shard::new(Arc::clone(plan));
         snapshot::rebuild(&mut shard, manifest, &parts, |index| self.reference.plan(index).cloned())
@@ -173,7 +179,9 @@ impl SimWorld<'_, '_> {
 }
 
 /// Covers everything that a snapshot stores, without the cost of compressing it.
-fn hash_of(RangeSnapshot { head, pages }: &RangeSnapshot) -> u64 {
+fn hash_of(RangeSnapshot { head, pages }: &RangeSnapshot, has_counts: bool) -> u64 {
+    let mut head = head.clone();
+    head.rows.retain(|_, _| has_counts);
     let mut hasher = Xxh3::new();
     hasher.update(format!("{head:?}").as_bytes());
     pages.iter().for_each(|page| (page.order(), &page.bytes).hash(&mut hasher));

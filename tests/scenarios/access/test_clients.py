@@ -55,6 +55,7 @@ COMMANDS = {
     "apply {larger}": ["define"],
     "import transactions {past} --until {seam} --allow-gap": ["define"],
     "upgrade {wait}": ["operate"],
+    "ranges split --to 4": ["operate"],
     "move {range} node-1 {wait}": ["operate"],
     "drain node-1 {wait}": ["operate"],
     "drain node-1 --undo": ["operate"],

@@ -59,7 +59,8 @@ def test_every_mutation_is_found():
     replicas = "read_while_catching_up effects_before_restore owned_range_drains drop_before_detach lost_shard_serves"
     sinks = [f"s{trace}_[a-z_]+" for trace in (1, 2, 4, 6, 7, 9, 10, 11, 12, 16, 18, 19)]
     faults = [f"{trace}_[a-z_]+" for trace in ["a7", "a8", "a9", "a10", "c10", "c11", "c12"]]
-    for name in [*replicas.split(), *sinks, *faults]:
+    splits = [f"h{trace}_[a-z_]+" for trace in range(1, 6)]
+    for name in [*replicas.split(), *sinks, *faults, *splits]:
         assert re.search(f"^{name} +detected", output, re.MULTILINE), name
 
 

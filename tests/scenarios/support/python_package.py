@@ -23,6 +23,17 @@ def import_package():
     return __import__("featuregrid")
 
 
+def released_package(servers):
+    """The environment in which Python imports the package of e8495e68."""
+    (tree := servers.path("release")).mkdir()
+    run("sh", "-c", 'git -C "$0" archive e8495e68 protocol | tar -x -C "$1"', ROOT, tree)
+    source = tree / "protocol/python/src"
+    output = f"--descriptor_set_out={source}/featuregrid/descriptors.binpb"
+    protoc = [sys.executable, "-m", "grpc_tools.protoc", f"-I{tree}/protocol/proto", "--include_imports", output]
+    run(*protoc, "featuregrid/v1/admin.proto")
+    return {"PYTHONPATH": str(source)}
+
+
 def environment(servers, uv, *requirements):
     """The folder of the programs of a new virtual environment."""
     folder = servers.path("environment")

@@ -50,9 +50,9 @@ class SinkGrid:
         lines = "".join(f"  {name}: {{ {sink} }}\n" for name, sink in sinks.items())
         return self.servers.write("definitions.yaml", base + (lines and f"sinks:\n{lines}"))
 
-    def start(self, sinks, base=BASE, settings=None, **options):
+    def start(self, sinks, base=BASE, settings=None, ranges=64, **options):
         flags = ["--definitions", self.definitions(sinks, base), "--brokers", self.brokers]
-        flags += ["--store", self.servers.s3().url, "--ranges", 64]
+        flags += ["--store", self.servers.s3().url, "--ranges", ranges]
         flags += ["--config", self.servers.write("node.yaml", json.dumps(settings))] if settings else []
         self.nodes = Cluster(self.servers, *flags, **options)
         balanced(self.nodes)

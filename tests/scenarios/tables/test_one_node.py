@@ -10,6 +10,7 @@ import sys
 import pytest
 
 from past_payments import iso, refused
+from python_package import released_package
 from servers import PROGRAM, ROOT, WAIT, featuregrid, json_lines, release, run, until
 from shop_tables import CREATED, DEFINITIONS, EXAMPLE, Exports, column, day, payment, read, state, sync
 
@@ -217,14 +218,8 @@ def test_previous_release_needs_an_upgrade_and_its_package_reads_other_views(ser
     node.command("apply", file, *WAIT)
     assert read(node, "checkout", user_id="u1")["category"] == "food"
 
-    (tree := servers.path("release")).mkdir()
-    run("sh", "-c", 'git -C "$0" archive e8495e68 protocol | tar -x -C "$1"', ROOT, tree)
-    source = tree / "protocol/python/src"
-    output = f"--descriptor_set_out={source}/featuregrid/descriptors.binpb"
-    protoc = [sys.executable, "-m", "grpc_tools.protoc", f"-I{tree}/protocol/proto", "--include_imports", output]
-    run(*protoc, "featuregrid/v1/admin.proto")
     script = f"import featuregrid as fg; print(fg.Client('{node.address}', timeout=60).get('spend', {{'user_id': 'u1'}})['n'])"
-    assert run(sys.executable, "-c", script, env={"PYTHONPATH": str(source)}).stdout == "1\n"
+    assert run(sys.executable, "-c", script, env=released_package(servers)).stdout == "1\n"
 
 
 MANY = "".join(

@@ -60,12 +60,12 @@ impl FeedReceiver {
     }
 
     fn remove_from_groups(&mut self, now: Timestamp, set: &RangeSet, out: &mut Vec<ReceiverEffect>) {
-        let touches = |group: &RangeGroup| set.iter().any(|range| group.set.contains(range));
+        let touches = |group: &RangeGroup| set.iter().any(|range| group.set.overlaps(range));
         let touched: Vec<Generation> =
             self.groups.iter().filter(|(_, group)| touches(group)).map(|(generation, _)| *generation).collect();
         for generation in touched {
             let Some(group) = self.groups.remove(&generation) else { continue };
-            let rest: RangeSet = group.set.iter().filter(|range| !set.contains(*range)).collect();
+            let rest = group.set.difference(set);
             let renamed = (!rest.is_empty()).then(|| self.open(now, Arc::new(rest), group.position));
             if let Some(renamed) = renamed {
                 self.subscribe(now, renamed, out);

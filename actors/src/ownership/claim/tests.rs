@@ -15,7 +15,14 @@ fn range() -> RangeId {
 fn claimant() -> ClaimRequest {
     let nonce = Nonce(1);
     let v0 = v(&[(0, 5)]);
-    ClaimRequest { me: incarnation(1, 1), nonce, released: None, v0, index: ControlIndex(2) }
+    ClaimRequest {
+        me: incarnation(1, 1),
+        nonce,
+        released: None,
+        v0,
+        index: ControlIndex(2),
+        origin: RangeOrigin::Genesis,
+    }
 }
 
 fn manifest(epoch: u64, owner: Option<Incarnation>, released_to: Option<Incarnation>) -> Manifest {

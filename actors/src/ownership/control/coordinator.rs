@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use featuregrid_protocol::control::{ActivationPoint, ControlDecision, ControlEntry};
+use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlDecision, ControlEntry};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation};
 use featuregrid_protocol::lease::Lease;
@@ -33,6 +33,8 @@ pub struct ControlProposal {
     pub upgrade: Option<LevelUpgrade>,
     /// All ranges of the cluster.
     pub ranges: Vec<RangeId>,
+    /// Whether they were split from others.
+    pub have_parents: bool,
     /// Operator override: accept manifests with an older index, for example because a partition is halted.
     pub overridden: bool,
 }
@@ -232,6 +234,14 @@ impl ControlCoordinator {
     /// behind.
     fn check_manifests(&self, manifests: &FetchedObjects, out: &mut Vec<OwnershipEffect>) -> Option<CoordinatorPhase> {
         let manifests = manifests_of(manifests, out);
+        // A missing manifest stands for that of the parent, which no further entry may rely on (PROTOCOLS H4).
+        let is_missing = |range: &&RangeId| match manifests.as_ref().and_then(|manifests| manifests.get(range)) {
+            Some(manifest) => self.is_split() && manifest.owner.is_none(),
+            None => self.is_split() || self.proposal.have_parents,
+        };
+        if let Some(range) = self.proposal.ranges.iter().find(is_missing) {
+            return Some(CoordinatorPhase::Concluded(ProposalOutcome::NotReady(*range)));
+        }
         let behind = manifests.and_then(|manifests| {
             manifests.values().find(|manifest| manifest.index < self.proposal.active.0).map(|manifest| manifest.range)
         });
@@ -241,6 +251,10 @@ impl ControlCoordinator {
         let key = ObjectKey::Control(self.index());
         let body = encode_or_report(&key, &self.proposal.entry, out)?;
         Some(CoordinatorPhase::Creating(ConditionalWrite::new(key, body, PutCondition::Absent)))
+    }
+
+    fn is_split(&self) -> bool {
+        matches!(self.proposal.entry.change, ControlChange::Split { .. })
     }
 
     fn listed(
@@ -265,6 +279,11 @@ impl ControlCoordinator {
     fn decision(&self, manifests: &BTreeMap<RangeId, Manifest>, joined: &BTreeSet<Incarnation>) -> ControlDecision {
         let held = |incarnation: &Incarnation| self.reports.contains_key(incarnation) || joined.contains(incarnation);
         if !manifests.values().filter_map(|manifest| manifest.owner).all(|owner| held(&owner)) {
+            return ControlDecision::Aborted;
+        }
+        let is_frozen =
+            |range| manifests.get(range).and_then(|it| it.owner).is_some_and(|it| self.reports.contains_key(&it));
+        if self.is_split() && !self.proposal.ranges.iter().all(is_frozen) {
             return ControlDecision::Aborted;
         }
         let mut level = self.proposal.level;

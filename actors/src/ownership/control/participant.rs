@@ -10,6 +10,7 @@ use featuregrid_protocol::ids::{ControlIndex, Incarnation};
 use featuregrid_protocol::limits::{CONTROL_POLL_EVERY, HOLD_MAX, REPORT_EVERY};
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::range::RangeId;
 
 use crate::ownership::{OwnershipEffect, OwnershipMessage};
 use crate::ports::write::{ConditionalWrite, WriteVerdict};
@@ -17,6 +18,16 @@ use crate::ports::{
     GetOutcome, MonotonicTime, ObjectKey, PutCondition, RequestId, RequestIdAllocator, StoreReply, StoreRequest,
     StoredObject,
 };
+
+/// The ranges of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RangeLayout {
+    pub ranges: u32,
+    /// The bits of the ranges before the last split.
+    pub parent_bits: Option<u8>,
+    /// The start offsets from genesis.
+    pub v0: OffsetVector,
+}
 
 /// One incarnation's view of the control log.
 #[derive(Clone, Debug)]
@@ -30,7 +41,7 @@ pub struct ControlParticipant {
     next: ControlIndex,
     active: Option<(ControlIndex, ActivationPoint)>,
     level: FormatLevel,
-    genesis_layout: Option<(u32, OffsetVector)>,
+    layout: Option<RangeLayout>,
     state: ParticipantState,
     caught_up: bool,
     reading: Option<RequestId>,
@@ -57,8 +68,16 @@ struct Hold {
     report: ActivationPoint,
     report_due: MonotonicTime,
     abort: Option<ConditionalWrite>,
+    /// Whether the report waits for [`ControlParticipant::on_writes_ended`].
+    awaits_writes: bool,
     /// Whether the node ignores the hold: the mutations of traces B1 and B4.
     ignored: bool,
+}
+
+impl Hold {
+    fn is_split(&self) -> bool {
+        matches!(self.entry.change, ControlChange::Split { .. })
+    }
 }
 
 impl ControlParticipant {
@@ -74,7 +93,7 @@ impl ControlParticipant {
             next: ControlIndex(0),
             active: None,
             level: FormatLevel::ONE,
-            genesis_layout: None,
+            layout: None,
             state: ParticipantState::Watching,
             caught_up: false,
             reading: None,
@@ -106,10 +125,23 @@ impl ControlParticipant {
         self.level
     }
 
-    /// The number of ranges and their start offsets, as fixed by genesis.
+    /// `None` until genesis is known.
     #[must_use]
-    pub fn genesis_layout(&self) -> Option<&(u32, OffsetVector)> {
-        self.genesis_layout.as_ref()
+    pub fn layout(&self) -> Option<&RangeLayout> {
+        self.layout.as_ref()
+    }
+
+    /// Whether the entry that holds this node is a split.
+    #[must_use]
+    pub fn is_held_by_split(&self) -> bool {
+        matches!(&self.state, ParticipantState::Holding(hold) if !hold.ignored && hold.is_split())
+    }
+
+    /// Allows the report for a split: no manifest write of this node can land any more (PROTOCOLS H1).
+    pub fn on_writes_ended(&mut self) {
+        if let ParticipantState::Holding(hold) = &mut self.state {
+            hold.awaits_writes = false;
+        }
     }
 
     /// The entry that holds this node.
@@ -152,7 +184,7 @@ impl ControlParticipant {
 
     pub fn advance(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         if let ParticipantState::Holding(hold) = &mut self.state {
-            if hold.frontier.is_some() && hold.report_due <= now {
+            if hold.frontier.is_some() && !hold.awaits_writes && hold.report_due <= now {
                 hold.report_due = now + REPORT_EVERY;
                 let index = hold.entry.index;
                 let message = match self.level {
@@ -286,7 +318,7 @@ impl ControlParticipant {
                 if entry.index == ControlIndex(0) =>
             {
                 let decision = ControlDecision::active(entry.change.level(), ActivationPoint::start(v0.clone()));
-                self.genesis_layout = Some((*ranges, v0.clone()));
+                self.layout = Some(RangeLayout { ranges: *ranges, parent_bits: None, v0: v0.clone() });
                 self.state = ParticipantState::Seen(entry);
                 self.apply_decision(now, decision, out);
             }
@@ -301,6 +333,7 @@ impl ControlParticipant {
             out.push(OwnershipEffect::Hold { index: entry.index });
         }
         self.state = ParticipantState::Holding(Box::new(Hold {
+            awaits_writes: matches!(entry.change, ControlChange::Split { .. }),
             entry,
             since: now,
             frontier: None,
@@ -325,6 +358,10 @@ impl ControlParticipant {
             Some((level, at)) => {
                 self.level = level;
                 self.active = Some((entry.index, at.clone()));
+                if let (ControlChange::Split { ranges, .. }, Some(layout)) = (&entry.change, &mut self.layout) {
+                    layout.parent_bits = Some(RangeId::bits_of(layout.ranges as usize));
+                    layout.ranges = *ranges;
+                }
                 out.push(OwnershipEffect::Activate { entry, at, level });
             }
         }

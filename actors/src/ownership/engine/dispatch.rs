@@ -57,7 +57,7 @@ impl OwnershipEngine {
         RequestIdAllocator::new(self.engine_id, self.last_machine_id)
     }
 
-    fn fork_nonces(&mut self) -> NonceGenerator {
+    pub(super) fn fork_nonces(&mut self) -> NonceGenerator {
         NonceGenerator::new(self.nonces.next_nonce().0)
     }
 
@@ -79,7 +79,7 @@ impl OwnershipEngine {
         range: RangeId,
         act: impl FnOnce(&mut RangeOwnership, OwnershipContext) -> T,
     ) -> Option<T> {
-        let leased = self.is_leased(now);
+        let leased = self.may_write(now);
         let index = self.index();
         let all = self.ownerships.len();
         let ownership = self.ownerships.get_mut(range.index()).filter(|_| all == 1 << range.bits)?;
@@ -143,10 +143,11 @@ impl OwnershipEngine {
     pub(super) fn route(&mut self, now: MonotonicTime, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) {
         let machine_id = reply.id().machine_id;
         if (RANGE_MACHINE_IDS..OTHER_MACHINE_IDS).contains(&machine_id) {
-            let leased = self.is_leased(now);
+            let leased = self.may_write(now);
             let index = self.index();
             let context = OwnershipContext { now, leased, fenced: &self.fenced, v0: &self.v0, index, may_cut: false };
-            if let Some(ownership) = self.ownerships.get_mut((machine_id - RANGE_MACHINE_IDS) as usize) {
+            let at = machine_id.checked_sub(self.first_range_machine_id);
+            if let Some(ownership) = at.and_then(|at| self.ownerships.get_mut(at as usize)) {
                 ownership.reply(context, reply, out);
             }
             return;
@@ -207,10 +208,11 @@ impl OwnershipEngine {
             lease.advance(now, out);
         }
         self.confirm_record(out);
+        self.check_writes_in_flight();
         if let Some(participant) = &mut self.participant {
             participant.advance(now, out);
         }
-        self.init_ranges();
+        self.follow_layout(out);
         self.restores.values_mut().for_each(|restore| restore.advance(now, out));
         self.restores.retain(|_, restore| !restore.has_ended());
         if self.step == BootStep::Running {
@@ -274,20 +276,6 @@ impl OwnershipEngine {
         self.participant = Some(ControlParticipant::new(me, self.new_request_ids(), genesis));
     }
 
-    /// Creates the per-range state once genesis is known.
-    fn init_ranges(&mut self) {
-        let grid = self.participant.as_ref().and_then(|participant| participant.genesis_layout()).cloned();
-        let (Some((ranges, v0)), Some(me), true) = (grid, self.incarnation(), self.ownerships.is_empty()) else {
-            return;
-        };
-        self.v0 = v0;
-        for (range, index) in RangeId::split_evenly(ranges).into_iter().zip(RANGE_MACHINE_IDS..OTHER_MACHINE_IDS) {
-            let requests = RequestIdAllocator::new(self.engine_id, index);
-            let nonces = self.fork_nonces();
-            self.ownerships.push(RangeOwnership::new(range, me, requests, nonces));
-        }
-    }
-
     fn advance_takeovers(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         self.takeovers.values_mut().for_each(|takeover| takeover.advance(now, out));
         let cleared = self.takeovers.iter().filter(|(_, takeover)| takeover.is_complete());
@@ -347,6 +335,7 @@ impl OwnershipEngine {
                 level: participant.level(),
                 upgrade: proposed.upgrade,
                 ranges,
+                have_parents: participant.layout().is_some_and(|layout| layout.parent_bits.is_some()),
                 overridden,
             },
             self.new_request_ids(),
@@ -354,7 +343,7 @@ impl OwnershipEngine {
     }
 
     fn advance_ranges(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
-        let leased = self.is_leased(now);
+        let leased = self.may_write(now);
         let index = self.index();
         let delays = |it: &RangeOwnership| it.outgoing_transfer().is_some_and(|source| source.delays_other_cuts(now));
         let mut may_cut = !self.ownerships.iter().any(delays);

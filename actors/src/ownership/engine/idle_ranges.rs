@@ -38,7 +38,8 @@ impl OwnershipEngine {
         if !self.is_running() || !self.is_leased(now) {
             return Err(IdleAdvanceError::NotLeased);
         }
-        if self.pending_idle.is_some() {
+        // The stored record has the positions of the parents until their children have manifests (PROTOCOLS H2).
+        if self.pending_idle.is_some() || self.ownerships.iter().any(RangeOwnership::is_inheriting) {
             return Err(IdleAdvanceError::Undecided);
         }
         let may_advance = |(range, _): &&(RangeId, PartitionPositions)| {

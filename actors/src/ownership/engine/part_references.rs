@@ -15,6 +15,10 @@ impl RangeOwnerships<'_> {
 }
 
 impl PartReferences for RangeOwnerships<'_> {
+    fn bits(&self) -> u8 {
+        RangeId::bits_of(self.0.len())
+    }
+
     fn owns(&self, range: RangeId) -> bool {
         self.of(range).is_some_and(|ownership| ownership.role() == RangeRole::Owner)
     }

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use featuregrid_protocol::ids::{Epoch, Incarnation};
-use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::range::{RangeId, split_keys};
 
-/// The announced claim with the highest epoch, for each range.
+/// The announced claim with the highest epoch, for each range. A child has that of its parent until it is announced.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AnnouncedClaims(BTreeMap<RangeId, AnnouncedClaim>);
 
@@ -22,29 +22,49 @@ impl AnnouncedClaims {
     pub fn update(&mut self, from: Incarnation, owned: impl IntoIterator<Item = (RangeId, Epoch)>) {
         self.0.values_mut().filter(|claim| claim.incarnation == from).for_each(|claim| claim.is_current = false);
         for (range, epoch) in owned {
-            let claim = AnnouncedClaim { epoch, incarnation: from, is_current: true };
-            let known = self.0.entry(range).or_insert(claim);
-            if epoch >= known.epoch {
-                *known = claim;
+            if self.bits() < range.bits {
+                self.0.values_mut().for_each(|claim| claim.is_current = false);
+                split_keys(&mut self.0, range.bits);
+            }
+            let claim = AnnouncedClaim { epoch, incarnation: from, is_current: self.bits() <= range.bits };
+            for range in range.split(self.bits()) {
+                let known = self.0.entry(range).or_insert(claim);
+                if epoch >= known.epoch {
+                    *known = claim;
+                }
             }
         }
+    }
+
+    fn bits(&self) -> u8 {
+        self.0.keys().next().map_or(0, |range| range.bits)
+    }
+
+    fn get(&self, range: RangeId) -> Option<&AnnouncedClaim> {
+        self.0.get(&range.with_bits(self.bits()))
+    }
+
+    /// Whether this very range has an owner that announces it.
+    #[must_use]
+    pub fn is_announced(&self, range: RangeId) -> bool {
+        self.0.get(&range).is_some_and(|claim| claim.is_current)
     }
 
     /// Whether the last known owner no longer announces the range and no new owner has announced it.
     #[must_use]
     pub fn is_released(&self, range: RangeId) -> bool {
-        self.0.get(&range).is_some_and(|claim| !claim.is_current)
+        self.get(range).is_some_and(|claim| !claim.is_current)
     }
 
     /// The last known owner.
     #[must_use]
     pub fn owner(&self, range: RangeId) -> Option<Incarnation> {
-        self.0.get(&range).map(|claim| claim.incarnation)
+        self.get(range).map(|claim| claim.incarnation)
     }
 
     #[must_use]
     pub fn epoch(&self, range: RangeId) -> Epoch {
-        self.0.get(&range).map(|claim| claim.epoch).unwrap_or_default()
+        self.get(range).map(|claim| claim.epoch).unwrap_or_default()
     }
 }
 

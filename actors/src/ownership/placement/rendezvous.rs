@@ -69,7 +69,7 @@ impl Placement {
     /// The nodes that should hold a range, the owner first.
     #[must_use]
     pub fn replicas(&self, range: RangeId) -> &[NodeId] {
-        self.0.get(range.index()).map_or(&[], Vec::as_slice)
+        self.0.get(range.with_bits(RangeId::bits_of(self.0.len())).index()).map_or(&[], Vec::as_slice)
     }
 
     #[must_use]

@@ -89,7 +89,11 @@ impl World {
             let range = *range;
             let positions = start();
             handle
-                .install(InstallRequest { range, manifest: None, parts: Vec::new(), history, starts: positions })
+                .load(
+                    InstallRequest { range, manifest: None, parts: Vec::new(), history, starts: positions }
+                        .loader()
+                        .unwrap(),
+                )
                 .await?
                 .unwrap();
         }
@@ -202,7 +206,7 @@ async fn frames_wait_in_one_batch_until_they_are_needed() {
     let handle = ShardActor::start(arguments, supervisor.get_cell()).await.unwrap();
     let history = Arc::new(ActivationHistory::new(Arc::clone(&plan)));
     let request = InstallRequest { range: RangeId::WHOLE, manifest: None, parts: Vec::new(), history, starts: start() };
-    handle.install(request).await.unwrap().unwrap();
+    handle.load(request.loader().unwrap()).await.unwrap().unwrap();
     let ranges = Arc::new(RangeSet::from_iter([RangeId::WHOLE]));
     let push = |from, to| {
         let frame = log.frame(&plan, 0, from, to);

@@ -76,7 +76,7 @@ impl SinkRunner {
                 if self.outbox.retry.is_due(context.now) && (others.is_empty() || !loaded.is_empty()) =>
             {
                 let table = context.positions.table(&self.evaluator.sink);
-                let writers = loaded.iter().filter_map(|grant| Some(table.0.get(&grant.range)?.0.writer));
+                let writers = loaded.iter().filter_map(|grant| Some(table.get(grant.range)?.0.writer));
                 let fence =
                     writers.filter(|writer| *writer != context.me && !enabled(Mutation::S16NoFencing)).collect();
                 let ticket = context.tickets.next_id();
@@ -164,7 +164,7 @@ impl SinkRunner {
 
 /// A range without a position starts where the sink was added.
 pub(super) fn position_of(sink: &SinkPlan, table: &PositionTable, range: RangeId) -> Arc<SinkPosition> {
-    table.0.get(&range).map(|(_, position)| Arc::clone(position)).unwrap_or_else(|| {
+    table.get(range).map(|(_, position)| Arc::clone(position)).unwrap_or_else(|| {
         let offsets = sink.start.offsets.0.iter().filter(|(partition, _)| partition.source() == sink.source);
         let max = |partition| sink.start.maxima.get(partition).copied().unwrap_or(Timestamp::MIN);
         let cursors = offsets.map(|(partition, next)| (*partition, LogCursor { next: *next, max: max(partition) }));

@@ -146,6 +146,8 @@ pub enum SnapshotLoadError {
     /// It does not decode.
     #[error("stored object {0}: {1}; restore it from a copy of the object store, or start with a new one")]
     Damaged(String, String),
+    #[error("the range was split")]
+    Split,
     /// The ownership task has stopped, and the lease with it.
     #[error("the lease of this node has ended")]
     Ended,
@@ -219,6 +221,11 @@ impl OwnedRanges {
     #[must_use]
     pub fn all(&self) -> BTreeMap<RangeId, Arc<Manifest>> {
         self.manifests.read().clone()
+    }
+
+    #[must_use]
+    pub fn snapshot_bytes(&self) -> BTreeMap<RangeId, u64> {
+        self.manifests.read().iter().map(|(range, manifest)| (*range, manifest.bytes())).collect()
     }
 
     fn set(&self, manifest: Arc<Manifest>) {

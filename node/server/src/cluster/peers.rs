@@ -14,6 +14,7 @@ mod message;
 mod seeds;
 mod server;
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
@@ -58,6 +59,7 @@ use crate::tls::{NodeDialer, TlsContext};
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
 /// A node that discovers no peer within this time starts alone, unless the store names some.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_millis(1500);
+const SIZES_TIMEOUT: Duration = Duration::from_secs(1);
 /// Bind address of the probe socket that finds the local address towards a seed.
 const ANY: &str = "0.0.0.0:0";
 
@@ -257,6 +259,20 @@ impl ClusterMembers {
         self.read_client.backfill(node).await
     }
 
+    /// The sizes of the snapshots of other nodes' ranges, without those of nodes that do not answer.
+    pub async fn snapshot_bytes(&self) -> BTreeMap<RangeId, u64> {
+        let owners = self.all().into_iter().filter(|it| it.is_up() && it.owned > 0 && it.member.node() != self.node());
+        let requests =
+            owners.map(|it| tokio::time::timeout(SIZES_TIMEOUT, self.read_client.snapshots(it.member.node())));
+        futures_util::future::join_all(requests)
+            .await
+            .into_iter()
+            .flatten()
+            .flatten()
+            .flat_map(|sizes| sizes.0)
+            .collect()
+    }
+
     /// How many nodes are to hold each range.
     #[must_use]
     pub fn replicas(&self) -> usize {
@@ -310,8 +326,8 @@ impl ClusterMembers {
 
     /// The offsets up to which all ranges are snapshotted; `None` while some have no owner.
     #[must_use]
-    pub fn durable(&self, ranges: u32) -> Option<OffsetVector> {
-        self.membership.durable(ranges)
+    pub fn durable(&self) -> Option<OffsetVector> {
+        self.membership.durable()
     }
 
     /// Whether this is the live node with the lowest id, which does the work that only one node should do.

@@ -104,6 +104,8 @@ impl ReplicaContext {
                 ranges.iter().for_each(|range| _ = self.router.shard_of(range).remove(range));
                 tracing::info!(ranges = ranges.len(), "replicas dropped");
             }
+            // A stopped shard has no ranges.
+            ReplicaCommand::Split(bits) => self.router.handles().iter().for_each(|shard| _ = shard.split(bits)),
             ReplicaCommand::ReportOffsets(range) => {
                 running.spawn(async move {
                     let positions = self.router.shard_of(range).positions(vec![range], OffsetVector::default()).await;

@@ -51,9 +51,7 @@ enum SnapshotAttemptError {
     ShardRestarting,
     #[error("not enough memory for compression: {0}")]
     Encode(std::io::Error),
-    #[error(
-        "its state has {0} bytes, but an object can have at most {PART_BYTES_MAX}; start a new cluster with more ranges (node.ranges)"
-    )]
+    #[error("its state has {0} bytes, but an object can have at most {PART_BYTES_MAX}; run `featuregrid ranges split`")]
     TooLarge(usize),
     #[error(transparent)]
     Durable(#[from] SnapshotCommitError),
@@ -255,7 +253,9 @@ impl SnapshotContext {
         let shard = self.router.shard_of(range);
         let v = manifest.parts_offsets();
         let changed = shard.changed(range, v).await.map_err(|_| SnapshotAttemptError::ShardRestarting)?;
-        if changed.is_some_and(|changed| !changed.has_rows) && !self.is_record_full.load(Ordering::Relaxed) {
+        // A range from a split writes a base even without rows, so that the parts of its parent can be deleted.
+        let may_idle = !self.is_record_full.load(Ordering::Relaxed) && !manifest.has_inherited_parts();
+        if may_idle && changed.is_some_and(|changed| !changed.has_rows) {
             return Ok(AttemptOutcome::Idle);
         }
         let since = next_delta_start(&manifest);

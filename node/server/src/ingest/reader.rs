@@ -13,6 +13,7 @@ use featuregrid_actors::feed::{FeedMessage, ToReader};
 use featuregrid_actors::host::ShardHandle;
 use featuregrid_base::log::{EventLog, LogError};
 use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::limits::RANGES_MAX;
 use featuregrid_protocol::position::{OffsetVector, PartitionPositions, RangePositions};
 use featuregrid_protocol::range::RangeSet;
 use parking_lot::Mutex;
@@ -99,8 +100,8 @@ impl ReaderChannels {
         }
     }
 
-    fn register(&self, reader: usize, ranges: u32, thread: Arc<OnceLock<Thread>>) -> Inbox {
-        let (commands, command_receiver) = sync_channel(COMMANDS_MAX + 2 * ranges as usize);
+    fn register(&self, reader: usize, thread: Arc<OnceLock<Thread>>) -> Inbox {
+        let (commands, command_receiver) = sync_channel(COMMANDS_MAX + 2 * RANGES_MAX as usize);
         let (messages, message_receiver) = sync_channel(FEED_MESSAGES_MAX);
         self.0.lock().insert(reader, ReaderChannel { commands, messages, thread });
         Inbox { commands: command_receiver, messages: message_receiver }
@@ -147,9 +148,9 @@ impl Actor for PartitionReader {
     ) -> Result<(), ActorProcessingErr> {
         let ReaderArguments { reader, readers, context, router, reader_channels } = arguments;
         let thread = Arc::<OnceLock<Thread>>::default();
-        let ranges = router.ranges();
+
         // Register first, so that no shard restart or new partition is missed after the positions are read.
-        let mut inbox = reader_channels.register(reader, ranges, Arc::clone(&thread));
+        let mut inbox = reader_channels.register(reader, Arc::clone(&thread));
         let reading = Arc::clone(&context.running_readers);
         let run = move || {
             thread.get_or_init(std::thread::current);
@@ -158,7 +159,7 @@ impl Actor for PartitionReader {
                 if !context.progress.rebuild.has_begun() {
                     context.runtime.block_on(unless_stopped(&context, || context.progress.rebuild.begun()));
                     // The queues may have overflowed meanwhile.
-                    inbox = reader_channels.register(reader, ranges, Arc::clone(&thread));
+                    inbox = reader_channels.register(reader, Arc::clone(&thread));
                 }
                 let partitions = context.progress.of_reader(reader, readers);
                 if let Some((shards, positions)) = context.runtime.block_on(begin(&context, &router, &partitions)) {

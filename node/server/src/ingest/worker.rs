@@ -28,6 +28,7 @@ use featuregrid_protocol::control::ActivationPoint;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::IDLE_FRAME_EVERY;
 use featuregrid_protocol::position::RangePositions;
+use featuregrid_protocol::range::split_keys;
 use featuregrid_protocol::time::Timestamp;
 
 use super::barrier::BarrierParticipant;
@@ -491,6 +492,7 @@ impl IngestWorker {
             ReaderCommand::Discovered(partition) => self.discovered(partition),
             ReaderCommand::Attach(positions) => self.attach(positions),
             ReaderCommand::Detach(ranges, _token) => {
+                split_keys(&mut self.attached, ranges.iter().next().map_or(0, |range| range.bits));
                 self.attached.retain(|range, _| !ranges.contains(*range));
                 self.feeds.values_mut().for_each(|state| state.paced.detach(&ranges));
                 self.with_feeds(|feed, _, actions| feed.detach(now(), &ranges, actions));
@@ -531,7 +533,10 @@ impl IngestWorker {
         self.feeds.entry(partition).and_modify(|state| state.halted = true);
     }
 
-    fn attach(&mut self, positions: RangePositions) {
+    fn attach(&mut self, mut positions: RangePositions) {
+        // Either may be from before a split.
+        let bits = self.attached.keys().take(1).chain(positions.keys().take(1)).map(|range| range.bits).max();
+        [&mut self.attached, &mut positions].into_iter().for_each(|ranges| split_keys(ranges, bits.unwrap_or(0)));
         // Definitions may have changed during the restore.
         self.shards.iter().flatten().for_each(|shard| send_activations(shard, self.plans.iter()));
         // A thread that has just begun has attached some ranges itself, and may have fed them since.

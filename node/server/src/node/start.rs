@@ -381,8 +381,8 @@ fn start_history(
 /// The owner of the first range writes for the cluster.
 fn start_log_end_writer(objects: &Arc<dyn ObjectStore>, parts: &ActorDependencies) -> LogEndWriter {
     let ownership = parts.ownership.clone();
-    let first = parts.context.assignment.range_of(KeyHash(0));
-    let is_writer = move || ownership.is_leased() && ownership.owned().of(first).is_some();
+
+    let is_writer = move || ownership.is_leased() && ownership.replicas().view().owned.contains_hash(KeyHash(0));
     LogEndWriter::start(Arc::clone(objects), Arc::clone(&parts.context.progress), is_writer)
 }
 

@@ -115,7 +115,7 @@ pub struct NodeStatus {
     pub history: Option<history::HistoryStats>,
     pub recovery: RecoveryStatus,
     /// Whether every accounting equation holds. That of a view's rows is checked only if this node holds all ranges at
-    /// the same positions, as it does once everything is read.
+    /// the same positions, as it does once everything is read, and if they were never split.
     pub accounting_holds: bool,
 }
 
@@ -137,7 +137,8 @@ pub async fn status(node: &Node) -> NodeStatus {
     let mut partitions = Vec::new();
     let mut totals = PartitionCounters::default();
     let held = shards.iter().map(|shard| shard.ranges.len() as u32).sum();
-    let mut together = held == node.router.ranges();
+    // The children of a split cannot tell which of their parent's rows were theirs (PROTOCOLS H3).
+    let mut together = held == node.router.ranges() && !node.plans.has_split();
     for partition in node.partitions() {
         // A newly discovered partition is at its start offset until its first frame.
         let start = node.progress.start_position(partition);

@@ -11,6 +11,7 @@ use featuregrid_actors::replicas::{ReplicaState, ReplicaView};
 use featuregrid_actors::shard::{ActorFacts, HotKey};
 use featuregrid_protocol::client::{HEDGE_AFTER, UnresponsiveNodes, hedged};
 use featuregrid_protocol::ids::{ControlIndex, NodeId, ViewId};
+use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::OBJECT_BYTES_MAX;
 use featuregrid_protocol::plan::TableRow;
 use featuregrid_protocol::range::RangeId;
@@ -158,8 +159,12 @@ impl ReadRouter {
         read: &RoutedRead,
         accepts: ReadConsistency,
     ) -> Result<ReadAnswers, ReadError> {
-        let mut by_range: Vec<(RangeId, usize)> =
-            read.entities.iter().enumerate().map(|(row, EntityLookup { key, .. })| (self.range_of(key), row)).collect();
+        let mut by_range: Vec<(RangeId, usize)> = read
+            .entities
+            .iter()
+            .enumerate()
+            .map(|(row, EntityLookup { key, .. })| (view.range_of(KeyHash::of(key)), row))
+            .collect();
         by_range.sort_unstable();
         let mut groups: BTreeMap<Vec<NodeId>, Vec<usize>> = BTreeMap::new();
         for rows in by_range.chunk_by(|one, other| one.0 == other.0) {

@@ -22,7 +22,7 @@ use tonic::{Request, Response, Status};
 
 use super::reexamine::DeadLetterExaminer;
 use super::service::{deadline, event_micros, read_status};
-use super::{actor, apply, explain, health, members, upgrade};
+use super::{actor, apply, explain, health, members, split, upgrade};
 use super::{backfill, import};
 use crate::cluster::snapshots::SnapshotStats;
 use crate::convert::encode;
@@ -103,7 +103,8 @@ fn memory(MemoryStatus { limit, needed, uses }: MemoryStatus) -> v1::MemoryStatu
     v1::MemoryStatus { limit_bytes: limit, needed_bytes: needed, uses: uses.collect() }
 }
 
-fn durability(facts: SnapshotStats) -> v1::DurabilityStatus {
+fn durability(node: &Node, facts: SnapshotStats) -> v1::DurabilityStatus {
+    let largest_bytes = node.ownership.owned().snapshot_bytes().into_values().max().unwrap_or(0);
     let SnapshotStats { bases, deltas, quiet, failed, bytes, pending_bytes: debt, oldest, alarm } = facts;
     v1::DurabilityStatus {
         oldest_micros: oldest.0,
@@ -115,6 +116,8 @@ fn durability(facts: SnapshotStats) -> v1::DurabilityStatus {
         failed,
         bytes,
         debt_bytes_max: pending_upload_bytes_max() as u64,
+        largest_bytes,
+        advised_ranges: split::advised_ranges(node.router.ranges(), largest_bytes),
     }
 }
 
@@ -200,7 +203,7 @@ impl Admin for AdminService {
             freshness_micros_p50: micros(50),
             freshness_micros_p99: micros(99),
             store: Some(store(state.store)),
-            durability: Some(durability(state.durability)),
+            durability: Some(durability(&self.node, state.durability)),
             recovery: Some(recovery(state.recovery)),
             history: state.history.as_ref().map(history),
         }))
@@ -350,6 +353,13 @@ impl Admin for AdminService {
         request: Request<v1::GetRangesRequest>,
     ) -> Result<Response<v1::GetRangesResponse>, Status> {
         Ok(Response::new(members::ranges(&self.node, &request.into_inner()).await))
+    }
+
+    async fn split_ranges(
+        &self,
+        request: Request<v1::SplitRangesRequest>,
+    ) -> Result<Response<v1::SplitRangesResponse>, Status> {
+        split::split(&self.node, request.get_ref().ranges, deadline(&request)).await.map(Response::new)
     }
 
     async fn move_range(

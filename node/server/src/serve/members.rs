@@ -46,6 +46,7 @@ fn busy_key(busy: &HotKey) -> v1::BusyKey {
 
 pub(super) async fn ranges(node: &Node, request: &v1::GetRangesRequest) -> v1::GetRangesResponse {
     let busy = if request.busy { node.router.busy().await } else { BTreeMap::new() };
+    let sizes = if request.sizes { snapshot_bytes(node).await } else { BTreeMap::new() };
     let all = all(node);
     let placement = node.ownership.placement();
     let owned = node.ownership.owned().all();
@@ -64,9 +65,19 @@ pub(super) async fn ranges(node: &Node, request: &v1::GetRangesRequest) -> v1::G
             epoch: owner.map(|(_, epoch)| epoch.0).unwrap_or_default(),
             placed: placement.replicas(range).iter().map(|node| name(*node)).collect(),
             busy: busy.get(&range).into_iter().flatten().map(busy_key).collect(),
+            snapshot_bytes: sizes.get(&range).copied(),
         }
     };
     v1::GetRangesResponse { ranges: RangeId::split_evenly(node.router.ranges()).into_iter().map(range).collect() }
+}
+
+async fn snapshot_bytes(node: &Node) -> BTreeMap<RangeId, u64> {
+    let mut sizes = match &node.cluster_members {
+        Some(members) => members.snapshot_bytes().await,
+        None => BTreeMap::new(),
+    };
+    sizes.extend(node.ownership.owned().snapshot_bytes());
+    sizes
 }
 
 fn require_cluster(node: &Node) -> Result<&ClusterMembers, Status> {

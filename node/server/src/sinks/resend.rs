@@ -83,7 +83,7 @@ impl NodeSinks {
                 let without_done = |request: Option<&ResendRequest>| {
                     let ResendRequest { number, left, .. } = request?;
                     let done = self.engine.lock().follow_resend(&sink.name, *number, left);
-                    let left = left.iter().filter(|range| !done.contains(*range)).collect();
+                    let left = left.difference(&done);
                     (!done.is_empty()).then_some(ResendRequest { since: sink.since, number: *number, left })
                 };
                 if let Err(error) = self.update_resend(sink, without_done).await {

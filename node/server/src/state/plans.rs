@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::ownership::control::ActivationHistory;
+use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::control::{ControlDecision, ControlEntry};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
@@ -74,6 +75,10 @@ impl PlanRegistry {
     #[must_use]
     pub fn entry(&self, index: ControlIndex) -> Option<Arc<ActiveEntry>> {
         self.entries.lock().get(&index).cloned()
+    }
+
+    pub fn has_split(&self) -> bool {
+        self.entries.lock().values().any(|it| matches!(it.entry.change, ControlChange::Split { .. }))
     }
 
     /// Must precede the activation.

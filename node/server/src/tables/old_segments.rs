@@ -18,7 +18,7 @@ pub(super) async fn delete(context: &BackfillContext, log: &TableLog, table: &Vi
     let partition = PartitionId::of_table(table.source);
     let ranges = context.router.ranges();
     let snapshots = match &context.members {
-        Some(members) => members.durable(ranges),
+        Some(members) => members.durable(),
         None => {
             let owned = context.ownership.owned().all();
             (owned.len() == ranges as usize).then(|| durable(&owned, &context.ingest.progress))

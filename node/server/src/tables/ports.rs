@@ -51,7 +51,7 @@ pub(super) struct LoaderGrant {
 
 impl LoaderGrant {
     pub(super) fn new(context: &BackfillContext, table: &str, index: ControlIndex) -> Option<Self> {
-        let range = context.ingest.assignment.range_of(KeyHash::of(table.as_bytes()));
+        let range = context.router.replicas().view().range_of(KeyHash::of(table.as_bytes()));
         let epoch = leased_epoch(context, range)?;
         Some(Self { range, epoch, index, has_ended: AtomicBool::new(false), waiting_for: Mutex::default() })
     }

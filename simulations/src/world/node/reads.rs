@@ -2,6 +2,7 @@
 
 use featuregrid_actors::window::AsOf;
 use featuregrid_oracle::ReferenceAsOf;
+use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::time::Span;
 
 use super::{SimAction, SimMessage, SimNode, SimNodeContext};
@@ -36,8 +37,10 @@ impl SimNode {
 
     /// `None` if the read must wait. A view that the definitions lack gets no answer.
     fn answer(&mut self, context: &mut SimNodeContext<'_>, read: &SimRead) -> Option<()> {
-        let v = self.token(read.range).filter(|v| v.covers(&read.at_least))?;
-        let shard = self.shard.as_mut().filter(|_| self.controller.view().serves_reads(read.range))?;
+        // The node may not know of a split yet.
+        let range = self.shard.as_ref()?.range_of(KeyHash::of(&read.key))?;
+        let v = self.token(range).filter(|v| v.covers(&read.at_least))?;
+        let shard = self.shard.as_mut().filter(|_| self.controller.view().serves_reads(range))?;
         // "Now" is the clock of the node that answers.
         let (as_of, meant) = match read.as_of {
             ReferenceAsOf::At(at) => (AsOf::At(at), read.as_of),
@@ -45,7 +48,7 @@ impl SimNode {
         };
         let view = shard.plan().views.iter().position(|view| view.name == read.view);
         if let Some(reading) = view.and_then(|view| shard.read(view, &read.key, as_of)) {
-            let read = SimRead { as_of: meant, ..read.clone() };
+            let read = SimRead { as_of: meant, range, ..read.clone() };
             context.actions.push(SimAction::Answer(Box::new(SimReadReply { read, node: self.me, v, reading })));
         }
         Some(())

@@ -7,7 +7,7 @@ use featuregrid_actors::shard::InstallError;
 use featuregrid_actors::snapshot::RebuildError;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition, RangePositions};
-use featuregrid_protocol::range::{RangeId, RangeSet};
+use featuregrid_protocol::range::{RangeId, RangeSet, split_keys};
 
 use super::{SimAction, SimNode, SimNodeContext};
 
@@ -52,6 +52,7 @@ impl SimNode {
                     self.shard.as_mut().map(|shard| shard.remove_range(range));
                 }
             }
+            ReplicaCommand::Split(bits) => self.split(context, bits),
             ReplicaCommand::ReportOffsets(range) => {
                 self.controller.on_replica(now, ReplicaEvent::Offsets(range, self.token(range).unwrap_or_default()))
             }
@@ -59,6 +60,20 @@ impl SimNode {
                 let snapshot = self.final_snapshot(range, since.as_ref());
                 self.controller.on_replica(now, ReplicaEvent::Cut(range, snapshot.map(Box::new)));
             }
+        }
+    }
+
+    fn split(&mut self, context: &mut SimNodeContext<'_>, bits: u8) {
+        while self.shard.as_mut().is_some_and(|shard| shard.split_next(bits)) {}
+        let tasks = &mut self.tasks;
+        split_keys(&mut tasks.attached, bits);
+        let children =
+            |(id, range, v): (RestoreId, RangeId, OffsetVector)| range.split(bits).map(move |it| (id, it, v.clone()));
+        tasks.catching_up = std::mem::take(&mut tasks.catching_up).into_iter().flat_map(children).collect();
+        tasks.loaded.clear();
+        for (id, _, positions) in std::mem::take(&mut tasks.restores) {
+            context.mark("restores_ended_by_split");
+            self.controller.on_replica(context.mono, ReplicaEvent::Restored { id, positions });
         }
     }
 

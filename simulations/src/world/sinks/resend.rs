@@ -17,7 +17,7 @@ pub(in crate::world) struct SimResend {
 
 impl SimWorld<'_, '_> {
     pub(in crate::world) fn request_resend(&mut self) {
-        let left = RangeId::split_evenly(self.plan.cluster.ranges).into_iter().collect();
+        let left = RangeId::split_evenly(self.ranges).into_iter().collect();
         self.resend = Some(SimResend { left, arrived: self.destination.of(SINK).len() });
     }
 
@@ -25,7 +25,7 @@ impl SimWorld<'_, '_> {
         let sinks = self.machines[id.0 as usize].node.as_mut().and_then(|node| node.sinks.as_mut());
         let (Some(SimResend { left, arrived }), Some(sinks)) = (&mut self.resend, sinks) else { return };
         let done = sinks.engine.follow_resend(SINK, *arrived as u64, left);
-        *left = left.iter().filter(|range| !done.contains(*range)).collect();
+        *left = left.difference(&done);
         self.observer.mark_many("ranges_resent", done.len() as u64);
     }
 

@@ -23,6 +23,7 @@ fn proposal() -> ControlProposal {
         upgrade: None,
         ranges: ranges(),
         overridden: false,
+        have_parents: false,
     }
 }
 

@@ -112,7 +112,7 @@ fn node_that_loses_the_genesis_race_adopts_the_stored_entry() {
         other_effects(&out),
         [OwnershipEffect::Activate { entry: genesis(), at: v(&[(0, 5)]).into(), level: FormatLevel::ONE }]
     );
-    assert_eq!(participant.genesis_layout(), Some(&(4, v(&[(0, 5)]))));
+    assert_eq!(participant.layout(), Some(&RangeLayout { ranges: 4, parent_bits: None, v0: v(&[(0, 5)]) }));
 }
 
 #[test]

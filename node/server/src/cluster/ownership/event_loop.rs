@@ -311,6 +311,9 @@ impl OwnershipEventLoop {
                 Ok(()) => self.recording = Some(done),
                 Err(error) => drop(done.send(Err(error.into()))),
             },
+            TaskInput::Restore { range, done } if self.controller.engine.ownership(range).is_none() => {
+                let _ = done.send(Err(SnapshotLoadError::Split));
+            }
             TaskInput::Restore { range, done } => {
                 self.restores.entry(range).or_default().push(done);
                 self.controller.drive(now, |engine, now| engine.restore(now, range));
@@ -339,7 +342,7 @@ impl OwnershipEventLoop {
             OwnershipEffect::Damaged { key, error } => {
                 let error = error.to_string();
                 if let ObjectKey::Manifest(range) | ObjectKey::Part(range, _) = key {
-                    for done in self.restores.remove(&range).unwrap_or_default() {
+                    for done in self.restores.extract_if(.., |own, _| range.includes(*own)).flat_map(|(_, done)| done) {
                         let _ = done.send(Err(SnapshotLoadError::Damaged(key.to_string(), error.clone())));
                     }
                 }
@@ -353,6 +356,7 @@ impl OwnershipEventLoop {
                 self.held = Some((index, clock::monotonic()));
             }
             OwnershipEffect::Activate { entry, at, level } => self.activated(&entry, level, at)?,
+            OwnershipEffect::Split { bits } => self.end_parents(bits),
             OwnershipEffect::Abort { index } => {
                 let stood_ms = self.resume_readers().0 / 1000;
                 tracing::info!(%index, stood_ms, "the change of definitions was aborted; log readers continue");
@@ -408,6 +412,23 @@ impl OwnershipEventLoop {
             | OwnershipEffect::Forget { .. } => {}
         }
         Ok(())
+    }
+
+    /// Answers all who wait for a range that was split.
+    fn end_parents(&mut self, bits: u8) {
+        tracing::info!(ranges = 1_u32 << bits, "the ranges are split");
+        self.published
+            .owned
+            .all()
+            .into_keys()
+            .filter(|range| range.bits < bits)
+            .for_each(|range| self.published.owned.remove(range));
+        for (range, done) in std::mem::take(&mut self.commits) {
+            let _ = done.send(Err(SnapshotCommitError::Lost(range)));
+        }
+        for done in std::mem::take(&mut self.restores).into_values().flatten() {
+            let _ = done.send(Err(SnapshotLoadError::Split));
+        }
     }
 
     /// Publishes the current manifest of a range.

@@ -110,7 +110,7 @@ impl PendingApply {
                 }
             }
             ProposalOutcome::NotReady(range) => {
-                self.why = format!("range {range} has not activated the previous definitions yet");
+                self.why = format!("range {range} has no owner, or has not activated the previous definitions yet");
             }
         }
         Some(self)

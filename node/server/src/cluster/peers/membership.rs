@@ -250,7 +250,7 @@ impl Membership {
 
     /// The offsets up to which all ranges are snapshotted; `None` while some have no known owner. This is a lower
     /// bound: a range that changed owner since a heartbeat may be further ahead.
-    pub(super) fn durable(&self, ranges: u32) -> Option<OffsetVector> {
+    pub(super) fn durable(&self) -> Option<OffsetVector> {
         let state = self.read();
         let owners = || state.heartbeats.values().filter(|heartbeat| state.owned(heartbeat).next().is_some());
         let owned: RangeSet = owners().flat_map(|heartbeat| state.owned(heartbeat)).collect();
@@ -260,7 +260,7 @@ impl Membership {
             )
         };
         let mut durable = owners().map(|heartbeat| &heartbeat.durable);
-        let first = durable.next().filter(|_| owned.len() == ranges as usize)?.clone();
+        let first = durable.next().filter(|_| owned.contains(RangeId::WHOLE))?.clone();
         Some(durable.fold(first, least))
     }
 

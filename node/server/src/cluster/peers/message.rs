@@ -92,6 +92,16 @@ impl StoredRecord for SupportedLevel {
     const NAME: &'static str = "format level of a node";
 }
 
+/// The reply to `Peer.Snapshots`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SnapshotSizes(pub(super) Vec<(RangeId, u64)>);
+
+impl StoredRecord for SnapshotSizes {
+    const KIND: u16 = 49;
+    const VERSION: u16 = 1;
+    const NAME: &'static str = "sizes of snapshots";
+}
+
 /// The request of `Peer.Sinks`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SinkQuery {

@@ -1,4 +1,4 @@
-//! The client for forwarded reads, format levels, sinks and backfills.
+//! The client for forwarded reads, format levels, sinks, backfills and snapshots.
 //! All messages are encrypted with the cluster's keys.
 
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::membership::Membership;
 use super::message::SupportedLevel;
-use super::message::{SinkQuery, SinkStatuses};
+use super::message::{SinkQuery, SinkStatuses, SnapshotSizes};
 use crate::cluster::gossip::ClusterKeyring;
 use crate::routing::{RemoteReply, RemoteRequest};
 use crate::tls::NodeDialer;
@@ -79,6 +79,12 @@ impl PeerReadClient {
         let (_, cluster) = self.membership.me().ok_or_else(|| anyhow::anyhow!("this node is still starting"))?;
         let body = self.keyring.seal(cluster, &[]);
         self.open(cluster, &self.client(node)?.backfill(Sealed { body }).await?.into_inner().body)
+    }
+
+    pub(super) async fn snapshots(&self, node: NodeId) -> anyhow::Result<SnapshotSizes> {
+        let (_, cluster) = self.membership.me().ok_or_else(|| anyhow::anyhow!("this node is still starting"))?;
+        let body = self.keyring.seal(cluster, &[]);
+        self.open(cluster, &self.client(node)?.snapshots(Sealed { body }).await?.into_inner().body)
     }
 
     fn open<T: StoredRecord>(&self, cluster: Nonce, body: &[u8]) -> anyhow::Result<T> {

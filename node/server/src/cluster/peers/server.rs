@@ -16,8 +16,8 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::FeedHandler;
 use super::membership::Membership;
-use super::message::SinkStatuses;
 use super::message::{Envelope, PeerMessage, SupportedLevel};
+use super::message::{SinkStatuses, SnapshotSizes};
 use super::read_client::MESSAGE_BYTES_MAX;
 use super::seeds::ANY_CLUSTER;
 use crate::cluster::gossip::ClusterKeyring;
@@ -91,6 +91,15 @@ impl Peer for PeerService {
         let (_, cluster) = self.membership.me().ok_or_else(|| Status::unavailable("this node is still starting"))?;
         self.open(cluster, &request.into_inner().body)?;
         let reply = codec::encode(&*self.backfill.lock()).map_err(|error| Status::internal(error.to_string()))?;
+        Ok(Response::new(Sealed { body: self.keyring.seal(cluster, &reply) }))
+    }
+
+    async fn snapshots(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
+        let started = self.membership.me().zip(self.ownership.get());
+        let ((_, cluster), ownership) = started.ok_or_else(|| Status::unavailable("this node is still starting"))?;
+        self.open(cluster, &request.into_inner().body)?;
+        let reply = codec::encode(&SnapshotSizes(ownership.owned().snapshot_bytes().into_iter().collect()));
+        let reply = reply.map_err(|error| Status::internal(error.to_string()))?;
         Ok(Response::new(Sealed { body: self.keyring.seal(cluster, &reply) }))
     }
 

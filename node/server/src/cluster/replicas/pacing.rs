@@ -1,5 +1,4 @@
-//! Limits how many snapshots are installed at a time. A shard decodes a whole range in one message, and meanwhile
-//! neither it nor its thread answers a read.
+//! Limits how many snapshots are installed at a time. Each keeps a thread busy.
 
 use futures_util::{StreamExt as _, stream};
 use tokio::sync::Semaphore;
@@ -12,7 +11,7 @@ const PREFETCH: usize = 3;
 pub struct InstallPacer {
     /// For installations that can wait.
     permits: Semaphore,
-    /// For all installations, because each decodes a whole range before entities can be evicted.
+    /// For all installations, because each holds the event ids of a whole range before the shard counts them.
     memory: Semaphore,
 }
 
@@ -23,7 +22,7 @@ impl InstallPacer {
         Self { permits: Semaphore::new((threads / 2).max(1)), memory: Semaphore::new(affordable(usize::MAX)) }
     }
 
-    /// Installs the snapshots of one shard one after the other, so that its other messages get a turn in between.
+    /// Installs the snapshots of one shard one after the other.
     /// `can_wait` is asked before each.
     pub(super) async fn run<T, E, Installing: Future<Output = Result<(), E>>>(
         &self,

@@ -1,5 +1,5 @@
-//! Restores ranges into their shards, a few at a time to bound memory. The ownership task loads the parts, and the
-//! shard decodes them.
+//! Restores ranges into their shards, a few at a time to bound memory. The ownership task loads the parts, this
+//! task decodes them, and the shard takes them in slices.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,6 +49,8 @@ impl ReplicaContext {
                 tracing::info!(ranges = ranges.len(), took_ms, "replicas restored");
                 return self.router.positions(&ranges, &OffsetVector::default()).await;
             }
+            // The replica table restores the children instead.
+            Err(RestoreError::Stored(SnapshotLoadError::Split)) => {}
             Err(error @ (RestoreError::Rebuild(_) | RestoreError::Stored(_))) if cause == RestoreCause::Recovery => {
                 // The first failure ends the node.
                 let _ = self.router.recovery().failure.set(error.to_string());
@@ -122,7 +124,10 @@ impl ReplicaContext {
         let history = self.ingest.plans.wait_for(manifest.as_ref().map(|it| it.index).unwrap_or_default()).await;
         let progress = &self.ingest.progress;
         let starts = progress.partitions().into_iter().map(|it| (it, progress.start_position(it))).collect();
-        shard.install(InstallRequest { range, manifest, parts, history, starts }).await??;
+        // The heads have all event ids, so they take longer than a slice.
+        let request = InstallRequest { range, manifest, parts, history, starts };
+        let loader = tokio::task::spawn_blocking(move || request.loader()).await.map_err(|_| ShardStopped)??;
+        shard.load(loader).await??;
         self.router.recovery().count(bytes);
         // Reads with `max_staleness` may accept the snapshot.
         self.ingest.visible.changed.notify_waiters();

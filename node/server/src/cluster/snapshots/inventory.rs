@@ -15,7 +15,7 @@ use featuregrid_protocol::lease::Lease;
 use featuregrid_protocol::limits::STORE_READS_MAX;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::{OffsetVector, offsets};
-use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::Span;
 use thiserror::Error;
 use tokio::task::JoinSet;
@@ -48,20 +48,28 @@ impl RangeInventory {
         offsets(&self.manifest.positions)
     }
 
-    /// Bytes of its parts.
+    /// Bytes of its parts, or its share of those of its parent.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        self.manifest.parts.iter().map(|part| part.bytes).sum()
+        self.manifest.bytes()
     }
 }
 
-/// All ranges in order, each with the age of its manifest.
+/// All ranges in order, each with the age of its manifest. One that was split is listed until all children have one.
 async fn ranges(store: &dyn ObjectStore) -> Result<Vec<(RangeId, Span)>, InventoryError> {
     let listed = list(store, ObjectPrefix::Manifests).await?;
     let range = |key: &ObjectKey| if let ObjectKey::Manifest(range) = key { Some(*range) } else { None };
     let mut ranges: Vec<(RangeId, Span)> =
         listed.iter().filter_map(|listed| Some((range(&listed.key)?, listed.age))).collect();
     ranges.sort_unstable();
+    let mut finer = RangeSet::default();
+    let mut replaced = BTreeSet::new();
+    for bits in ranges.iter().map(|(range, _)| range.bits).collect::<BTreeSet<_>>().into_iter().rev() {
+        let layout: RangeSet = ranges.iter().map(|(range, _)| *range).filter(|range| range.bits == bits).collect();
+        replaced.extend(layout.iter().filter(|range| finer.contains(*range)));
+        finer = layout;
+    }
+    ranges.retain(|(range, _)| !replaced.contains(range));
     if ranges.is_empty() { Err(InventoryError::Empty(store.location())) } else { Ok(ranges) }
 }
 

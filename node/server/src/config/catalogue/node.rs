@@ -1,9 +1,7 @@
 //! The settings of the section `node`.
 
 use super::{FlagGroup, SettingFlag, SettingKind, SettingSpec};
-
-/// Each range has a manifest, which every start has to claim.
-const RANGES_MAX: u32 = 1 << 14;
+use featuregrid_protocol::limits::RANGES_MAX;
 
 pub(super) const SETTINGS: &[SettingSpec] = &[
     SettingSpec {
@@ -39,13 +37,13 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::PowerOfTwo(RANGES_MAX),
         default: Some("256"),
         meaning: "Number of key ranges of a new cluster. Ranges are the unit of placement, ownership and snapshots. \
-            The number is fixed at the first start: a later value is ignored, with a warning.",
+            A later value is ignored, with a warning; `featuregrid ranges split` raises the number.",
         range: "a power of two, 1 to 16384",
         flag: Some(SettingFlag {
             name: "--ranges",
             value_name: "RANGES",
             group: FlagGroup::Ingest,
-            help: "Number of key ranges of a new cluster, a power of two; cannot be changed later",
+            help: "Number of key ranges of a new cluster, a power of two; `ranges split` raises it later",
         }),
     },
     SettingSpec {

@@ -28,7 +28,7 @@ fn heartbeat(node: u32, owned: &[usize], epoch: u64, durable: Offset) -> Heartbe
 #[test]
 fn failed_node_does_not_hold_back_durable_offsets() {
     let membership = Membership::default();
-    let durable = || membership.durable(4).map(|durable| durable.get(PartitionId(0)));
+    let durable = || membership.durable().map(|durable| durable.get(PartitionId(0)));
     membership.record_heartbeat(heartbeat(1, &[0, 1], 1, 70));
     assert_eq!(durable(), None, "the other ranges have no known owner");
     membership.record_heartbeat(heartbeat(2, &[2, 3], 1, 50));

@@ -105,11 +105,11 @@ async fn verify_parts(store: &dyn ObjectStore, manifest: &Manifest) -> Result<Ve
     let mut damages = Vec::new();
     let mut before = None::<RangeHead>;
     for part in &manifest.parts {
-        let mut verifier = PartVerifier { store, range: manifest.range, part, damages: &mut damages };
+        let mut verifier = PartVerifier { store, manifest, part, damages: &mut damages };
         let Some(head) = verifier.verify().await? else { return Ok(damages) };
         let previous = before.as_ref().map(|head| (all_offsets(&head.positions), head.index));
         let follows = head.follows(previous.as_ref().map(|(v, index)| (v, *index)));
-        if head.range != manifest.range || !follows || all_offsets(&head.positions) != part.v {
+        if head.range != manifest.location_of(part).0 || !follows || all_offsets(&head.positions) != part.v {
             verifier.report_damage(
                 0..part.bytes,
                 "it does not continue the previous part, or its offsets differ from the manifest",
@@ -123,7 +123,7 @@ async fn verify_parts(store: &dyn ObjectStore, manifest: &Manifest) -> Result<Ve
 
 struct PartVerifier<'l> {
     store: &'l dyn ObjectStore,
-    range: RangeId,
+    manifest: &'l Manifest,
     part: &'l SnapshotPart,
     damages: &'l mut Vec<SnapshotDamage>,
 }
@@ -131,11 +131,11 @@ struct PartVerifier<'l> {
 impl PartVerifier<'_> {
     fn report_damage(&mut self, bytes: Range<u64>, reason: impl fmt::Display) {
         let part = Some((self.part.name.clone(), bytes));
-        self.damages.push(SnapshotDamage { range: self.range, part, reason: reason.to_string() });
+        self.damages.push(SnapshotDamage { range: self.manifest.range, part, reason: reason.to_string() });
     }
 
     async fn fetch(&mut self, bytes: Range<u64>) -> Result<Option<Arc<[u8]>>, StoreTimeoutError> {
-        let key = ObjectKey::Part(self.range, self.part.name.clone());
+        let key = ObjectKey::of_part(self.manifest, self.part);
         let found = get(self.store, &key, Some(bytes)).await?;
         if found.is_none() {
             self.report_damage(0..self.part.bytes, "it is missing");

@@ -1,0 +1,50 @@
+//! Creates the state machines of the ranges at genesis, and replaces them by those of their children at a split
+//! (PROTOCOLS H).
+
+use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::range::RangeId;
+
+use super::OwnershipEngine;
+use crate::ownership::control::ControlParticipant;
+use crate::ownership::{OwnershipEffect, RangeOwnership};
+use crate::ports::{MonotonicTime, RequestIdAllocator};
+
+impl OwnershipEngine {
+    /// Whether a manifest may be sent for the first time.
+    pub(super) fn may_write(&self, now: MonotonicTime) -> bool {
+        self.is_leased(now) && !self.participant.as_ref().is_some_and(ControlParticipant::is_held_by_split)
+    }
+
+    /// Lets the node report for a split once its manifests cannot change. Commits that are not sent wait for the decision.
+    pub(super) fn check_writes_in_flight(&mut self) {
+        if let Some(participant) = self.participant.as_mut().filter(|it| it.is_held_by_split())
+            && (!self.ownerships.iter().any(RangeOwnership::has_write_in_flight)
+                || enabled(Mutation::H1ReportsWithPendingWrite))
+        {
+            participant.on_writes_ended();
+        }
+    }
+
+    pub(super) fn follow_layout(&mut self, out: &mut Vec<OwnershipEffect>) {
+        let layout = self.participant.as_ref().and_then(ControlParticipant::layout);
+        let layout = layout.filter(|layout| layout.ranges as usize != self.ownerships.len());
+        let (Some(layout), Some(me)) = (layout.cloned(), self.incarnation()) else { return };
+        self.v0 = layout.v0;
+        let parents = std::mem::take(&mut self.ownerships);
+        // A late reply to a parent must not reach a child.
+        self.first_range_machine_id += parents.len() as u32;
+        for (range, id) in RangeId::split_evenly(layout.ranges).into_iter().zip(self.first_range_machine_id..) {
+            let mut ownership =
+                RangeOwnership::new(range, me, RequestIdAllocator::new(self.engine_id, id), self.fork_nonces());
+            if let Some(parent) = layout.parent_bits.map(|bits| range.with_bits(bits)) {
+                let owned = parents.get(parent.index()).and_then(RangeOwnership::manifest);
+                ownership.set_parent(parent, owned);
+            }
+            self.ownerships.push(ownership);
+        }
+        if !parents.is_empty() {
+            self.restores.clear();
+            out.push(OwnershipEffect::Split { bits: RangeId::bits_of(self.ownerships.len()) });
+        }
+    }
+}

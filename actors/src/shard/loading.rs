@@ -1,0 +1,231 @@
+//! Adds a restored range in slices, and frees a dropped one in slices, so that rows and reads wait for neither.
+//!
+//! A [`RangeAssembler`] runs outside the shard: it validates and converts the pages. Until the last slice, the range is
+//! *loading*: its entities may be evicted, but it counts as absent.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::limits::SLICE_WORDS;
+use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::{OffsetVector, PartitionPositions};
+use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::snapshot::SnapshotPage;
+
+use super::install::decode_page;
+use super::layout::PlanLayout;
+use super::mark::PageMark;
+use super::range::{PageEntry, PageTable, RangeState, spread};
+use super::scan::FIRST_GENERATION;
+use super::switch::{LadderMove, ladder_moves};
+use super::{InstallError, Shard};
+use crate::entity::{EntityPage, StandalonePage, remap, tail_words};
+
+#[derive(Debug)]
+struct DecodedPage {
+    ladder: usize,
+    hash: KeyHash,
+    key: Vec<u8>,
+    page: StandalonePage,
+}
+
+impl DecodedPage {
+    fn words(&self) -> usize {
+        self.page.words.len() + self.page.heap.bytes() / size_of::<u64>()
+    }
+}
+
+/// All of a range but its pages. The shard only takes it over, whatever the number of event ids.
+#[derive(Debug)]
+struct RangeStart {
+    state: RangeState,
+    positions: PartitionPositions,
+    plans: BTreeMap<ControlIndex, Arc<Plan>>,
+}
+
+/// Whole entities of about [`SLICE_WORDS`] words.
+#[derive(Debug)]
+pub struct RestoreSlice {
+    range: RangeId,
+    /// Only in the first slice.
+    start: Option<Box<RangeStart>>,
+    pages: Vec<DecodedPage>,
+    is_last: bool,
+    /// Only in the last slice.
+    reached: Option<OffsetVector>,
+}
+
+impl RestoreSlice {
+    /// The size of each entity in words.
+    pub fn entities(&self) -> impl Iterator<Item = usize> {
+        self.pages.chunk_by(|one, other| one.hash == other.hash).map(|pages| pages.iter().map(DecodedPage::words).sum())
+    }
+}
+
+#[derive(Debug)]
+pub struct RangeAssembler {
+    range: RangeId,
+    start: Option<Box<RangeStart>>,
+    /// The layout of each part, then those of later plans; each with the way from the one before, if that differs.
+    stages: Vec<(Arc<PlanLayout>, Option<Vec<LadderMove>>)>,
+    entity: Vec<DecodedPage>,
+    pages: Vec<DecodedPage>,
+    words: usize,
+    /// The offsets of the snapshot, if the shard is to check them.
+    pub(crate) reached: Option<OffsetVector>,
+}
+
+impl RangeAssembler {
+    /// `shard` has only the range, without pages. `plans` are those of the parts, then those to which it was switched.
+    #[must_use]
+    pub fn new(mut shard: Shard, plans: Vec<Arc<Plan>>) -> Option<Self> {
+        let mut stages: Vec<(Arc<PlanLayout>, _)> = Vec::new();
+        for plan in plans {
+            stages.push(match stages.last() {
+                Some((before, _)) if plan.index <= before.plan.index => (Arc::clone(before), None),
+                before => {
+                    let layout = shard.layout_of(plan);
+                    let moves = before.map(|(before, _)| ladder_moves(before, &layout));
+                    (layout, moves)
+                }
+            });
+        }
+        let state = shard.ranges.pop()?;
+        let range = state.range;
+        let positions = shard.frontiers.positions(state.frontier).clone();
+        let start = Some(Box::new(RangeStart { state, positions, plans: shard.plans }));
+        Some(Self { range, start, stages, entity: Vec::new(), pages: Vec::new(), words: 0, reached: None })
+    }
+
+    /// Adds all pages with one hash, each with the number of its part, in the order of the parts.
+    ///
+    /// # Errors
+    /// A page is invalid.
+    pub fn add_entity(
+        &mut self,
+        hash: KeyHash,
+        versions: impl Iterator<Item = (usize, SnapshotPage)>,
+    ) -> Result<(), InstallError> {
+        let mut versions = versions.peekable();
+        for (number, (layout, moves)) in self.stages.iter().enumerate() {
+            if let Some(moves) = moves {
+                let before = &self.stages[number - 1].0;
+                self.entity.retain_mut(|DecodedPage { ladder, page, .. }| {
+                    let Some(LadderMove { from, to, columns }) = moves.iter().find(|it| it.from == *ladder) else {
+                        return false;
+                    };
+                    let [old, new] = [&before.shapes[*from], &layout.shapes[*to]];
+                    if !columns.is_identity(old, new) {
+                        let converted = remap(&EntityPage::open(old, page), new, columns);
+                        *page = converted;
+                    }
+                    *ladder = *to;
+                    true
+                });
+            }
+            while let Some((_, stored)) = versions.next_if(|(part, _)| *part == number) {
+                let (ladder, page) = decode_page(self.range, layout, &stored)?;
+                self.entity.retain(|older| (older.ladder, &older.key) != (ladder, &stored.key));
+                self.entity.push(DecodedPage { ladder, hash, key: stored.key, page });
+            }
+        }
+        self.words += self.entity.iter().map(DecodedPage::words).sum::<usize>();
+        self.pages.append(&mut self.entity);
+        Ok(())
+    }
+
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.words >= SLICE_WORDS
+    }
+
+    pub fn take_slice(&mut self, is_last: bool) -> RestoreSlice {
+        self.words = 0;
+        let next = Vec::with_capacity(self.pages.len());
+        let pages = std::mem::replace(&mut self.pages, next);
+        RestoreSlice {
+            range: self.range,
+            start: self.start.take(),
+            pages,
+            is_last,
+            reached: self.reached.take_if(|_| is_last),
+        }
+    }
+}
+
+impl Shard {
+    /// Takes the next slice of a range. The first one replaces any existing state.
+    ///
+    /// # Errors
+    /// [`InstallError::Outdated`]. The caller must remove the range.
+    pub fn load(&mut self, slice: RestoreSlice) -> Result<(), InstallError> {
+        let RestoreSlice { range, start, pages, is_last, reached } = slice;
+        if let Some(start) = start {
+            let RangeStart { state, positions, plans } = *start;
+            self.remove_range(range);
+            self.plans.extend(plans);
+            let layout = self.layout_of(Arc::clone(&state.layout.plan));
+            let state = RangeState { layout, frontier: self.frontiers.join(positions), is_loading: true, ..state };
+            self.insert_range(state);
+        }
+        reached.map_or(Ok(()), |reached| self.check_backfills(range, &reached))?;
+        let found = self.ranges.binary_search_by_key(&range, |state| state.range).ok();
+        let Some(at) = found.filter(|at| self.ranges[*at].is_loading) else {
+            return Err(InstallError::Outdated { range });
+        };
+        let state = &mut self.ranges[at];
+        let mark = PageMark::restored(FIRST_GENERATION);
+        for DecodedPage { ladder, hash: KeyHash(hash), page, .. } in pages {
+            let tail = tail_words(&state.layout.shapes[ladder], &page.words);
+            let entry = PageEntry { hash, slot: self.slab.store(page, tail), mark };
+            state.tables[ladder].insert_unique(spread(hash), entry, |entry| spread(entry.hash));
+        }
+        if is_last {
+            state.is_loading = false;
+            self.router = None;
+        }
+        Ok(())
+    }
+
+    /// # Errors
+    /// [`InstallError::Outdated`] if a snapshot at these offsets lacks rows of a backfill that has ended.
+    pub fn check_backfills(&self, range: RangeId, reached: &OffsetVector) -> Result<(), InstallError> {
+        let is_complete = reached.covers(&self.plan().backfills.required) || enabled(Mutation::G2IncompleteReplica);
+        if is_complete { Ok(()) } else { Err(InstallError::Outdated { range }) }
+    }
+
+    /// Like [`Shard::remove_range`], but leaves its pages to [`Shard::free_dropped`].
+    pub fn drop_range(&mut self, range: RangeId) -> bool {
+        self.split_for(range);
+        let removed: Vec<RangeState> = self.ranges.extract_if(.., |state| state.range.overlaps(range)).collect();
+        let was_present = !removed.is_empty();
+        for state in removed {
+            self.router = None;
+            self.discard_evicted(&state.evicted);
+            self.frontiers.leave(state.frontier);
+            self.dropped.extend(state.tables.into_iter().map(PageTable::into_iter));
+        }
+        was_present
+    }
+
+    /// Frees about `words` words of the pages of dropped ranges. Returns whether there were any left.
+    pub fn free_dropped(&mut self, words: usize) -> bool {
+        let had_pages = !self.dropped.is_empty();
+        let mut freed = 0;
+        while freed < words
+            && let Some(pages) = self.dropped.last_mut()
+        {
+            match pages.next() {
+                Some(entry) => {
+                    freed += self.slab.words(entry.slot).len();
+                    self.slab.free(entry.slot);
+                }
+                None => _ = self.dropped.pop(),
+            }
+        }
+        had_pages
+    }
+}

@@ -1,0 +1,60 @@
+//! Splits a range into its children in memory (PROTOCOLS H4). Pages stay where they are; only the indexes are new.
+//!
+//! The threads of a node learn of a split at different times. So a shard also splits a range as soon as a frame or a
+//! request names a part of it.
+
+use std::sync::Arc;
+
+use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::range::RangeId;
+
+use super::Shard;
+use super::mark::PageMark;
+use super::range::{PageEntry, RangeState, spread};
+use super::scan::{FIRST_GENERATION, GenerationStarts};
+
+impl Shard {
+    /// Splits one range that has fewer bits. Returns whether there was one.
+    pub fn split_next(&mut self, bits: u8) -> bool {
+        let parent = self.ranges().find(|range| range.bits < bits);
+        parent.inspect(|parent| self.split_for(parent.with_bits(bits))).is_some()
+    }
+
+    /// If `child` is a part of one of the shard's ranges, splits that. A running scan of it ends without a result.
+    pub fn split_for(&mut self, child: RangeId) {
+        let parent = self.search(KeyHash(child.prefix)).filter(|at| self.ranges[*at].range.bits < child.bits);
+        let Some(at) = parent else { return };
+        let parent = self.ranges.remove(at);
+        let positions = self.frontiers.positions(parent.frontier).clone();
+        // Like a restored range, a child does not know what has changed before.
+        let mark = PageMark::restored(FIRST_GENERATION);
+        let new_child = |range| {
+            let frontier = self.frontiers.join(positions.clone());
+            let state = RangeState::new(range, Arc::clone(&parent.layout), frontier, GenerationStarts::at(&positions));
+            RangeState { duplicates: parent.duplicates.clone(), ..state }
+        };
+        let mut children: Vec<RangeState> = parent.range.split(child.bits).map(new_child).collect();
+        self.frontiers.leave(parent.frontier);
+        children[0].set_rows(parent.rows_by_view());
+
+        let count = children.len();
+        let child_of = |hash: u64| RangeId::of(KeyHash(hash), child.bits).index() % count;
+        for (partition, view, known) in parent.known_ids(&positions) {
+            children[child_of(known.key.0)].ids.insert(partition, view, known);
+        }
+        for (ladder, table) in parent.tables.into_iter().enumerate() {
+            let hasher = |entry: &PageEntry| spread(entry.hash);
+            children.iter_mut().for_each(|child| child.tables[ladder].reserve(table.len() / count, hasher));
+            for entry in table {
+                children[child_of(entry.hash)].tables[ladder].insert_unique(
+                    hasher(&entry),
+                    PageEntry { mark, ..entry },
+                    hasher,
+                );
+            }
+        }
+        parent.evicted.distribute(&mut children, child_of, mark);
+        self.ranges.splice(at..at, children);
+        self.router = None;
+    }
+}

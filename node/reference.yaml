@@ -15,8 +15,8 @@ node:
   # Range: path of a folder. Default: not set. Flag: --data.
   data: ~
 
-  # Number of key ranges of a new cluster. Ranges are the unit of placement, ownership and snapshots. The number is fixed at the
-  # first start: a later value is ignored, with a warning.
+  # Number of key ranges of a new cluster. Ranges are the unit of placement, ownership and snapshots. A later value is ignored,
+  # with a warning; `featuregrid ranges split` raises the number.
   # Range: a power of two, 1 to 16384. Default: 256. Flag: --ranges.
   ranges: 256
 

@@ -8,6 +8,7 @@ mod actor;
 mod apply;
 mod backfill;
 mod bench;
+mod chaos;
 mod commands;
 mod completions;
 mod config;
@@ -212,6 +213,14 @@ enum CliCommand {
     /// Each request is sent at its scheduled time, and its latency counts from then. Exit code 0 only if no read failed
     /// and no value differed.
     Load(load::LoadArguments),
+    /// Run definitions on a local cluster through faults, and check every value.
+    ///
+    /// Needs nothing but this program. Exit code 0 if all checks held, 1 if one failed or the cluster did not recover, 2 for
+    /// bad input, and 3 if the run is inconclusive.
+    Chaos(chaos::ChaosArguments),
+    /// Run a node of `featuregrid chaos`.
+    #[command(hide = true)]
+    ChaosNode(chaos::ChaosNodeArguments),
     /// Check the object store, TLS and the cluster.
     #[command(subcommand)]
     Selftest(selftest::SelftestCommand),
@@ -286,7 +295,9 @@ fn run(command: CliCommand) -> anyhow::Result<ExitCode> {
             HugePages::defer().enable_when_process_is_large();
             training_set::run(&arguments)
         }
-        CliCommand::Serve(arguments) => block_on(serve::run(arguments, HugePages::defer())),
+        CliCommand::Serve(arguments) => block_on(serve::run(arguments, HugePages::defer(), None)),
+        CliCommand::Chaos(arguments) => block_on(chaos::run(arguments)),
+        CliCommand::ChaosNode(arguments) => block_on(chaos::run_node(arguments, HugePages::defer())),
         CliCommand::Doctor(arguments) => block_on(doctor::run(arguments)),
         CliCommand::Ops(arguments) => block_on(ops::run(arguments)),
         CliCommand::Produce(arguments) => block_on(produce::run(arguments)),
@@ -373,14 +384,17 @@ fn millis(text: &str) -> Result<Duration, String> {
 
 /// Enables a deliberate bug, if the build contains them.
 fn enable_mutation(name: Option<&str>) -> anyhow::Result<()> {
-    let Some(name) = name else { return Ok(()) };
+    mutations::choose(name.map(find_mutation).transpose()?);
+    Ok(())
+}
+
+fn find_mutation(name: &str) -> anyhow::Result<Mutation> {
     let Some(mutation) = Mutation::ALL.iter().copied().find(|mutation| mutation.name() == name) else {
         let names: Vec<&str> = Mutation::ALL.iter().map(|mutation| mutation.name()).collect();
         bail!("there is no fault `{name}`; available: {}", names.join(", "));
     };
     ensure!(mutations::AVAILABLE, "this build cannot enable the fault `{name}`; build with --features plants");
-    mutations::choose(Some(mutation));
-    Ok(())
+    Ok(mutation)
 }
 
 #[cfg(test)]

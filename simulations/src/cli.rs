@@ -1,9 +1,14 @@
-//! The `featuregrid sim` command, with the subcommands `model` and `windows` in their own modules. Only this part of
+//! The `featuregrid sim` command, with its larger subcommands in their own modules. Only this part of
 //! the simulator uses threads, files and the real clock; the runs are deterministic.
 
 mod model;
+mod replay;
+mod seeds;
+mod shrink;
+mod size;
 mod windows;
 
+use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,11 +19,12 @@ use parking_lot::Mutex;
 use serde_json::json;
 use thiserror::Error;
 
+pub use self::size::parse_ranges;
 use crate::plan::RunPlan;
-use crate::report::{InvariantViolation, RunReport, SimSummary, SimSummaryBuilder};
+use crate::report::{InvariantViolation, RunReport};
 use crate::scenarios::{self, Scenario};
 use crate::windows::golden::{self, GoldenError};
-use crate::world;
+use crate::world::{self, recording::RunRecording};
 use crate::{tables, truncation};
 
 /// Run the deterministic cluster simulator.
@@ -35,33 +41,11 @@ pub enum SimSubcommand {
     /// List the scenarios and the known bugs that each detects.
     List,
     /// Run a scenario, or all of them in turn, over a range of seeds.
-    Run {
-        /// Name of a scenario as in `sim list`, or `all`.
-        scenario: String,
-        /// Over which seeds.
-        #[command(flatten)]
-        options: SeedArguments,
-        /// Enable a known bug; needs a build with `--features plants`.
-        #[arg(long = "plant")]
-        mutation: Option<String>,
-        /// Folder to which the plan of each failing seed is written.
-        #[arg(long)]
-        save: Option<PathBuf>,
-    },
+    Run(seeds::SeedRunArguments),
     /// Run one plan again: a saved file, or a scenario and a seed.
-    Replay {
-        /// File saved by `run --save`, or name of a scenario.
-        what: String,
-        /// Seed of the scenario.
-        #[arg(long, value_parser = parse_number, default_value = "0")]
-        seed: u64,
-        /// File to which every event of the simulation is written.
-        #[arg(long)]
-        trace: Option<PathBuf>,
-        /// Enable a known bug; needs a build with `--features plants`.
-        #[arg(long = "plant")]
-        mutation: Option<String>,
-    },
+    Replay(replay::PlanReplayArguments),
+    /// Reduce a failing plan to the faults that it needs, and make them and the run short.
+    Shrink(shrink::ShrinkArguments),
     /// Compare random definitions over random events with the reference implementation.
     Windows(windows::WindowsArguments),
     /// Explore all sequences of ownership changes of one range between two nodes, within a size.
@@ -98,7 +82,7 @@ pub struct SeedArguments {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Format {
-    /// Plain text, then one JSON object.
+    /// Plain text; into a pipe or a file, also one JSON object.
     #[value(alias = "table")]
     Text,
     /// One JSON object, as the last line.
@@ -116,8 +100,14 @@ enum CliError {
     NoPlants,
     #[error("{path}: {error}")]
     File { path: PathBuf, error: std::io::Error },
-    #[error("{path}: this is not a plan: {error}")]
-    Plan { path: PathBuf, error: serde_json::Error },
+    #[error("{path}: {error}")]
+    Plan { path: PathBuf, error: String },
+    #[error("{0}: the plan violates no invariant; take one that `sim run --save` has written, with the same --plant")]
+    Passes(PathBuf),
+    #[error(
+        "`{0}` has a fixed size; remove --nodes, --ranges, --partitions and --copies, or choose a random scenario such as `everything`"
+    )]
+    FixedSize(String),
     #[error(transparent)]
     Golden(#[from] GoldenError),
     #[error("cannot print the result as JSON: {0}")]
@@ -160,12 +150,9 @@ where
 pub fn execute(subcommand: &SimSubcommand) -> ExitCode {
     let done = match subcommand {
         SimSubcommand::List => list(),
-        SimSubcommand::Run { scenario, options, mutation, save } => {
-            run_seeds(scenario, options, mutation.as_deref(), save.as_deref())
-        }
-        SimSubcommand::Replay { what: subcommand, seed, trace, mutation } => {
-            replay(subcommand, *seed, trace.as_deref(), mutation.as_deref())
-        }
+        SimSubcommand::Run(arguments) => seeds::run(arguments),
+        SimSubcommand::Replay(arguments) => replay::run(arguments),
+        SimSubcommand::Shrink(arguments) => shrink::run(arguments),
         SimSubcommand::Windows(arguments) => windows::run(arguments),
         SimSubcommand::Model(arguments) => model::run(arguments),
         SimSubcommand::Golden { check } => golden(check.as_deref()),
@@ -183,11 +170,15 @@ pub fn execute(subcommand: &SimSubcommand) -> ExitCode {
 }
 
 /// A panic anywhere in a run is a violation like any other.
-fn run_plan(plan: &RunPlan, trace: Option<&mut String>) -> RunReport {
+fn run_recorded<'t>(
+    plan: &RunPlan,
+    trace: Option<&'t mut String>,
+    recording: Option<&'t mut RunRecording>,
+) -> RunReport {
     let run = || match &plan.scenario {
         name if name == tables::SCENARIO.name => tables::run(plan.seed, trace),
         name if name == truncation::SCENARIO.name => truncation::run(plan.seed, trace),
-        _ => world::run(plan, trace),
+        _ => world::run_recorded(plan, trace, recording),
     };
     let run = std::panic::catch_unwind(std::panic::AssertUnwindSafe(run));
     run.unwrap_or_else(|cause| {
@@ -198,6 +189,37 @@ fn run_plan(plan: &RunPlan, trace: Option<&mut String>) -> RunReport {
     })
 }
 
+fn run_plan(plan: &RunPlan) -> RunReport {
+    run_recorded(plan, None, None)
+}
+
+fn read_plan(path: &Path) -> Result<RunPlan, CliError> {
+    RunPlan::parse(&read(path)?).map_err(|error| CliError::Plan { path: path.to_owned(), error })
+}
+
+fn write_plan(path: &Path, plan: &RunPlan) -> Result<(), CliError> {
+    write(path, serde_json::to_string_pretty(plan)?.as_bytes())
+}
+
+/// `plan` is a file, or a scenario with its flags.
+fn replay_command(plan: &str, mutation: Option<&str>) -> String {
+    let mutation = mutation.map(|name| format!(" --plant {name}")).unwrap_or_default();
+    format!("featuregrid sim replay {plan}{mutation}")
+}
+
+/// Prints the violated invariant, its time, and the command that reproduces it.
+fn describe(violation: &InvariantViolation, command: &str) {
+    println!("VIOLATED {} at {} ms: {}", violation.invariant, violation.at_ms, violation.found);
+    println!("  {command} --trace trace.txt");
+}
+
+/// Replaces the last line of a terminal. An empty text clears it.
+fn show_progress(text: &str) {
+    if std::io::stderr().is_terminal() {
+        eprint!("\r\x1b[K{text}");
+    }
+}
+
 fn list() -> Result<bool, CliError> {
     for scenario in all_scenarios() {
         let mutations: Vec<&str> = scenario.mutations.iter().map(|mutation| mutation.name()).collect();
@@ -205,48 +227,6 @@ fn list() -> Result<bool, CliError> {
         println!("{:<28} {}{catches}", scenario.name, scenario.about);
     }
     Ok(true)
-}
-
-fn run_seeds(
-    name: &str,
-    options: &SeedArguments,
-    mutation: Option<&str>,
-    save: Option<&Path>,
-) -> Result<bool, CliError> {
-    enable_mutation(mutation.map(find_mutation).transpose()?)?;
-    let scenario = (name != "all").then(|| find_scenario(name)).transpose()?;
-    let of_seed = |seed| scenario.unwrap_or_else(|| scenarios::of_seed(seed));
-    let seeds = options.seeds.unwrap_or((0, 100));
-    let (runs, core_seconds) = parallel(seeds, options, |seed| run_plan(&(of_seed(seed).expand)(seed), None));
-    let mut builder = SimSummaryBuilder::default();
-    for (seed, run) in (seeds.0..).zip(&runs) {
-        builder.add(run);
-        if run.violation.is_some() {
-            // A scenario may expand to the plan of another, with another seed.
-            let plan = (of_seed(seed).expand)(seed);
-            describe((of_seed(seed).name, seed), run, mutation);
-            if let Some(folder) = save {
-                save_plan(folder, &plan)?;
-            }
-        }
-    }
-    let summary = builder.finish(core_seconds);
-    print_summary(&summary, options.report)?;
-    Ok(summary.violations == 0 && summary.rows_lost == 0 && summary.differing == 0)
-}
-
-/// Prints the violated invariant, its time, and the command that reproduces it.
-fn describe((scenario, seed): (&str, u64), run: &RunReport, mutation: Option<&str>) {
-    let Some(violation) = &run.violation else { return };
-    let mutation = mutation.map(|name| format!(" --plant {name}")).unwrap_or_default();
-    println!("VIOLATED {} at {} ms: {}", violation.invariant, violation.at_ms, violation.found);
-    println!("  featuregrid sim replay {scenario} --seed {seed}{mutation} --trace trace.txt");
-}
-
-fn save_plan(folder: &Path, plan: &RunPlan) -> Result<(), CliError> {
-    let path = folder.join(format!("{}-{}.json", plan.scenario, plan.seed));
-    std::fs::create_dir_all(folder).map_err(|error| CliError::File { path: folder.to_owned(), error })?;
-    write(&path, serde_json::to_string_pretty(plan)?.as_bytes())
 }
 
 #[expect(clippy::disallowed_methods, reason = "the command line's own files")]
@@ -262,29 +242,6 @@ fn write(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
 #[expect(clippy::disallowed_methods, reason = "the command line's own files")]
 fn read(path: &Path) -> Result<String, CliError> {
     std::fs::read_to_string(path).map_err(|error| CliError::File { path: path.to_owned(), error })
-}
-
-fn replay(what: &str, seed: u64, trace: Option<&Path>, mutation: Option<&str>) -> Result<bool, CliError> {
-    enable_mutation(mutation.map(find_mutation).transpose()?)?;
-    let path = Path::new(what);
-    let plan = match find_scenario(what).ok() {
-        Some(scenario) => (scenario.expand)(seed),
-        None if path.exists() => {
-            serde_json::from_str(&read(path)?).map_err(|error| CliError::Plan { path: path.to_owned(), error })?
-        }
-        None => return Err(CliError::Scenario(what.to_owned())),
-    };
-    println!("{}", serde_json::to_string(&plan)?);
-    let mut lines = String::new();
-    let run = run_plan(&plan, trace.is_some().then_some(&mut lines));
-    if let Some(path) = trace {
-        write(path, lines.as_bytes())?;
-    }
-    describe(if find_scenario(what).is_ok() { (what, seed) } else { (&plan.scenario, plan.seed) }, &run, mutation);
-    let mut builder = SimSummaryBuilder::default();
-    builder.add(&run);
-    print_summary(&builder.finish(0.0), Format::Json)?;
-    Ok(run.violation.is_none())
 }
 
 fn golden(file: Option<&Path>) -> Result<bool, CliError> {
@@ -332,7 +289,7 @@ fn mutations(options: &SeedArguments) -> Result<bool, CliError> {
 /// Describes the first violation that a scenario finds.
 fn first_caught(scenario: Scenario, seeds: (u64, u64)) -> Option<String> {
     (seeds.0..seeds.1).find_map(|seed| {
-        let violation = run_plan(&(scenario.expand)(seed), None).violation?;
+        let violation = run_plan(&(scenario.expand)(seed)).violation?;
         Some(format!("{} in {} seed {seed}", violation.invariant, scenario.name))
     })
 }
@@ -342,7 +299,7 @@ fn first_caught(scenario: Scenario, seeds: (u64, u64)) -> Option<String> {
 fn mutation_median(name: &str, options: &SeedArguments) -> Result<bool, CliError> {
     enable_mutation(Some(find_mutation(name)?))?;
     let seeds = options.seeds.unwrap_or((0, 1_000));
-    let (runs, _) = parallel(seeds, options, |seed| run_plan(&(scenarios::random_of(seed).expand)(seed), None));
+    let (runs, _) = parallel(seeds, options, |seed| run_plan(&(scenarios::random_of(seed).expand)(seed)));
     enable_mutation(None)?;
     let caught: Vec<u64> =
         (seeds.0..).zip(&runs).filter(|(_, run)| run.violation.is_some()).map(|(seed, _)| seed).collect();
@@ -385,17 +342,6 @@ fn enable_mutation(mutation: Option<Mutation>) -> Result<(), CliError> {
     Ok(())
 }
 
-fn print_summary(summary: &SimSummary, format: Format) -> Result<(), CliError> {
-    if format == Format::Text {
-        println!(
-            "{} seeds, {} violations, {} rows lost, {} readings differ, {:.2} simulated hours",
-            summary.seeds, summary.violations, summary.rows_lost, summary.differing, summary.simulated_hours
-        );
-    }
-    println!("{}", serde_json::to_string(summary)?);
-    Ok(())
-}
-
 /// Runs every seed on one of `jobs` threads; results in order of seed, and the busy seconds of all threads.
 #[expect(
     clippy::disallowed_methods,
@@ -408,6 +354,7 @@ fn parallel(
 ) -> (Vec<RunReport>, f64) {
     let jobs = options.jobs.or_else(|| std::thread::available_parallelism().ok().map(Into::into)).unwrap_or(1).max(1);
     let next = AtomicU64::new(seeds.0);
+    let done = AtomicU64::new(0);
     let results = Mutex::new((Vec::new(), 0.0));
     std::thread::scope(|scope| {
         for _ in 0..jobs {
@@ -420,6 +367,11 @@ fn parallel(
                         break;
                     }
                     mine.push((seed, one(seed)));
+                    show_progress(&format!(
+                        "{} of {} seeds",
+                        done.fetch_add(1, Ordering::Relaxed) + 1,
+                        seeds.1 - seeds.0
+                    ));
                 }
                 let busy = began.elapsed().as_secs_f64();
                 let mut results = results.lock();
@@ -428,6 +380,7 @@ fn parallel(
             });
         }
     });
+    show_progress("");
     let (mut runs, busy) = results.into_inner();
     runs.sort_by_key(|(seed, _)| *seed);
     (runs.into_iter().map(|(_, run)| run).collect(), busy)

@@ -8,7 +8,7 @@
 //! records for the ingest benchmarks, [`served`] the served values that training sets are compared with. [`windows`]
 //! tests random definitions against the reference implementation. [`model`] is an exhaustive model checker for
 //! ownership. [`tables`] has a world of its own for the loaders of tables, and [`truncation`] one for a log that loses
-//! records.
+//! records. [`shrink`] reduces a failing plan, and [`timeline`] is the report of one run.
 
 pub mod cli;
 pub mod environment;
@@ -19,8 +19,10 @@ pub mod random;
 pub mod report;
 pub mod scenarios;
 pub mod served;
+pub mod shrink;
 pub mod sinks;
 pub mod tables;
+pub mod timeline;
 pub mod truncation;
 pub mod windows;
 pub mod workload;

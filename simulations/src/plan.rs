@@ -1,6 +1,8 @@
 //! A run as data: cluster, workload, and every fault with its time and target. A seed expands to a plan, which can be
 //! saved as JSON and replayed after the scenario's code has changed.
 
+mod validation;
+
 use serde::{Deserialize, Serialize};
 
 use crate::environment::net::{NetFaultRates, NetRule};
@@ -193,6 +195,26 @@ pub enum SimFaultKind {
 }
 
 impl SimFaultKind {
+    /// How long it lasts, in milliseconds, unless it is a single event.
+    pub fn duration_mut(&mut self) -> Option<&mut u32> {
+        match self {
+            Self::Crash { for_ms, .. }
+            | Self::Suspend { for_ms, .. }
+            | Self::Freeze { for_ms, .. }
+            | Self::Net { for_ms, .. }
+            | Self::Cut { for_ms, .. }
+            | Self::Message { for_ms, .. }
+            | Self::StoreCut { for_ms, .. }
+            | Self::Store { for_ms, .. }
+            | Self::Write { for_ms, .. }
+            | Self::ShortRetention { for_ms }
+            | Self::FetchStall { for_ms, .. }
+            | Self::Quiet { for_ms }
+            | Self::Registry { for_ms, .. } => Some(for_ms),
+            _ => None,
+        }
+    }
+
     /// The name in reports.
     #[must_use]
     pub fn name(&self) -> &'static str {

@@ -3,7 +3,7 @@
 //!
 //! - Environment: [`crate::environment`], [`clock`], [`log`], `gossip`, `schemas`, `sinks`, [`faults`].
 //! - Participants: `node` and its [`ports`], [`message`], [`plan_cache`], [`producer`], [`clients`], `changes`.
-//! - Observation: [`observer`], [`mod@reference`], [`inspection`], `supervision`, [`durable`].
+//! - Observation: [`observer`], [`recording`], [`mod@reference`], [`inspection`], `supervision`, [`durable`].
 
 pub mod clock;
 pub mod durable;
@@ -24,6 +24,7 @@ pub mod clients;
 pub mod inspection;
 pub mod producer;
 pub mod observer;
+pub mod recording;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -51,6 +52,7 @@ use observer::RunObserver;
 use plan_cache::SimPlanCache;
 use ports::{PlacementOverrides, SimAction, SimNodeContext};
 use producer::SimProducer;
+use recording::RunRecording;
 use reference::ReferenceAdapter;
 
 use crate::environment::event_queue::{EventQueue, SimMicros};
@@ -74,6 +76,16 @@ const GARBAGE: GarbageSettings = GarbageSettings { every: Span::millis(900), age
 #[must_use]
 pub fn run(plan: &RunPlan, trace: Option<&mut String>) -> RunReport {
     SimWorld::new(plan, trace).run()
+}
+
+/// Like [`run`], and records its timeline.
+#[must_use]
+pub fn run_recorded<'t>(
+    plan: &RunPlan,
+    trace: Option<&'t mut String>,
+    recording: Option<&'t mut RunRecording>,
+) -> RunReport {
+    SimWorld { recording, ..SimWorld::new(plan, trace) }.run()
 }
 
 #[derive(Debug)]
@@ -169,6 +181,7 @@ struct SimWorld<'p, 't> {
     producer: SimProducer,
     clients: SimClients,
     observer: RunObserver<'t>,
+    recording: Option<&'t mut RunRecording>,
     /// Owners and durable offsets of the ranges.
     durable: DurabilityTracker,
     entries: BTreeMap<ControlIndex, ControlEntry>,
@@ -234,6 +247,7 @@ impl<'p, 't> SimWorld<'p, 't> {
             producer: SimProducer::new(root.fork("producer"), plan.workload),
             clients: SimClients::new(root.fork("clients"), plan.workload),
             observer: RunObserver::new(trace),
+            recording: None,
             durable: DurabilityTracker::default(),
             entries: BTreeMap::new(),
             level: FormatLevel::ONE,
@@ -266,6 +280,7 @@ impl<'p, 't> SimWorld<'p, 't> {
         self.await_recovery(safety.max(self.last_timeout));
         self.observer.report.simulated_ms = (self.heap.now() / 1_000) as u64;
         self.observer.report.events = self.log.partitions().values().map(|log| log.history().len() as u64).sum();
+        self.recording.iter_mut().for_each(|recording| recording.finish(self.heap.now()));
         let (sent, lost) = self.net.counts();
         self.observer.mark_many("messages", sent);
         self.observer.mark_many("messages_lost", lost);
@@ -277,6 +292,7 @@ impl<'p, 't> SimWorld<'p, 't> {
             && let Some(event) = self.heap.pop(until)
         {
             self.step(event);
+            self.record_nodes();
         }
     }
 

@@ -394,7 +394,7 @@ impl EngineTestWorld {
                     }
                 }
                 OwnershipEffect::CancelCut { range } => self.nodes[node].cutting.retain(|cut| *cut != range),
-                OwnershipEffect::StopEffects { .. } | OwnershipEffect::Asked => {}
+                OwnershipEffect::StopEffects { .. } | OwnershipEffect::Asked | OwnershipEffect::Split { .. } => {}
                 OwnershipEffect::Demote { range, .. } => {
                     self.nodes[node].cutting.retain(|cut| *cut != range);
                     self.counters.moves += 1;

@@ -18,6 +18,8 @@ pub struct KafkaCluster {
     pub(super) tokens: Option<Arc<TokenSource>>,
     /// `sasl.username` and `sasl.password`.
     pub(super) login: Option<(String, ReloadedValue<String>)>,
+    /// librdkafka's mock cluster answers no admin request.
+    pub(super) is_mock: bool,
 }
 
 impl KafkaCluster {
@@ -29,7 +31,7 @@ impl KafkaCluster {
         let password =
             password.map_err(|error| KafkaSettingsError::Refused { why: format!("sasl.password: {error:#}") })?;
         let login = settings.get("sasl.username").map(str::to_owned).zip(password);
-        let cluster = Self { brokers: brokers.to_owned(), settings, group: None, tokens, login };
+        let cluster = Self { brokers: brokers.to_owned(), settings, group: None, tokens, login, is_mock: false };
         cluster.metadata_client().map_err(|error| refused(&error))?;
         cluster.producing_client().map_err(|error| refused(&error))?;
         Ok(cluster)
@@ -39,6 +41,12 @@ impl KafkaCluster {
     #[must_use]
     pub fn brokers(&self) -> &str {
         &self.brokers
+    }
+
+    /// The same cluster, with clients that ask for neither the ids nor the settings of topics.
+    #[must_use]
+    pub fn into_mock(self) -> Self {
+        Self { is_mock: true, ..self }
     }
 
     /// The same cluster, with consumers that name `group`, so that access rules need to allow no other.
@@ -114,7 +122,14 @@ impl KafkaCluster {
 /// A cluster without user settings.
 impl From<&str> for KafkaCluster {
     fn from(brokers: &str) -> Self {
-        Self { brokers: brokers.to_owned(), settings: KafkaSettings::default(), group: None, tokens: None, login: None }
+        Self {
+            brokers: brokers.to_owned(),
+            settings: KafkaSettings::default(),
+            group: None,
+            tokens: None,
+            login: None,
+            is_mock: false,
+        }
     }
 }
 

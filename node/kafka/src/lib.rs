@@ -52,7 +52,7 @@ use self::producer::KafkaProducer;
 pub use self::settings::HIDDEN;
 pub use self::settings::{KafkaSettings, KafkaSettingsError};
 pub use self::topic::create_if_missing;
-pub use self::topic::{create_topic, ensure_topic, missing_topics, probe_brokers, wait_for_topics};
+pub use self::topic::{create_topic, delete_topics, ensure_topic, missing_topics, probe_brokers, wait_for_topics};
 pub use self::topic_config::{TopicCleanup, batch_limit, check_topics, topic_cleanup};
 pub use self::whole_topic::{read_newest, read_topic};
 
@@ -215,7 +215,7 @@ impl EventLog for KafkaLog {
 
     fn identities(&self) -> Result<Vec<TopicIdentity>, LogError> {
         let names: Vec<&str> = self.topics.iter().map(|(_, name)| name).collect();
-        if names.is_empty() {
+        if names.is_empty() || self.cluster.is_mock {
             return Ok(Vec::new());
         }
         let what = || format!("the topic ids of {} at {}", self.topics.names(), self.cluster.brokers());

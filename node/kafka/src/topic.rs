@@ -1,4 +1,4 @@
-//! Creates topics and finds missing ones.
+//! Creates and deletes topics, and finds missing ones.
 
 use std::time::{Duration, Instant};
 
@@ -74,6 +74,17 @@ pub fn create_if_missing(
         std::thread::park_timeout(Duration::from_millis(20));
     }
     Ok(true)
+}
+
+/// # Errors
+/// The brokers reject the request or are unreachable.
+pub async fn delete_topics(cluster: &KafkaCluster, topics: &[&str]) -> Result<(), LogError> {
+    let what = || format!("the deletion of {} at {}", topics.join(", "), cluster.brokers());
+    let admin = cluster.admin_client().map_err(not_created)?;
+    let options = AdminOptions::new().operation_timeout(Some(Duration::from_secs(30)));
+    let results = admin.delete_topics(topics, &options).await.map_err(|error| admin.unavailable(what(), &error))?;
+    let Some((_, code)) = results.into_iter().find_map(Result::err) else { return Ok(()) };
+    Err(LogError::Unavailable { what: what(), why: code.to_string(), help: "delete them with the tools of Kafka" })
 }
 
 #[derive(Clone, Copy, Debug)]

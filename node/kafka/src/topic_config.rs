@@ -65,6 +65,7 @@ fn describe_one(cluster: &KafkaCluster, topic: &str) -> Option<TopicConfig> {
 
 /// Fetches the settings of the topics, in their order.
 async fn describe(cluster: &KafkaCluster, topics: Vec<&str>) -> anyhow::Result<Vec<TopicConfigResult>> {
+    anyhow::ensure!(!cluster.is_mock, "the mock cluster has no settings");
     let admin = cluster.admin_client()?;
     let topics: Vec<ResourceSpecifier<'_>> = topics.into_iter().map(ResourceSpecifier::Topic).collect();
     let options = AdminOptions::new().request_timeout(Some(REQUEST_TIMEOUT));

@@ -1,4 +1,18 @@
-//! Faults for real processes: a [`schedule`] for a cluster, and `kills` of a single node at crash points.
+//! Faults for real processes.
+//!
+//! A [`run`] of `featuregrid chaos` takes a [`plan`] of faults and a [`sample`] of records. It rewrites the
+//! `definitions` for its own `servers`, and starts a cluster in which the [`injector`] causes the faults, some of them
+//! through [`node_faults`]. Meanwhile `load` appends and reads, and at the end `replay` checks the replies.
+//!
+//! [`kills`] ends a single node at crash points.
 
+mod definitions;
+pub mod injector;
 pub mod kills;
-pub mod schedule;
+mod load;
+pub mod node_faults;
+pub mod plan;
+mod replay;
+pub mod run;
+pub mod sample;
+mod servers;

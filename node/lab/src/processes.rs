@@ -54,6 +54,10 @@ impl ReservedPort {
 /// Starts node processes that do not outlive it.
 pub struct NodeLauncher {
     program: PathBuf,
+    /// The command and the flags that begin the arguments of a node.
+    pub command: Vec<OsString>,
+    /// Variables of this process that the nodes do not get.
+    pub hidden_variables: Vec<OsString>,
     /// Standard input of all children. The pipe closes when this process exits, which ends them.
     input: PipeReader,
     _alive: PipeWriter,
@@ -63,7 +67,7 @@ impl NodeLauncher {
     pub fn new() -> anyhow::Result<Self> {
         let program = std::env::current_exe().context("cannot find the path of this program")?;
         let (input, alive) = io::pipe()?;
-        Ok(Self { program, input, _alive: alive })
+        Ok(Self { program, command: vec!["serve".into()], hidden_variables: Vec::new(), input, _alive: alive })
     }
 
     /// Starts a node whose stderr is appended to the file `log_file`.
@@ -79,7 +83,8 @@ impl NodeLauncher {
             .open(log_file)
             .with_context(|| log_file.display().to_string())?;
         let mut command = Command::new(&self.program);
-        command.arg("serve").args(flags.iter().flat_map(|(name, value)| [OsString::from(name), value.clone()]));
+        self.hidden_variables.iter().for_each(|name| _ = command.env_remove(name));
+        command.args(&self.command).args(flags.iter().flat_map(|(name, value)| [OsString::from(name), value.clone()]));
         command.stdin(self.input.try_clone()?).stdout(Stdio::null()).stderr(log_file);
         command.env(ENDS_WITH_INPUT, "1").envs(environment.iter().map(|(name, value)| (name, value)));
         // A separate process group keeps Ctrl-C from reaching the node, so that this process controls how it ends.

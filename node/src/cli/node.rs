@@ -8,6 +8,7 @@ use featuregrid_base::log::OpenLog;
 use featuregrid_base::log::backoff::OutagePolicy;
 use featuregrid_base::memory;
 use featuregrid_kafka::{KafkaCluster, KafkaLog, check_topics, missing_topics, probe_brokers, wait_for_topics};
+use featuregrid_lab::chaos::node_faults::NodeFaults;
 use featuregrid_object_store::crashing::CrashingStore;
 use featuregrid_object_store::open::open;
 use featuregrid_object_store::selftest;
@@ -71,6 +72,8 @@ pub(super) struct PreparedNode<'c> {
     /// `None` with the embedded log.
     cluster: Option<KafkaCluster>,
     pub(super) tls: Option<Arc<TlsContext>>,
+    /// Only in a chaos run.
+    faults: Option<Arc<NodeFaults>>,
 }
 
 impl<'c> PreparedNode<'c> {
@@ -92,19 +95,31 @@ impl<'c> PreparedNode<'c> {
         let cluster = config.brokers.as_ref().map(connect).transpose()?;
         let tls =
             config.tls.clone().map(TlsContext::of_node).transpose().context("cannot load the certificates of `tls`")?;
-        Ok(Self { config, file, definitions, cluster, tls })
+        Ok(Self { config, file, definitions, cluster, tls, faults: None })
+    }
+
+    pub(super) fn with_faults(self, faults: Option<Arc<NodeFaults>>) -> Self {
+        let is_mock = faults.as_ref().is_some_and(|faults| faults.has_mock_brokers);
+        Self {
+            cluster: self.cluster.map(|cluster| if is_mock { cluster.into_mock() } else { cluster }),
+            faults,
+            ..self
+        }
     }
 
     /// Starts the node with the given data folder.
     pub(super) async fn start(self, data: &Path, outage_policy: OutagePolicy) -> anyhow::Result<Node> {
-        let Self { config, file, definitions, cluster, tls } = self;
+        let Self { config, file, definitions, cluster, tls, faults } = self;
         let schema_registry = config.schema_registry.clone().map(RegistryClient::new).transpose()?;
         let store = config.store(data);
         let cluster_members = match &config.grid {
             None => None,
             Some(grid) => {
-                let keyring =
+                let mut keyring =
                     grid.keys.as_deref().map_or_else(|| Ok(ClusterKeyring::insecure()), ClusterKeyring::load)?;
+                if let Some(faults) = faults.clone() {
+                    keyring = keyring.with_loss(faults);
+                }
                 Some(ClusterMembers::listen(grid.clone(), keyring, tls.as_ref()).await?)
             }
         };
@@ -125,12 +140,16 @@ impl<'c> PreparedNode<'c> {
         }
 
         let data = Arc::new(DataDir::open(data)?);
-        if let Some(cluster) = brokers {
+        // A chaos run sets the timestamps of its records, whatever the lateness clock.
+        if let Some(cluster) = brokers.filter(|_| faults.is_none()) {
             check_topics(cluster, &plan).await?;
         }
         let mut objects = open(&store).await?;
         selftest::check(&objects).await?;
         tracing::info!(store = objects.location(), "the object store supports conditional writes");
+        if let Some(faults) = &faults {
+            objects = faults.wrap_store(objects);
+        }
         // Half for the snapshot cache, half for evicted entities.
         let disk = disk_budget(config.disk_budget, &data)? / 2;
         if disk > 0 && matches!(store.location, StoreLocation::Bucket { .. }) {
@@ -139,13 +158,16 @@ impl<'c> PreparedNode<'c> {
         if mutations::AVAILABLE {
             objects = Arc::new(CrashingStore::new(objects));
         }
-        let log: Box<OpenLog> = match &cluster {
+        let mut log: Box<OpenLog> = match &cluster {
             Some(cluster) => KafkaLog::for_plans(cluster, config.group.clone()),
             None => {
                 data.require_log()?;
                 EmbeddedLog::open(&data.log(), plan.sources.len())?.for_plans()
             }
         };
+        if let Some(faults) = &faults {
+            log = faults.wrap_log(log);
+        }
         let dead_letters = cluster
             .clone()
             .zip(config.dead_letters.clone())

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::bail;
 use featuregrid_base::clock;
 use featuregrid_base::log::backoff::OutagePolicy;
+use featuregrid_lab::chaos::node_faults::NodeFaults;
 use featuregrid_lab::processes::{exit_with_parent, is_launched};
 use featuregrid_server::config::{EffectiveSettings, FlagGroup, ListenAddress, NodeConfig};
 use featuregrid_server::node::Node;
@@ -47,9 +48,15 @@ impl ServeArguments {
     }
 }
 
-pub(super) async fn run(arguments: ServeArguments, huge_pages: HugePages) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(
+    arguments: ServeArguments,
+    huge_pages: HugePages,
+    faults: Option<Arc<NodeFaults>>,
+) -> anyhow::Result<ExitCode> {
     enable_mutation(arguments.mutation.as_deref())?;
-    exit_with_parent()?;
+    if faults.is_none() {
+        exit_with_parent()?;
+    }
     let effective = arguments.effective()?;
     let config = NodeConfig::of(&effective)?;
     let Some(data) = &config.data else {
@@ -60,7 +67,7 @@ pub(super) async fn run(arguments: ServeArguments, huge_pages: HugePages) -> any
     }
     let collector = TraceExporter::start(effective.get("node.name"));
     let stop = shutdown_signal();
-    let prepared = PreparedNode::new(&config)?;
+    let prepared = PreparedNode::new(&config)?.with_faults(faults);
     let security = PortSecurity::start(prepared.tls.clone(), config.client_certificates, config.access.as_ref(), data)?;
     let monitoring = match &config.metrics {
         None => None,

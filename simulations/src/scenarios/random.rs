@@ -10,57 +10,126 @@ use crate::random::RandomStream;
 
 /// Every random scenario, gentlest first.
 pub const ALL: &[Scenario] = &[
-    Scenario { name: "steady", about: "no faults", mutations: &[], expand: steady },
-    Scenario {
-        name: "crash_loop",
-        about: "nodes crash, lose their memory and restart",
-        mutations: &[],
-        expand: crash_loop,
-    },
-    Scenario {
-        name: "zombies",
-        about: "nodes freeze and resume after their ranges have moved",
-        mutations: &[],
-        expand: zombies,
-    },
-    Scenario {
-        name: "store_brownout",
-        about: "object store: unknown results, 409, delays, outages",
-        mutations: &[],
-        expand: store_brownout,
-    },
-    Scenario {
-        name: "lossy_net",
-        about: "network: loss, duplicates, reordering, one-way disconnections",
-        mutations: &[],
-        expand: lossy_net,
-    },
-    Scenario {
-        name: "moves_and_joins",
-        about: "ranges move under load, nodes join",
-        mutations: &[],
-        expand: moves_and_joins,
-    },
-    Scenario {
-        name: "definitions_under_load",
-        about: "definitions change while everything runs",
-        mutations: &[],
-        expand: definitions_under_load,
-    },
-    Scenario {
-        name: "durable",
-        about: "crashes, also during recovery, object store faults, and a log that deletes old records",
-        mutations: &[],
-        expand: durable,
-    },
-    Scenario {
-        name: "exploded_records",
-        about: "records of several rows and wide decimals, with crashes, moves and changes of definitions",
-        mutations: &[],
-        expand: exploded_records,
-    },
-    Scenario { name: "everything", about: "all faults at once", mutations: &[], expand: everything },
+    scenario::<0>(),
+    scenario::<1>(),
+    scenario::<2>(),
+    scenario::<3>(),
+    scenario::<4>(),
+    scenario::<5>(),
+    scenario::<6>(),
+    scenario::<7>(),
+    scenario::<8>(),
+    scenario::<9>(),
 ];
+
+const fn scenario<const INDEX: usize>() -> Scenario {
+    let FaultSwarm { name, about, .. } = SWARMS[INDEX];
+    Scenario { name, about, mutations: &[], expand: |seed| SWARMS[INDEX].plan(seed, ClusterSize::default()) }
+}
+
+/// The plan of a random scenario for a cluster of this size; `None` for other scenarios.
+#[must_use]
+pub fn sized(name: &str, seed: u64, size: ClusterSize) -> Option<RunPlan> {
+    SWARMS.iter().find(|swarm| swarm.name == name).map(|swarm| swarm.plan(seed, size))
+}
+
+/// What is absent is drawn from the seed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ClusterSize {
+    /// At least 2.
+    pub nodes: Option<u32>,
+    pub ranges: Option<u32>,
+    pub partitions: Option<u32>,
+    pub copies: Option<u32>,
+}
+
+/// A run has every kind of `always`, and each of `sometimes` with even odds.
+#[derive(Clone, Copy)]
+struct FaultSwarm {
+    name: &'static str,
+    about: &'static str,
+    adjust: fn(&mut RunPlanBuilder),
+    always: &'static [FaultFamily],
+    sometimes: &'static [FaultFamily],
+}
+
+const STEADY: FaultSwarm =
+    FaultSwarm { name: "steady", about: "no faults", adjust: |_| {}, always: &[], sometimes: &[] };
+
+const SWARMS: [FaultSwarm; 10] = {
+    use FaultFamily::{
+        Apply, Clocks, Crash, Cut, Freeze, FrozenReader, Join, Log, LoneLeader, LossyNet, Move, Outage, Quiet, Readers,
+        RepeatedCrash, ShardCrash, ShortRetention, StoreCut, Suspend, Unknown, Write,
+    };
+    [
+        STEADY,
+        FaultSwarm {
+            name: "crash_loop",
+            about: "nodes crash, lose their memory and restart",
+            always: &[Crash, Suspend, Readers],
+            sometimes: &[Clocks, Log, Apply, ShardCrash],
+            ..STEADY
+        },
+        FaultSwarm {
+            name: "zombies",
+            about: "nodes freeze and resume after their ranges have moved",
+            always: &[Freeze, Freeze],
+            sometimes: &[FrozenReader, Quiet, StoreCut, Clocks, Apply, Cut, Move],
+            ..STEADY
+        },
+        FaultSwarm {
+            name: "store_brownout",
+            about: "object store: unknown results, 409, delays, outages",
+            always: &[Unknown, Outage],
+            sometimes: &[Write, Crash, Move, Apply],
+            ..STEADY
+        },
+        FaultSwarm {
+            name: "lossy_net",
+            about: "network: loss, duplicates, reordering, one-way disconnections",
+            always: &[LossyNet, Cut],
+            sometimes: &[Readers, Move, Log],
+            ..STEADY
+        },
+        FaultSwarm {
+            name: "moves_and_joins",
+            about: "ranges move under load, nodes join",
+            always: &[Move, Move, Write, Join],
+            sometimes: &[LossyNet, Readers, Crash, ShardCrash],
+            ..STEADY
+        },
+        FaultSwarm {
+            name: "definitions_under_load",
+            about: "definitions change while everything runs",
+            always: &[Apply, Apply],
+            sometimes: &[LoneLeader, FrozenReader, Crash, LossyNet, Log, Move, Freeze, Quiet],
+            ..STEADY
+        },
+        FaultSwarm {
+            name: "durable",
+            about: "crashes, also during recovery, object store faults, and a log that deletes old records",
+            adjust: snapshot_often,
+            always: &[ShortRetention, Unknown, RepeatedCrash],
+            sometimes: &[RepeatedCrash, Crash, Outage, Write, StoreCut, Freeze, Move, Apply],
+        },
+        FaultSwarm {
+            name: "exploded_records",
+            about: "records of several rows and wide decimals, with crashes, moves and changes of definitions",
+            adjust: explode_records,
+            always: &[Crash, Move, Readers],
+            sometimes: &[Apply, LossyNet, Freeze, Log],
+        },
+        FaultSwarm {
+            name: "everything",
+            about: "all faults at once",
+            sometimes: &[
+                Crash, Suspend, Freeze, Clocks, LossyNet, Cut, Unknown, Outage, Apply, Move, Join, Log, Readers,
+                StoreCut, Quiet, Write, ShardCrash,
+            ],
+            ..STEADY
+        },
+    ]
+};
 
 /// Write classes that faults target. Releases are listed twice, because losing one costs most.
 const WRITES: [WriteClass; 8] = [
@@ -100,96 +169,8 @@ enum FaultFamily {
     Write,
 }
 
-fn steady(seed: u64) -> RunPlan {
-    RunPlanBuilder::new("steady", seed).finish()
-}
-
-fn crash_loop(seed: u64) -> RunPlan {
-    swarm(
-        "crash_loop",
-        seed,
-        &[FaultFamily::Crash, FaultFamily::Suspend, FaultFamily::Readers],
-        &[FaultFamily::Clocks, FaultFamily::Log, FaultFamily::Apply, FaultFamily::ShardCrash],
-    )
-}
-
-fn zombies(seed: u64) -> RunPlan {
-    swarm(
-        "zombies",
-        seed,
-        &[FaultFamily::Freeze, FaultFamily::Freeze],
-        &[
-            FaultFamily::FrozenReader,
-            FaultFamily::Quiet,
-            FaultFamily::StoreCut,
-            FaultFamily::Clocks,
-            FaultFamily::Apply,
-            FaultFamily::Cut,
-            FaultFamily::Move,
-        ],
-    )
-}
-
-fn store_brownout(seed: u64) -> RunPlan {
-    swarm(
-        "store_brownout",
-        seed,
-        &[FaultFamily::Unknown, FaultFamily::Outage],
-        &[FaultFamily::Write, FaultFamily::Crash, FaultFamily::Move, FaultFamily::Apply],
-    )
-}
-
-fn lossy_net(seed: u64) -> RunPlan {
-    swarm(
-        "lossy_net",
-        seed,
-        &[FaultFamily::LossyNet, FaultFamily::Cut],
-        &[FaultFamily::Readers, FaultFamily::Move, FaultFamily::Log],
-    )
-}
-
-fn moves_and_joins(seed: u64) -> RunPlan {
-    swarm(
-        "moves_and_joins",
-        seed,
-        &[FaultFamily::Move, FaultFamily::Move, FaultFamily::Write, FaultFamily::Join],
-        &[FaultFamily::LossyNet, FaultFamily::Readers, FaultFamily::Crash, FaultFamily::ShardCrash],
-    )
-}
-
-fn definitions_under_load(seed: u64) -> RunPlan {
-    swarm(
-        "definitions_under_load",
-        seed,
-        &[FaultFamily::Apply, FaultFamily::Apply],
-        &[
-            FaultFamily::LoneLeader,
-            FaultFamily::FrozenReader,
-            FaultFamily::Crash,
-            FaultFamily::LossyNet,
-            FaultFamily::Log,
-            FaultFamily::Move,
-            FaultFamily::Freeze,
-            FaultFamily::Quiet,
-        ],
-    )
-}
-
-fn everything(seed: u64) -> RunPlan {
-    use FaultFamily::{
-        Apply, Clocks, Crash, Cut, Freeze, Join, Log, LossyNet, Move, Outage, Quiet, Readers, ShardCrash, StoreCut,
-        Suspend, Unknown, Write,
-    };
-    let all = &[
-        Crash, Suspend, Freeze, Clocks, LossyNet, Cut, Unknown, Outage, Apply, Move, Join, Log, Readers, StoreCut,
-        Quiet, Write, ShardCrash,
-    ];
-    swarm("everything", seed, &[], all)
-}
-
 /// Short runs with frequent snapshots; in most seeds some ranges are idle.
-fn durable(seed: u64) -> RunPlan {
-    let mut draft = RunPlanBuilder::new("durable", seed);
+fn snapshot_often(draft: &mut RunPlanBuilder) {
     let mut random = draft.random("state");
     let plan = draft.plan();
     plan.safety_ms = random.between(12_000, 16_000) as u32;
@@ -198,50 +179,34 @@ fn durable(seed: u64) -> RunPlan {
     plan.cluster.snapshot_ms = *random.pick(&[400, 1_000, 2_500]).unwrap_or(&1_000);
     plan.workload.spell_ms = *random.pick(&[0, 1_500, 5_000]).unwrap_or(&0);
     (plan.workload.events_per_s, plan.workload.reads_per_s) = (110, 40);
-    swarm_over(
-        draft,
-        &[FaultFamily::ShortRetention, FaultFamily::Unknown, FaultFamily::RepeatedCrash],
-        &[
-            FaultFamily::RepeatedCrash,
-            FaultFamily::Crash,
-            FaultFamily::Outage,
-            FaultFamily::Write,
-            FaultFamily::StoreCut,
-            FaultFamily::Freeze,
-            FaultFamily::Move,
-            FaultFamily::Apply,
-        ],
-    )
 }
 
-fn exploded_records(seed: u64) -> RunPlan {
-    let mut draft = RunPlanBuilder::new("exploded_records", seed);
+fn explode_records(draft: &mut RunPlanBuilder) {
     let workload = &mut draft.plan().workload;
     workload.rows = 4;
     workload.disorder_ms /= 2;
-    swarm_over(
-        draft,
-        &[FaultFamily::Crash, FaultFamily::Move, FaultFamily::Readers],
-        &[FaultFamily::Apply, FaultFamily::LossyNet, FaultFamily::Freeze, FaultFamily::Log],
-    )
 }
 
-/// Takes every kind of `always` and each of `sometimes` with even odds.
-fn swarm(name: &'static str, seed: u64, always: &[FaultFamily], sometimes: &[FaultFamily]) -> RunPlan {
-    swarm_over(RunPlanBuilder::new(name, seed), always, sometimes)
-}
-
-fn swarm_over(mut draft: RunPlanBuilder, always: &[FaultFamily], sometimes: &[FaultFamily]) -> RunPlan {
-    let mut random = draft.random("swarm");
-    for kind in always {
-        schedule_faults(&mut draft, &mut random, *kind);
-    }
-    for kind in sometimes {
-        if random.chance(500) {
+impl FaultSwarm {
+    fn plan(&self, seed: u64, size: ClusterSize) -> RunPlan {
+        let mut draft = RunPlanBuilder::new(self.name, seed);
+        (self.adjust)(&mut draft);
+        let cluster = &mut draft.plan().cluster;
+        cluster.nodes = size.nodes.unwrap_or(cluster.nodes);
+        cluster.ranges = size.ranges.unwrap_or(cluster.ranges);
+        cluster.partitions = size.partitions.unwrap_or(cluster.partitions);
+        cluster.standbys = size.copies.map_or(cluster.standbys, |copies| copies - 1);
+        let mut random = draft.random("swarm");
+        for kind in self.always {
             schedule_faults(&mut draft, &mut random, *kind);
         }
+        for kind in self.sometimes {
+            if random.chance(500) {
+                schedule_faults(&mut draft, &mut random, *kind);
+            }
+        }
+        draft.finish()
     }
-    draft.finish()
 }
 
 /// Schedules faults of one kind at random times.
@@ -257,6 +222,8 @@ fn schedule_faults(draft: &mut RunPlanBuilder, random: &mut RandomStream, kind: 
         FaultFamily::Move => random.between(3, 9),
         _ => random.between(1, 4),
     };
+    let partitions = draft.partitions().min(2);
+    let partition = |random: &mut RandomStream| random.below(partitions.into()) as u32;
     for _ in 0..times {
         let at = random.between(2_000, i64::from(draft.safety_ms()) - 4_000) as u32;
         let node = random.below(u64::from(draft.nodes())) as u32;
@@ -321,8 +288,8 @@ fn schedule_faults(draft: &mut RunPlanBuilder, random: &mut RandomStream, kind: 
             FaultFamily::Log => match random.below(4) {
                 0 => draft.at(at, SimFaultKind::AddPartition),
                 1 => draft.at(at, SimFaultKind::Retention),
-                2 => draft.at(at, SimFaultKind::LeaderChange { partition: random.below(2) as u32 }),
-                _ => draft.at(at, SimFaultKind::FetchStall { node, partition: random.below(2) as u32, for_ms }),
+                2 => draft.at(at, SimFaultKind::LeaderChange { partition: partition(random) }),
+                _ => draft.at(at, SimFaultKind::FetchStall { node, partition: partition(random), for_ms }),
             },
             FaultFamily::RepeatedCrash => {
                 // Crash twice more, during recovery.
@@ -345,7 +312,7 @@ fn schedule_faults(draft: &mut RunPlanBuilder, random: &mut RandomStream, kind: 
                 let rule = StoreRule { node: None, class, skip: 0, count: random.between(1, 4) as u32, treat };
                 draft.at(at, SimFaultKind::Write { rule, for_ms: 20_000 });
             }
-            FaultFamily::Readers => draft.at(at, SimFaultKind::ReaderTo { partition: random.below(2) as u32, node }),
+            FaultFamily::Readers => draft.at(at, SimFaultKind::ReaderTo { partition: partition(random), node }),
         }
     }
 }

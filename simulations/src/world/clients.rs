@@ -77,6 +77,7 @@ impl SimWorld<'_, '_> {
         let nodes: Vec<NodeId> =
             (0..).map(NodeId).zip(&self.machines).filter(|(_, machine)| on(machine)).map(|(node, _)| node).collect();
         if let Some((to, read)) = self.clients.next(now, &nodes, self.ranges) {
+            self.recording.iter_mut().for_each(|recording| recording.on_read(read.id, now));
             self.with_node(to, |node, context| node.on_read(context, read, true));
         }
         let pause = self.clients.pause();
@@ -88,6 +89,7 @@ impl SimWorld<'_, '_> {
         let client = answer.read.id as usize % self.clients.tokens.len();
         self.clients.tokens[client].raise(&answer.v);
         self.observer.report.reads += 1;
+        self.record_reply(answer.read.id, &answer.v);
         self.observer.observe(
             self.heap.now(),
             &ObservedFact::Served { node: answer.node, range: answer.read.range, v: &answer.v },

@@ -284,7 +284,7 @@ impl ActorWorld {
             starts: positions.clone(),
         };
         // If the shard dies meanwhile, the next feed retries with its new incarnation.
-        let Ok(result) = shard_handle.load(installed.loader().unwrap()).await else { return };
+        let Ok(result) = shard_handle.load(installed.loader().expect("the heads are intact")).await else { return };
         result.expect("the snapshot is restored");
         let reading =
             |(partition, position)| (partition, RecordDecoder::new(Arc::clone(&self.plan), partition, position));

@@ -1,8 +1,7 @@
 //! `featuregrid demo --nodes N`: a local cluster of processes on one topic and one bucket, under load from
-//! [`crate::load`]. With `--chaos`, nodes join, leave, are killed and freeze as
-//! [`crate::chaos::schedule`] schedules.
+//! [`crate::load`]. With `--chaos`, nodes join, leave, are killed and freeze as in
+//! [`crate::chaos`].
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -14,6 +13,7 @@ use featuregrid_protocol::client::ClientTimeouts;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_server::serve::{ConsoleChannel, ConsoleServer};
 use featuregrid_server::tls::NodeDialer;
+use featuregrid_simulations::timeline::FaultSpan;
 use futures_util::future::OptionFuture;
 use serde_json::{Value, json};
 use tonic::Status;
@@ -22,11 +22,12 @@ use tower::ServiceExt as _;
 use super::showcase::{self, DemoShowcase};
 use super::verify::percentile;
 use super::{DemoResources, DemoSettings};
-use crate::chaos::schedule::{ChaosFault, ChaosSchedule};
+use crate::chaos::injector::FaultInjector;
+use crate::chaos::plan::{ChaosFault, ChaosSchedule};
 use crate::demo::session::ENTITIES;
 use crate::load::{self, LoadSettings, ReadCounters};
 use crate::outcome::CheckOutcome;
-use crate::processes::local_cluster::{LocalCluster, LocalClusterSettings, OwnershipSummary};
+use crate::processes::local_cluster::{LocalCluster, LocalClusterSettings};
 
 /// The rates are low because the cluster may share a small machine with its clients.
 const EVENTS_PER_SECOND: u64 = 500;
@@ -36,8 +37,6 @@ const DEFAULT_DURATION: Duration = Duration::from_secs(90);
 const PAUSE: Duration = Duration::from_secs(2);
 /// No fault starts with less than this time left, so that the last one ends before the load does.
 const FAULT_DURATION_MAX: Duration = Duration::from_secs(20);
-/// Long enough for other nodes to take over the ranges of a frozen node.
-const FREEZE_DURATION: Duration = Duration::from_secs(8);
 
 pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, nodes: u16) -> anyhow::Result<CheckOutcome> {
     let common = LocalClusterSettings {
@@ -47,19 +46,18 @@ pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, nodes
         store: settings.store_flags.clone(),
         tls: None,
     };
-    let mut cluster = LocalCluster::new(common, nodes.into())?;
-    for node in 1..=usize::from(nodes) {
-        cluster.start(node)?;
-    }
-    let begun = cluster.settle().await?;
+    let mut injector = FaultInjector::new(LocalCluster::new(common, nodes.into())?, nodes.into());
+    (1..=usize::from(nodes)).try_for_each(|node| injector.start(node))?;
+    injector.await_recovery().await?;
+    let addresses = injector.cluster.addresses();
     let showcase =
-        OptionFuture::from((!settings.verify).then(|| DemoShowcase::start(settings, any_node(cluster.addresses()))));
+        OptionFuture::from((!settings.verify).then(|| DemoShowcase::start(settings, any_node(addresses.clone()))));
     let showcase = showcase.await.transpose()?;
     let counts = Arc::new(ReadCounters::default());
     let timeouts = ClientTimeouts::default();
     let load = LoadSettings {
         workload: settings.workload,
-        addresses: cluster.addresses(),
+        addresses,
         events: EVENTS_PER_SECOND,
         reads: READS_PER_SECOND,
         entities: ENTITIES,
@@ -72,23 +70,24 @@ pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, nodes
         counts: Arc::clone(&counts),
         is_interrupted: Arc::default(),
     };
-    let mut chaos = ChaosRun { begin: Instant::now(), counts, fault_counts: BTreeMap::new(), recoveries: Vec::new() };
-    chaos.print_event("the cluster is complete", &begun);
-    let until = chaos.begin + load.duration;
+    injector.began = Instant::now();
+    print_event(&injector, &counts, "the cluster is complete");
+    let until = injector.began + load.duration;
     let injecting = async {
         if settings.chaos {
-            chaos.inject_faults(&mut cluster, ChaosSchedule::new(settings.seed), until).await?;
+            inject_faults(&mut injector, ChaosSchedule::new(settings.seed, nodes.into()), &counts, until).await?;
         }
-        Ok(chaos)
+        Ok(())
     };
-    let (loaded, chaos) = tokio::try_join!(load::run(load, resources.log, settings.verify), injecting)?;
+    let (loaded, ()) = tokio::try_join!(load::run(load, resources.log, settings.verify), injecting)?;
     OptionFuture::from(showcase.map(DemoShowcase::stop)).await;
     let (report, comparison) = loaded;
     for it in &comparison.mismatches {
         say!("{it}");
     }
-    let has_passed = report.reads.failed == 0 && comparison.differing == 0;
-    Ok(CheckOutcome { report: chaos.report(serde_json::to_value(report)?, nodes), has_passed })
+    injector.crashes.iter().for_each(|crash| say!("{crash}"));
+    let has_passed = report.reads.failed == 0 && comparison.differing == 0 && injector.crashes.is_empty();
+    Ok(CheckOutcome { report: add_faults(injector, serde_json::to_value(report)?, nodes), has_passed })
 }
 
 /// Calls one node, and after a failure the next one.
@@ -105,95 +104,44 @@ fn any_node(addresses: Vec<String>) -> ConsoleChannel {
     }))
 }
 
-/// Injects faults, and records their counts and recovery times.
-struct ChaosRun {
-    begin: Instant,
-    counts: Arc<ReadCounters>,
-    fault_counts: BTreeMap<ChaosFault, u64>,
-    /// Time from each failure until live nodes owned all ranges.
-    recoveries: Vec<Duration>,
+fn print_event(injector: &FaultInjector, ReadCounters { reads, failed }: &ReadCounters, what: &str) {
+    let at = injector.began.elapsed().as_secs_f64();
+    let reads = reads.load(Ordering::Relaxed);
+    let failed = failed.load(Ordering::Relaxed);
+    eprintln!("{at:6.1} s  {what:<68} {}; {} reads, {failed} failed", injector.owners(), thousands(reads));
 }
 
-impl ChaosRun {
-    fn print_event(&self, what: &str, summary: &OwnershipSummary) {
-        let at = self.begin.elapsed().as_secs_f64();
-        let ReadCounters { reads, failed } = &*self.counts;
-        let reads = reads.load(Ordering::Relaxed);
-        let failed = failed.load(Ordering::Relaxed);
-        eprintln!("{at:6.1} s  {what:<42} {summary}; {} reads, {failed} failed", thousands(reads));
-    }
-
-    async fn inject_faults(
-        &mut self,
-        cluster: &mut LocalCluster,
-        mut schedule: ChaosSchedule,
-        until: Instant,
-    ) -> anyhow::Result<()> {
-        while Instant::now() + FAULT_DURATION_MAX < until {
-            tokio::time::sleep(PAUSE).await;
-            let (fault, node) = schedule.next(&cluster.nodes());
-            *self.fault_counts.entry(fault).or_default() += 1;
-            match fault {
-                ChaosFault::Join => cluster.start(node)?,
-                ChaosFault::Drain => {
-                    cluster.drain(node).await?;
-                    cluster.stop(node).await?;
-                }
-                ChaosFault::Restart => {
-                    cluster.stop(node).await?;
-                    cluster.start(node)?;
-                }
-                ChaosFault::Kill => {
-                    cluster.kill(node).await?;
-                    self.await_takeover(cluster, node, "was killed").await?;
-                    cluster.start(node)?;
-                }
-                ChaosFault::Freeze => {
-                    let wakes = Instant::now() + FREEZE_DURATION;
-                    cluster.freeze(node).await?;
-                    self.await_takeover(cluster, node, "is frozen").await?;
-                    tokio::time::sleep_until(wakes.into()).await;
-                    cluster.wake(node).await.context("a replaced node must stop")?;
-                    cluster.start(node)?;
-                }
+async fn inject_faults(
+    injector: &mut FaultInjector,
+    mut schedule: ChaosSchedule,
+    counts: &ReadCounters,
+    until: Instant,
+) -> anyhow::Result<()> {
+    loop {
+        // A join first, so that the cluster never shrinks below its initial size.
+        let mut round = schedule.round(&[ChaosFault::Join]);
+        round.extend(schedule.round(&[ChaosFault::Drain, ChaosFault::Restart, ChaosFault::Kill, ChaosFault::Freeze]));
+        for step in round {
+            if Instant::now() + FAULT_DURATION_MAX >= until {
+                return Ok(());
             }
-            let what = match fault {
-                ChaosFault::Join => "joined",
-                ChaosFault::Drain => "handed over its ranges and left",
-                ChaosFault::Restart => "handed over its ranges and restarted",
-                ChaosFault::Kill | ChaosFault::Freeze => "is back",
-            };
-            let summary = cluster.settle().await?;
-            self.print_event(&format!("node-{node} {what}"), &summary);
+            tokio::time::sleep(PAUSE).await;
+            let FaultSpan { fault, target, effect, .. } = injector.run(step).await?;
+            let what = format!("{fault} of {target}: {}", effect.as_deref().context("a fault had no effect")?);
+            print_event(injector, counts, &what);
         }
-        Ok(())
     }
+}
 
-    /// Waits until the node's ranges have been taken over.
-    async fn await_takeover(&mut self, cluster: &LocalCluster, node: usize, how: &str) -> anyhow::Result<()> {
-        let since = Instant::now();
-        let summary = cluster.wait_for_takeover(node).await?;
-        self.recoveries.push(since.elapsed());
-        self.print_event(&format!("node-{node} {how}; others took over"), &summary);
-        Ok(())
+/// Adds fault counts and recovery times to the load report.
+fn add_faults(mut injector: FaultInjector, mut report: Value, nodes: u16) -> Value {
+    injector.takeovers.sort_unstable();
+    report["nodes"] = nodes.into();
+    for fault in [ChaosFault::Join, ChaosFault::Drain, ChaosFault::Restart, ChaosFault::Kill, ChaosFault::Freeze] {
+        let times = injector.timeline.faults.iter().filter(|it| it.fault == fault.name()).count();
+        report[format!("{}s", fault.name())] = times.into();
     }
-
-    /// Adds fault counts and recovery times to the load report.
-    fn report(mut self, mut report: Value, nodes: u16) -> Value {
-        self.recoveries.sort_unstable();
-        report["nodes"] = nodes.into();
-        let times = |fault| self.fault_counts.get(&fault).copied().unwrap_or(0);
-        for (name, fault) in [
-            ("joins", ChaosFault::Join),
-            ("drains", ChaosFault::Drain),
-            ("restarts", ChaosFault::Restart),
-            ("kills", ChaosFault::Kill),
-            ("freezes", ChaosFault::Freeze),
-        ] {
-            report[name] = times(fault).into();
-        }
-        let of = |percent| percentile(&self.recoveries, percent);
-        report["recovery_ms"] = json!({ "p50": of(50), "max": of(100) });
-        report
-    }
+    let of = |percent| percentile(&injector.takeovers, percent);
+    report["recovery_ms"] = json!({ "p50": of(50), "max": of(100) });
+    report
 }

@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use featuregrid_object_store::local::LocalStore;
-use featuregrid_object_store::object::ObjectStore as _;
+use featuregrid_object_store::settings::StoreLocation;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
-use featuregrid_protocol::wire::v1::{DrainRequest, GetMembersRequest, GetRangesRequest, Member, Range};
+use featuregrid_protocol::wire::v1::{GetMembersRequest, GetRangesRequest, Member, Range};
 use featuregrid_server::cluster::gossip::ClusterKeyring;
 use featuregrid_server::config::FlagValue;
 use featuregrid_server::tls::{NodeDialer, TlsContext, TlsSettings};
@@ -26,7 +26,7 @@ use crate::cpu;
 /// Few enough ranges that a small machine snapshots all of them in seconds.
 pub const RANGES: u32 = 64;
 /// Replicas per range.
-const REPLICAS: usize = 2;
+pub const REPLICAS: u32 = 2;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -55,13 +55,16 @@ pub struct LocalClusterSettings<'a> {
 }
 
 pub struct LocalCluster {
-    launcher: NodeLauncher,
+    pub(crate) launcher: NodeLauncher,
     /// Flags shared by all nodes.
-    flags: Vec<(&'static str, OsString)>,
-    key: String,
+    pub(crate) flags: Vec<(&'static str, OsString)>,
+    pub(crate) environment: Vec<(String, String)>,
+    pub(crate) ranges: u32,
+    pub(crate) copies: u32,
+    pub(crate) log_folder: PathBuf,
     dial: NodeDialer,
     folder: PathBuf,
-    /// The shared folder, if no object store was configured.
+    /// The object store, if it is a folder.
     shared: Option<LocalStore>,
     ports: BTreeMap<usize, NodePorts>,
     running: BTreeMap<usize, Child>,
@@ -80,18 +83,17 @@ impl LocalCluster {
         let mut flags: Vec<(&'static str, OsString)> = vec![
             ("--definitions", definitions.into()),
             ("--brokers", brokers.into()),
-            ("--ranges", RANGES.to_string().into()),
-            ("--copies", REPLICAS.to_string().into()),
             ("--seeds", seeds.into()),
-            ("--snapshot-interval", "5s".into()),
             ("--history-every", "off".into()),
             ("--feast", "off".into()),
             ("--metrics", "off".into()),
             ("--console", "off".into()),
             ("--health-every", "5s".into()),
         ];
-        let shared = if store.is_empty() { Some(LocalStore::open(&folder.join("store"))?) } else { None };
-        flags.extend(shared.iter().map(|shared| ("--store", shared.location().into())));
+        let url = store.iter().find(|given| given.name == "store.url").map(|given| StoreLocation::parse(&given.value));
+        let location = url.transpose()?.unwrap_or(StoreLocation::Folder(std::path::absolute(folder.join("store"))?));
+        let shared = if let StoreLocation::Folder(path) = &location { Some(LocalStore::open(path)?) } else { None };
+        flags.extend(store.is_empty().then(|| ("--store", location.to_string().into())));
         flags.extend(store.into_iter().map(|given| (given.flag, OsString::from(given.value))));
         if let Some(TlsSettings { ca, identity: Some(own), name }) = &tls {
             let files = [("--tls-ca", ca), ("--tls-certificate", &own.certificate), ("--tls-key", &own.key)];
@@ -99,10 +101,26 @@ impl LocalCluster {
             flags.push(("--tls-name", name.into()));
         }
         let launcher = NodeLauncher::new()?;
-        let key = ClusterKeyring::new_key();
+        let environment = [
+            ("FEATUREGRID_GOSSIP__KEYS", ClusterKeyring::new_key()),
+            ("FEATUREGRID_STORE__SNAPSHOT_INTERVAL", "5s".to_owned()),
+        ];
+        let environment = environment.map(|(name, value)| (name.to_owned(), value)).into();
         let folder = folder.to_owned();
         let dial = NodeDialer::new(tls.map(TlsContext::load).transpose()?);
-        Ok(Self { launcher, flags, key, dial, folder, shared, ports, running: BTreeMap::new() })
+        Ok(Self {
+            launcher,
+            flags,
+            environment,
+            ranges: RANGES,
+            copies: REPLICAS,
+            log_folder: folder.clone(),
+            dial,
+            folder,
+            shared,
+            ports,
+            running: BTreeMap::new(),
+        })
     }
 
     /// Starts or restarts a node.
@@ -111,17 +129,42 @@ impl LocalCluster {
             Entry::Occupied(node_ports) => node_ports.into_mut(),
             Entry::Vacant(free) => free.insert(NodePorts::reserve()?),
         };
-        let own: [(&str, OsString); 4] = [
+        let own: [(&str, OsString); 6] = [
+            ("--ranges", self.ranges.to_string().into()),
+            ("--copies", self.copies.to_string().into()),
             ("--name", name(node).into()),
             ("--data", self.folder.join(name(node)).into()),
             ("--listen", node_ports.listen.address.clone().into()),
             ("--gossip", node_ports.gossip.address.clone().into()),
         ];
         let flags = self.flags.iter().cloned().chain(own).collect::<Vec<_>>();
-        let log_file = self.folder.join(format!("{}.log", name(node)));
-        let child = self.launcher.start(&flags, &[("FEATUREGRID_GOSSIP__KEYS", self.key.clone())], &log_file)?;
+        let environment: Vec<_> = self.environment.iter().map(|(name, value)| (name.as_str(), value.clone())).collect();
+        let child = self.launcher.start(&flags, &environment, &self.log_file(node))?;
         self.running.insert(node, child);
         Ok(())
+    }
+
+    pub fn data_folder(&self, node: usize) -> PathBuf {
+        self.folder.join(name(node))
+    }
+
+    pub fn log_file(&self, node: usize) -> PathBuf {
+        self.log_folder.join(format!("{}.log", name(node)))
+    }
+
+    /// A new connection to a node. No call on it takes longer than `timeout`.
+    pub fn channel(&self, node: usize, timeout: Duration) -> anyhow::Result<Channel> {
+        let node_ports = self.ports.get(&node).context("there is no such node")?;
+        let endpoint = Endpoint::from_shared(format!("http://{}", node_ports.listen.address))?;
+        Ok(self.dial.connect_lazy(&endpoint.timeout(timeout)))
+    }
+
+    /// Removes the nodes that have ended from the running ones.
+    pub fn reap(&mut self) -> Vec<(usize, ExitStatus)> {
+        let ended: Vec<_> =
+            self.running.iter_mut().filter_map(|(node, child)| Some((*node, child.try_wait().ok()??))).collect();
+        ended.iter().for_each(|(node, _)| _ = self.running.remove(node));
+        ended
     }
 
     /// The numbers of the running nodes.
@@ -132,15 +175,6 @@ impl LocalCluster {
     /// The client addresses of the running nodes.
     pub fn addresses(&self) -> Vec<String> {
         self.running.keys().filter_map(|node| Some(self.ports.get(node)?.listen.address.clone())).collect()
-    }
-
-    /// Drains a node for permanent removal.
-    pub async fn drain(&self, node: usize) -> anyhow::Result<()> {
-        let node_ports = self.ports.get(&node).context("there is no such node")?;
-        let endpoint = Endpoint::from_shared(format!("http://{}", node_ports.listen.address))?;
-        let mut admin = AdminClient::new(self.dial.connect_lazy(&endpoint));
-        admin.drain(DrainRequest::default()).await.context("cannot drain a node")?;
-        Ok(())
     }
 
     /// Stops a node with SIGTERM and waits until it has transferred its ranges and exited.
@@ -172,13 +206,7 @@ impl LocalCluster {
         tokio::task::spawn_blocking(stopped).await?.with_context(|| name(node))
     }
 
-    /// Resumes a frozen node and waits until it exits because it was replaced.
-    pub async fn wake(&mut self, node: usize) -> anyhow::Result<()> {
-        self.signal(node, Signal::CONT)?;
-        self.wait_for_exit(node).await.map(drop)
-    }
-
-    fn signal(&self, node: usize, signal: Signal) -> anyhow::Result<()> {
+    pub fn signal(&self, node: usize, signal: Signal) -> anyhow::Result<()> {
         kill_process(self.process(node)?, signal).with_context(|| name(node))
     }
 
@@ -199,23 +227,25 @@ impl LocalCluster {
 
     /// Waits until all running nodes are members, and every range has an owner and all its replicas.
     pub async fn settle(&self) -> anyhow::Result<OwnershipSummary> {
+        self.wait_until(None, |summary| self.is_whole(summary)).await.context("the cluster is not complete")
+    }
+
+    pub fn is_whole(&self, summary: &OwnershipSummary) -> bool {
         let nodes = self.running.len();
-        let copies = REPLICAS.min(self.running.len()) as u32;
-        let is_whole = |summary: &OwnershipSummary| {
-            summary.owned.len() == nodes && summary.is_owned() && summary.held >= RANGES * copies
-        };
-        self.wait_until(None, is_whole).await.context("the cluster is not complete")
+        summary.owned.len() == nodes
+            && summary.is_owned()
+            && summary.held >= self.ranges * self.copies.min(nodes as u32)
     }
 
     /// Waits until all ranges are owned by nodes other than `node`.
     pub async fn wait_for_takeover(&self, node: usize) -> anyhow::Result<OwnershipSummary> {
-        let without = |summary: &OwnershipSummary| summary.is_owned() && !summary.owned.contains_key(&name(node));
+        let without = |summary: &OwnershipSummary| summary.is_owned() && summary.owned_by(node).is_none();
         self.wait_until(Some(node), without).await.context("no node takes over the ranges")
     }
 
     /// Waits until `node` is no longer reported as alive.
     pub async fn wait_for_failure_detection(&self, node: usize) -> anyhow::Result<OwnershipSummary> {
-        self.wait_until(Some(node), |summary| !summary.owned.contains_key(&name(node)))
+        self.wait_until(Some(node), |summary| summary.owned_by(node).is_none())
             .await
             .context("the lost node is not detected")
     }
@@ -239,16 +269,12 @@ impl LocalCluster {
         holds: impl Fn(&OwnershipSummary) -> bool,
     ) -> anyhow::Result<OwnershipSummary> {
         let deadline = Instant::now() + WAIT_TIMEOUT;
-        let targets = self.ports.iter().filter(|(node, _)| self.running.contains_key(node) && Some(**node) != excluded);
-        let connect = |(_, node_ports): (&usize, &NodePorts)| {
-            let endpoint = Endpoint::from_shared(format!("http://{}", node_ports.listen.address))?;
-            anyhow::Ok(AdminClient::new(self.dial.connect_lazy(&endpoint.timeout(Duration::from_secs(1)))))
-        };
-        let mut nodes = targets.map(connect).collect::<Result<Vec<_>, _>>()?;
+        let targets = self.nodes().into_iter().filter(|node| Some(*node) != excluded);
+        let nodes = targets.map(|node| self.channel(node, Duration::from_secs(1))).collect::<Result<Vec<_>, _>>()?;
         let mut last = None;
         for turn in 0.. {
             let turn = turn % nodes.len().max(1);
-            if let Some(summary) = fetch_summary(&mut nodes[turn]).await {
+            if let Some(summary) = OwnershipSummary::fetch(nodes[turn].clone()).await {
                 if holds(&summary) {
                     return Ok(summary);
                 }
@@ -275,12 +301,34 @@ pub struct OwnershipSummary {
     /// Number of serving replicas.
     held: u32,
     /// Number of ranges whose owner differs from the placement.
-    misplaced: usize,
+    pub misplaced: usize,
+    ranges: u32,
 }
 
 impl OwnershipSummary {
-    fn is_owned(&self) -> bool {
-        self.owned.values().sum::<u32>() == RANGES
+    pub fn is_owned(&self) -> bool {
+        self.ranges > 0 && self.owned.values().sum::<u32>() == self.ranges
+    }
+
+    /// `None` if the node is no live member.
+    pub fn owned_by(&self, node: usize) -> Option<u32> {
+        self.owned.get(&name(node)).copied()
+    }
+
+    /// `None` if the node does not answer.
+    pub async fn fetch(node: Channel) -> Option<Self> {
+        let mut node = AdminClient::new(node);
+        let members = node.get_members(GetMembersRequest {}).await.ok()?.into_inner().members;
+        let ranges = node.get_ranges(GetRangesRequest::default()).await.ok()?.into_inner().ranges;
+        let takes_part = |member: &&Member| member.state == "alive" && !member.address.is_empty();
+        let members: Vec<&Member> = members.iter().filter(takes_part).collect();
+        let owned = |member: &&Member| ranges.iter().filter(|range: &&Range| range.owner == member.name).count() as u32;
+        Some(Self {
+            owned: members.iter().map(|member| (member.name.clone(), owned(member))).collect(),
+            held: members.iter().map(|member| member.held).sum(),
+            misplaced: ranges.iter().filter(|range| range.is_misplaced()).count(),
+            ranges: ranges.len() as u32,
+        })
     }
 }
 
@@ -289,17 +337,4 @@ impl fmt::Display for OwnershipSummary {
         let owned = self.owned.iter().map(|(name, ranges)| format!("{name} owns {ranges:>2}")).collect::<Vec<_>>();
         f.write_str(&owned.join(", "))
     }
-}
-
-async fn fetch_summary(node: &mut AdminClient<Channel>) -> Option<OwnershipSummary> {
-    let members = node.get_members(GetMembersRequest {}).await.ok()?.into_inner().members;
-    let ranges = node.get_ranges(GetRangesRequest::default()).await.ok()?.into_inner().ranges;
-    let takes_part = |member: &&Member| member.state == "alive" && !member.address.is_empty();
-    let members: Vec<&Member> = members.iter().filter(takes_part).collect();
-    let owned = |member: &&Member| ranges.iter().filter(|range: &&Range| range.owner == member.name).count() as u32;
-    Some(OwnershipSummary {
-        owned: members.iter().map(|member| (member.name.clone(), owned(member))).collect(),
-        held: members.iter().map(|member| member.held).sum(),
-        misplaced: ranges.iter().filter(|range| range.is_misplaced()).count(),
-    })
 }

@@ -34,6 +34,8 @@ pub enum DownloadError {
     Disk(String, std::io::Error),
     #[error("{0}: cannot write it ({1}); check the address, and the right s3:PutObject")]
     Upload(String, String),
+    #[error("{0}: cannot delete it ({1}); check the right s3:DeleteObject")]
+    Delete(String, String),
 }
 
 /// Saves the object `key`, or all objects below it, as `folder/BUCKET/KEY`. `progress` gets the size of each piece.
@@ -128,6 +130,16 @@ impl UserBucket {
             progress(length);
         }
         Ok(())
+    }
+
+    /// # Errors
+    /// The server refuses or does not answer.
+    pub async fn delete(&self, key: &str) -> Result<(), DownloadError> {
+        let delete = || async {
+            self.0.client.delete_object().bucket(&self.0.bucket).key(key).send().await.map_err(S3Failure::from)
+        };
+        let deleted = retry::until(Instant::now() + REQUEST_TIMEOUT, delete).await;
+        deleted.map(drop).map_err(|failure| DownloadError::Delete(self.url(key), failure.to_string()))
     }
 
     /// Writes the object `key`, which appears whole or not at all. It replaces an earlier one.

@@ -16,7 +16,7 @@ use featuregrid_protocol::ids::Nonce;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
-pub use self::keyring::ClusterKeyring;
+pub use self::keyring::{ClusterKeyring, MessageLoss};
 pub use self::member_id::MemberId;
 use self::thread::GossipThread;
 

@@ -244,7 +244,7 @@ mod tests {
     fn commands_and_feed_messages_unpark_the_reader() {
         const WAIT: Duration = Duration::from_secs(120);
         let channels = ReaderChannels::default();
-        let inbox = channels.register(0, 1, Arc::new(std::thread::current().into()));
+        let inbox = channels.register(0, Arc::new(std::thread::current().into()));
         let partition = PartitionId(0);
         let request = UnsubscribeRequest { partition, generation: Generation::default() };
         let began = Instant::now();

@@ -4,10 +4,11 @@
 //! in each record.
 //!
 //! `groups` lists the files. One thread splits them into blocks ([`crate::event_files`]), and several decode these
-//! (`draft`). `sink` adds the results in order, and collects the reasons for which some records do not count.
+//! (`draft`). `sink` adds the results in order, and collects the reasons for which some records do not count. `records` reads files for a topic.
 
 mod draft;
 mod groups;
+mod records;
 mod sink;
 
 use std::path::Path;
@@ -19,6 +20,7 @@ use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::Plan;
 
 pub(super) use self::groups::{FileGroup, list};
+pub use self::records::{AppendableRecord, read_records};
 pub(super) use self::sink::{EventFindings, EventSink};
 use super::{TrainingOptions, parallel};
 use crate::event_files::{EventFeed, InputPiece, SharedSchemas};

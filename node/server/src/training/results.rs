@@ -178,7 +178,8 @@ impl TrainingResults {
     }
 
     /// Empty if the spine lacks the join keys of the view.
-    pub(super) fn of_view(&self, view: usize) -> &[TrainingColumn] {
+    #[must_use]
+    pub fn of_view(&self, view: usize) -> &[TrainingColumn] {
         self.views.get(&view).map_or(&[], |requested| &self.columns[requested.columns.clone()])
     }
 

@@ -1,5 +1,7 @@
 //! The cluster's encryption keys. The first key encrypts and any key decrypts, so keys can be rotated node by node.
 
+use std::sync::Arc;
+
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use chacha20poly1305::aead::{Aead, KeyInit, Payload};
@@ -20,7 +22,16 @@ pub(super) const SEAL_BYTES: usize = NONCE_BYTES + 16;
 struct ClusterKeyError(usize);
 
 #[derive(Clone)]
-pub struct ClusterKeyring(ReloadedValue<Vec<XChaCha20Poly1305>>);
+pub struct ClusterKeyring {
+    keys: ReloadedValue<Vec<XChaCha20Poly1305>>,
+    loss: Option<Arc<dyn MessageLoss>>,
+}
+
+/// Decides which messages between nodes are lost in a chaos run. All of them pass through the keyring.
+pub trait MessageLoss: Send + Sync {
+    fn loses_outgoing(&self) -> bool;
+    fn loses_incoming(&self) -> bool;
+}
 
 impl ClusterKeyring {
     /// Takes base64 keys, separated by commas or line breaks; or `file:PATH`, whose changes it follows.
@@ -31,7 +42,7 @@ impl ClusterKeyring {
         };
         let keys =
             move |text: &str| Ok(text.trim().split([',', '\n']).enumerate().map(key).collect::<Result<_, _>>()?);
-        ReloadedValue::secret(setting, keys).map(Self)
+        Ok(Self { keys: ReloadedValue::secret(setting, keys)?, loss: None })
     }
 
     /// Generates a key in the format of [`Self::load`].
@@ -43,14 +54,22 @@ impl ClusterKeyring {
     /// No encryption or authentication: any sender that reaches the port is trusted.
     #[must_use]
     pub fn insecure() -> Self {
-        Self(ReloadedValue::fixed(Vec::new()))
+        Self { keys: ReloadedValue::fixed(Vec::new()), loss: None }
+    }
+
+    #[must_use]
+    pub fn with_loss(self, loss: Arc<dyn MessageLoss>) -> Self {
+        Self { loss: Some(loss), ..self }
     }
 
     /// Encrypts a message and binds it to the cluster.
     #[must_use]
     pub fn seal(&self, cluster: Nonce, message: &[u8]) -> Vec<u8> {
+        if self.loss.as_ref().is_some_and(|loss| loss.loses_outgoing()) {
+            return Vec::new();
+        }
         let associated_data = cluster.0.to_le_bytes();
-        let keys = self.0.get();
+        let keys = self.keys.get();
         let Some(key) = keys.first() else { return [&associated_data, message].concat() };
         let mut nonce = [0; NONCE_BYTES];
         let random = [entropy::bytes(), entropy::bytes()].concat();
@@ -65,8 +84,11 @@ impl ClusterKeyring {
     /// Decrypts a message; `None` unless it was sealed for this cluster with one of the keys.
     #[must_use]
     pub fn open(&self, cluster: Nonce, sealed: &[u8]) -> Option<Vec<u8>> {
+        if self.loss.as_ref().is_some_and(|loss| loss.loses_incoming()) {
+            return None;
+        }
         let associated_data = cluster.0.to_le_bytes();
-        let keys = self.0.get();
+        let keys = self.keys.get();
         if keys.is_empty() {
             return sealed.strip_prefix(&associated_data).map(<[u8]>::to_vec);
         }

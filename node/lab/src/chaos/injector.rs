@@ -1,0 +1,333 @@
+//! Causes one fault after the other in a local cluster, and waits for its effect and for the recovery. Like a process
+//! supervisor, it starts a node again that has ended by itself.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{Read as _, Seek as _, SeekFrom};
+use std::process::ExitStatus;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, bail};
+use featuregrid_protocol::wire::v1::admin_client::AdminClient;
+use featuregrid_protocol::wire::v1::{DrainRequest, WaitDurableRequest};
+use featuregrid_simulations::timeline::{FaultSpan, LaneState, RunTimeline, seconds};
+use futures_util::future::join_all;
+use rustix::process::Signal;
+use tonic::transport::Channel;
+
+use super::node_faults::FaultFiles;
+use super::plan::{ChaosFault, ChaosMembers, ChaosStep};
+use crate::processes::local_cluster::{LocalCluster, OwnershipSummary, name};
+
+/// Longer than it takes to fence a node.
+pub const FAULT_DURATION_MIN: Duration = Duration::from_secs(8);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
+/// Of a call that waits for the cluster. It is repeated.
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+const FENCED: &str = "the lease is lost";
+
+pub struct FaultInjector {
+    pub cluster: LocalCluster,
+    pub timeline: RunTimeline,
+    pub began: Instant,
+    /// How long each fault lasts at least.
+    pub fault_duration: Duration,
+    /// The limit of each wait.
+    pub patience: Duration,
+    /// Whether a recovery includes the snapshots of all events, and a fault waits until all ranges are at their places.
+    pub is_thorough: bool,
+    /// For each kill and freeze, the time until other nodes owned all ranges.
+    pub takeovers: Vec<Duration>,
+    pub fenced: u32,
+    /// Why nodes have ended that were neither stopped nor fenced.
+    pub crashes: Vec<String>,
+    members: ChaosMembers,
+    /// What each node that answered has last reported.
+    views: BTreeMap<usize, OwnershipSummary>,
+    channels: BTreeMap<usize, Channel>,
+    stopping: BTreeSet<usize>,
+    frozen: Option<usize>,
+    /// The length of each node's log when its process began.
+    log_starts: BTreeMap<usize, u64>,
+}
+
+impl FaultInjector {
+    /// `nodes` are to run between the faults.
+    #[must_use]
+    pub fn new(cluster: LocalCluster, nodes: usize) -> Self {
+        Self {
+            cluster,
+            timeline: RunTimeline::default(),
+            began: Instant::now(),
+            fault_duration: Duration::ZERO,
+            patience: Duration::from_secs(60),
+            is_thorough: false,
+            takeovers: Vec::new(),
+            fenced: 0,
+            crashes: Vec::new(),
+            members: ChaosMembers::new(nodes),
+            views: BTreeMap::new(),
+            channels: BTreeMap::new(),
+            stopping: BTreeSet::new(),
+            frozen: None,
+            log_starts: BTreeMap::new(),
+        }
+    }
+
+    #[must_use]
+    pub fn now_ms(&self) -> u64 {
+        self.began.elapsed().as_millis() as u64
+    }
+
+    /// The owners, as one of the nodes sees them.
+    #[must_use]
+    pub fn owners(&self) -> String {
+        self.views.values().next().map_or_else(|| "no node answers".to_owned(), ToString::to_string)
+    }
+
+    pub fn start(&mut self, node: usize) -> anyhow::Result<()> {
+        self.log_starts.insert(node, self.cluster.log_file(node).metadata().map_or(0, |file| file.len()));
+        self.cluster.start(node)?;
+        self.channels.insert(node, self.cluster.channel(node, POLL_TIMEOUT)?);
+        Ok(())
+    }
+
+    /// Adds a fault to the timeline.
+    ///
+    /// # Errors
+    /// The cluster does not recover.
+    pub async fn run(&mut self, step: ChaosStep) -> anyhow::Result<&FaultSpan> {
+        if self.is_thorough {
+            // Otherwise a node that has just returned would lose no range.
+            self.wait_until(Self::is_balanced).await?;
+        }
+        let at = self.timeline.faults.len();
+        let at_ms = self.now_ms();
+        let target = step.node.map_or_else(|| "all nodes".to_owned(), name);
+        self.timeline.faults.push(FaultSpan {
+            fault: step.fault.name(),
+            target,
+            at_ms,
+            ended_ms: at_ms,
+            ..FaultSpan::default()
+        });
+        let ends =
+            Instant::now() + if step.fault == ChaosFault::Freeze { FAULT_DURATION_MIN } else { self.fault_duration };
+        let nodes = step.node.map_or_else(|| self.cluster.nodes(), |node| vec![node]);
+        self.timeline.faults[at].effect = self.inject(step.fault, &nodes, ends).await?;
+        self.wait_until(|_| Instant::now() >= ends).await?;
+        let ended_ms = self.now_ms();
+        self.timeline.faults[at].ended_ms = ended_ms;
+        self.heal(step, &nodes).await?;
+        self.await_recovery().await.with_context(|| format!("after {}", step.fault.name()))?;
+        self.timeline.faults[at].recovery_ms = Some(self.now_ms() - ended_ms);
+        Ok(&self.timeline.faults[at])
+    }
+
+    /// Returns the effect, if there was one in time.
+    async fn inject(&mut self, fault: ChaosFault, nodes: &[usize], ends: Instant) -> anyhow::Result<Option<String>> {
+        let node = nodes[0];
+        let owned = self.views.values().find_map(|view| view.owned_by(node)).unwrap_or(0);
+        let since = Instant::now();
+        Ok(match fault {
+            ChaosFault::Kill | ChaosFault::Freeze => {
+                if fault == ChaosFault::Kill {
+                    self.cluster.kill(node).await?;
+                } else {
+                    self.cluster.freeze(node).await?;
+                    self.frozen = Some(node);
+                }
+                let is_replaced = self
+                    .wait_until(|it| it.is_missed(node) && it.views.values().all(OwnershipSummary::is_owned))
+                    .await?;
+                self.takeovers.push(since.elapsed());
+                is_replaced.then(|| {
+                    format!("others owned its {owned} ranges after {}", seconds(since.elapsed().as_millis() as u64))
+                })
+            }
+            ChaosFault::KillAll => {
+                self.kill_all().await?;
+                Some(format!("{} nodes lost their disks", nodes.len()))
+            }
+            ChaosFault::Join => {
+                self.start(node)?;
+                let has_joined = self.wait_until(Self::is_balanced).await?;
+                self.views
+                    .get(&node)
+                    .and_then(|view| view.owned_by(node))
+                    .filter(|_| has_joined)
+                    .map(|owned| format!("it got {owned} ranges"))
+            }
+            ChaosFault::Drain | ChaosFault::Restart => {
+                self.stop(node, fault == ChaosFault::Drain).await?;
+                Some(format!("it handed over {owned} ranges"))
+            }
+            ChaosFault::Isolate | ChaosFault::OneWay => {
+                let is_missed = self.inject_inside(fault, nodes, ends, |it| it.is_missed(node)).await?;
+                is_missed.map(|count| format!("{count} messages were lost, and others took it for down"))
+            }
+            ChaosFault::StoreCut | ChaosFault::StoreOutage | ChaosFault::StoreErrors | ChaosFault::LogStall => self
+                .inject_inside(fault, nodes, ends, |_| true)
+                .await?
+                .map(|count| format!("{count} requests failed or waited")),
+        })
+    }
+
+    /// Returns the number of effects when there are some and the fault is noticed.
+    async fn inject_inside(
+        &mut self,
+        fault: ChaosFault,
+        nodes: &[usize],
+        ends: Instant,
+        is_noticed: impl Fn(&Self) -> bool,
+    ) -> anyhow::Result<Option<u64>> {
+        let files: Vec<FaultFiles> = nodes.iter().map(|node| self.fault_files(*node)).collect();
+        files.iter().try_for_each(|files| files.inject(fault))?;
+        let effects = || files.iter().map(FaultFiles::effects).sum::<u64>();
+        let has_effect = self.wait_until(|it| effects() > 0 && is_noticed(it)).await?;
+        self.wait_until(|_| Instant::now() >= ends).await?;
+        Ok(has_effect.then(effects))
+    }
+
+    async fn heal(&mut self, step: ChaosStep, nodes: &[usize]) -> anyhow::Result<()> {
+        let stays = self.members.apply(step);
+        for &node in nodes {
+            match step.fault {
+                ChaosFault::Freeze => {
+                    self.frozen = None;
+                    self.cluster.signal(node, Signal::CONT)?;
+                }
+                ChaosFault::Join if !stays => self.stop(node, true).await?,
+                ChaosFault::Kill | ChaosFault::KillAll | ChaosFault::Drain | ChaosFault::Restart if stays => {
+                    self.start(node)?
+                }
+                _ => self.fault_files(node).heal()?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Also deletes their data folders.
+    pub async fn kill_all(&mut self) -> anyhow::Result<()> {
+        for node in self.cluster.nodes() {
+            self.cluster.kill(node).await?;
+            std::fs::remove_dir_all(self.cluster.data_folder(node)).with_context(|| name(node))?;
+        }
+        Ok(())
+    }
+
+    async fn stop(&mut self, node: usize, drains: bool) -> anyhow::Result<()> {
+        if drains {
+            let mut admin = AdminClient::new(self.cluster.channel(node, self.patience)?);
+            admin.drain(DrainRequest::default()).await.with_context(|| format!("cannot drain {}", name(node)))?;
+        }
+        self.stopping.insert(node);
+        self.cluster.signal(node, Signal::TERM)?;
+        if !self.wait_until(|it| it.stopping.is_empty()).await? {
+            bail!("{} does not stop", name(node));
+        }
+        Ok(())
+    }
+
+    /// # Errors
+    /// The cluster is not whole in time.
+    pub async fn await_recovery(&mut self) -> anyhow::Result<()> {
+        let deadline = Instant::now() + self.patience;
+        let mut obstacle = String::new();
+        while Instant::now() < deadline && self.wait_until(|it| it.is_whole() || Instant::now() >= deadline).await? {
+            let Some(&node) = self.views.keys().next().filter(|_| self.is_whole()) else { break };
+            if !self.is_thorough {
+                return Ok(());
+            }
+            let mut request = tonic::Request::new(WaitDurableRequest::default());
+            request.set_timeout(CALL_TIMEOUT);
+            let durable = AdminClient::new(self.cluster.channel(node, CALL_TIMEOUT)?).wait_durable(request).await;
+            self.poll().await?;
+            match durable {
+                Ok(_) if self.is_whole() => return Ok(()),
+                Ok(_) => {}
+                Err(status) => obstacle = format!("; the snapshots lag: {}", status.message()),
+            }
+        }
+        let limit = seconds(self.patience.as_millis() as u64);
+        bail!(
+            "the cluster is not whole within {limit}: {} of {} nodes answer, {}{obstacle}",
+            self.views.len(),
+            self.cluster.nodes().len(),
+            self.owners()
+        )
+    }
+
+    fn is_whole(&self) -> bool {
+        self.views.len() == self.cluster.nodes().len() && self.views.values().all(|view| self.cluster.is_whole(view))
+    }
+
+    fn is_balanced(&self) -> bool {
+        self.is_whole() && self.views.values().all(|view| view.misplaced == 0)
+    }
+
+    /// Whether others answer, and none of them counts the node as a live member.
+    fn is_missed(&self, node: usize) -> bool {
+        let mut others = self.views.iter().filter(|(other, _)| **other != node).peekable();
+        others.peek().is_some() && others.all(|(_, view)| view.owned_by(node).is_none())
+    }
+
+    fn fault_files(&self, node: usize) -> FaultFiles {
+        FaultFiles::beside(&self.cluster.data_folder(node))
+    }
+
+    /// Supervises the nodes until the condition holds, and returns whether it did in time.
+    pub async fn wait_until(&mut self, holds: impl Fn(&Self) -> bool) -> anyhow::Result<bool> {
+        let deadline = Instant::now() + self.patience.max(FAULT_DURATION_MIN);
+        loop {
+            self.poll().await?;
+            let is_met = holds(self);
+            if is_met || Instant::now() >= deadline {
+                return Ok(is_met);
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn poll(&mut self) -> anyhow::Result<()> {
+        for (node, status) in self.cluster.reap() {
+            self.on_exit(node, status)?;
+        }
+        let running = self.cluster.nodes();
+        let asked = self.channels.iter().filter(|(node, _)| running.contains(node) && self.frozen != Some(**node));
+        let views =
+            asked.map(|(node, channel)| async move { Some((*node, OwnershipSummary::fetch(channel.clone()).await?)) });
+        self.views = join_all(views).await.into_iter().flatten().collect();
+        let at_ms = self.now_ms();
+        for &node in self.channels.keys() {
+            let (state, owned) = match self.views.get(&node).and_then(|view| view.owned_by(node)) {
+                Some(owned) => (LaneState::Serving, owned),
+                None if self.frozen == Some(node) => (LaneState::Frozen, 0),
+                None if running.contains(&node) => (LaneState::Unready, 0),
+                None => (LaneState::Down, 0),
+            };
+            self.timeline.observe_node(node as u32, at_ms, state, owned);
+        }
+        Ok(())
+    }
+
+    fn on_exit(&mut self, node: usize, status: ExitStatus) -> anyhow::Result<()> {
+        let was_stopped = self.stopping.remove(&node);
+        let mut log = Vec::new();
+        let mut file = std::fs::File::open(self.cluster.log_file(node))?;
+        file.seek(SeekFrom::Start(self.log_starts.get(&node).copied().unwrap_or(0)))?;
+        file.read_to_end(&mut log)?;
+        let log = String::from_utf8_lossy(&log);
+        if log.contains(FENCED) {
+            self.fenced += 1;
+        } else if !(was_stopped && status.success()) {
+            let crash = format!("{} ended with {status}: {}", name(node), log.lines().next_back().unwrap_or_default());
+            // Before the first fault, a restart would fail in the same way.
+            if self.timeline.faults.is_empty() {
+                bail!(crash);
+            }
+            self.crashes.push(crash);
+        }
+        if was_stopped { Ok(()) } else { self.start(node) }
+    }
+}

@@ -1,0 +1,228 @@
+//! Compares the replies of a chaos run with a replay without faults, by the code of `training-set`. Everything here blocks.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::Context;
+use featuregrid_actors::training::{EventOrder, TrainingMode};
+use featuregrid_object_store::settings::StoreSettings;
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::key;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::wire::v1::{FeatureColumn, GetFeaturesResponse};
+use featuregrid_server::convert::encode;
+use featuregrid_server::history::HistoryReader;
+use featuregrid_server::machine::{cores, memory_budget};
+use featuregrid_server::schemas::RegistryClient;
+use featuregrid_server::training::events::EventInput;
+use featuregrid_server::training::spine::{Spine, token_json};
+use featuregrid_server::training::{self, StoredPast, TableNotation, TrainingOptions};
+use featuregrid_simulations::timeline::{EVENTS_SHOWN, MarkedViolation};
+use serde_json::{Map, Value as Json, json};
+
+use super::sample::{ChaosSample, PlacedRecord, write_log};
+
+/// The value of each join key.
+pub(super) type EntityKeys = BTreeMap<String, String>;
+
+/// What a reply has of one entity.
+pub(super) struct ServedRow {
+    /// Its read index.
+    view: usize,
+    keys: EntityKeys,
+    as_of: Timestamp,
+    /// For the view and each of its joins, the read index and the offsets of its source.
+    tokens: Vec<(usize, OffsetVector)>,
+    /// A line for each result, as by [`describe`].
+    values: String,
+    at_ms: u64,
+}
+
+fn describe(value: &dyn std::fmt::Display, status: &str, flags: impl Iterator<Item = &'static str>) -> String {
+    flags.fold(format!("{value} {status}"), |text, flag| format!("{text} {flag}"))
+}
+
+fn source_of_read(plan: &Plan, read: usize) -> Option<SourceId> {
+    let join = plan.joined_views.iter().flat_map(|view| &view.joins).find(|join| join.read == read);
+    Some(plan.views.get(join.map_or(read, |join| join.view))?.source)
+}
+
+impl ServedRow {
+    /// `entity` is its index in the reply.
+    pub(super) fn new(
+        plan: &Plan,
+        (view, keys): (usize, EntityKeys),
+        as_of: Timestamp,
+        (reply, entity): (&GetFeaturesResponse, usize),
+        at_ms: u64,
+    ) -> Self {
+        let tokens = reply.views.iter().filter_map(|column| {
+            let read = plan.read_index(&column.view)?;
+            let mut token = encode::offsets(reply.tokens.get(*column.tokens.get(entity)? as usize).cloned());
+            token.0.retain(|partition, next| *next > 0 && Some(partition.source()) == source_of_read(plan, read));
+            Some((read, token))
+        });
+        let mut values = String::new();
+        for column in &reply.features {
+            let flags = FeatureColumn::flag_names(column.flags_of(entity));
+            let _ = writeln!(values, "{}", describe(&column.value(entity), column.status(entity).as_str_name(), flags));
+        }
+        Self { view, keys, as_of, tokens: tokens.collect(), values, at_ms }
+    }
+
+    /// Covers all its reads.
+    pub(super) fn token(&self) -> OffsetVector {
+        let mut all = OffsetVector::default();
+        self.tokens.iter().for_each(|(_, token)| all.raise(token));
+        all
+    }
+
+    fn spine_row(&self, plan: &Plan, known: TrainingMode) -> Json {
+        let as_of = self.as_of.to_string();
+        let position = |(read, token): &(usize, OffsetVector)| {
+            (plan.read_name(*read), json!({ "as_of": as_of, "offsets": token_json(plan, token) }))
+        };
+        let mut row: Map<String, Json> = self.keys.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
+        if known == TrainingMode::AsKnown {
+            row.insert("tokens".to_owned(), self.tokens.iter().map(position).collect());
+        }
+        row.insert("as_of".to_owned(), as_of.into());
+        row.into()
+    }
+}
+
+#[derive(Default)]
+pub(super) struct ReplayOutcome {
+    pub(super) compared: u64,
+    /// Those of them that are not null.
+    pub(super) present: u64,
+    pub(super) differing: u64,
+    /// The earliest difference.
+    pub(super) violation: Option<MarkedViolation>,
+}
+
+pub(super) struct ChaosReplay<'a> {
+    pub(super) plan: &'a Arc<Plan>,
+    pub(super) sample: &'a ChaosSample,
+    pub(super) store: &'a StoreSettings,
+    pub(super) registry: Option<RegistryClient>,
+    /// For its files.
+    pub(super) folder: &'a Path,
+}
+
+impl ChaosReplay<'_> {
+    /// The offsets of a table are those of its log in the store, so `replies` are compared with that log. `table_rows`,
+    /// which were read after the last record, are compared with the sample.
+    pub(super) fn compare(&self, replies: &[ServedRow], table_rows: &[ServedRow]) -> anyhow::Result<ReplayOutcome> {
+        let plan = self.plan;
+        let reader = HistoryReader::open(self.store)?;
+        let mut sampled = Vec::new();
+        let mut logged = Vec::new();
+        for (id, source) in (0..).map(SourceId).zip(&plan.sources) {
+            let input = |path: &Path| EventInput::File(format!("{}={}", source.name, path.display()));
+            let path = self.folder.join(format!("{}.parquet", source.name));
+            write_log(&self.sample.of_source(id), &path)?;
+            if source.table.is_none() {
+                logged.push(input(&path));
+                continue;
+            }
+            sampled.push(input(&path));
+            let folder = path.with_extension("log");
+            std::fs::create_dir_all(&folder)?;
+            for file in reader.files(&source.name)? {
+                let (bytes, contents) = reader.file(&file.name)?;
+                if contents.events > 0 {
+                    std::fs::write(folder.join(format!("{:020}.parquet", file.name.from)), bytes)?;
+                }
+            }
+            logged.push(input(&folder));
+        }
+        let served_plan = Arc::new(StoredPast::read(plan, &[EventInput::History(reader)])?.apply(plan));
+        let mut outcome = ReplayOutcome::default();
+        self.compare_rows(&served_plan, replies, (&logged, TrainingMode::AsKnown), &mut outcome)?;
+        self.compare_rows(plan, table_rows, (&sampled, TrainingMode::AsHappened), &mut outcome)?;
+        Ok(outcome)
+    }
+
+    fn compare_rows(
+        &self,
+        plan: &Arc<Plan>,
+        rows: &[ServedRow],
+        (events, known): (&[EventInput], TrainingMode),
+        outcome: &mut ReplayOutcome,
+    ) -> anyhow::Result<()> {
+        if rows.is_empty() {
+            return Ok(());
+        }
+        let path = self.folder.join("spine.jsonl");
+        std::fs::write(
+            &path,
+            rows.iter().map(|row| row.spine_row(plan, known).to_string() + "\n").collect::<String>(),
+        )?;
+        let options = TrainingOptions {
+            known,
+            order: Some(EventOrder::Arrival),
+            memory: memory_budget(None),
+            threads: cores(),
+            registry: self.registry.clone(),
+            notation: TableNotation::default(),
+        };
+        let spine = Spine::read(&path, plan, options.memory, &options.notation)?;
+        let set = training::evaluate(plan, spine, events, options).context("the replay failed")?;
+        for (at, row) in rows.iter().enumerate() {
+            let view = plan.readable(row.view);
+            let mut lines = row.values.lines();
+            for (result, column) in view.results().zip(set.answers.of_view(row.view)) {
+                let mark = column.mark(at);
+                let expected =
+                    describe(&column.value(at), mark.status().map_or("", |status| status.name()), mark.flags());
+                let served = lines.next().unwrap_or_default();
+                outcome.compared += 1;
+                outcome.present += u64::from(mark.is_value());
+                outcome.differing += u64::from(served != expected);
+                if served != expected && outcome.violation.as_ref().is_none_or(|first| row.at_ms < first.at_ms) {
+                    let keys: Vec<String> = row.keys.iter().map(|(name, value)| format!("{name}={value}")).collect();
+                    let offsets = token_json(plan, &row.token());
+                    outcome.violation = Some(MarkedViolation {
+                        at_ms: row.at_ms,
+                        description: format!(
+                            "{}:{result} of {} as of {}, at the offsets {offsets}",
+                            view.name(),
+                            keys.join(" "),
+                            row.as_of
+                        ),
+                        expected: Some(expected),
+                        served: Some(served.to_owned()),
+                        events: self.events_before(row),
+                    });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The last records of the entity that the reply includes, and all of its tables.
+    fn events_before(&self, row: &ServedRow) -> Vec<String> {
+        let token = row.token();
+        let is_own = |(view, key): &(usize, Vec<u8>)| {
+            let names = self.plan.readable(*view).join_keys().into_iter();
+            row.tokens.iter().any(|(read, _)| read == view)
+                && names.zip(key::parts(key)).all(|(name, part)| row.keys.get(name) == Some(&part))
+        };
+        let is_included =
+            |it: &PlacedRecord| it.offset < token.get(it.partition) || self.plan.is_table(it.record.source);
+        let own = self.sample.records.iter().filter(|it| is_included(it) && it.rows.iter().any(is_own));
+        let line = |it: &PlacedRecord| {
+            let source = &self.plan.sources[usize::from(it.record.source.0)].name;
+            let payload = String::from_utf8_lossy(it.record.payload.as_deref().unwrap_or(b"null"));
+            format!("{source} partition {} offset {}: {payload:.300}", it.partition.number(), it.offset)
+        };
+        let mut lines: Vec<String> = own.rev().take(EVENTS_SHOWN).map(line).collect();
+        lines.reverse();
+        lines
+    }
+}

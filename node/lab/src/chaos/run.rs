@@ -1,0 +1,435 @@
+//! One run of `featuregrid chaos`: starts the cluster, applies the steps under load, and judges the result.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, anyhow};
+use featuregrid_base::terminal::thousands;
+use featuregrid_base::{clock, entropy};
+use featuregrid_kafka::KafkaCluster;
+use featuregrid_object_store::open::open;
+use featuregrid_object_store::settings::{StoreLocation, StoreSettings};
+use featuregrid_protocol::client::ClientTimeouts;
+use featuregrid_protocol::definition;
+use featuregrid_protocol::ids::{ControlIndex, SourceId};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::wire::v1::admin_client::AdminClient;
+use featuregrid_protocol::wire::v1::tables_client::TablesClient;
+use featuregrid_protocol::wire::v1::{GetDigestRequest, GetStatusRequest, SyncTableRequest, WaitDurableRequest};
+use featuregrid_server::cluster::snapshots::inventory::verify::verify;
+use featuregrid_server::config::FlagValue;
+use featuregrid_server::convert::encode;
+use featuregrid_server::schemas::RegistryClient;
+use featuregrid_server::tls::NodeDialer;
+use featuregrid_simulations::timeline::{FaultSpan, RunTimeline, RunVerdict, seconds};
+use serde::Serialize;
+use tonic::transport::Channel;
+use tonic::{Code, Response, Status};
+
+use super::definitions::{self, CONNECTION};
+use super::injector::{FAULT_DURATION_MIN, FaultInjector};
+use super::load::ChaosLoad;
+use super::plan::ChaosPlan;
+use super::replay::{ChaosReplay, ReplayOutcome};
+use super::sample::{ChaosSample, has_topic};
+use super::servers::ChaosServers;
+use crate::processes::local_cluster::{LocalCluster, LocalClusterSettings, name};
+
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+
+/// The flags of `featuregrid chaos`, which describes them.
+pub struct ChaosSettings {
+    pub plan: ChaosPlan,
+    pub definitions: String,
+    pub brokers: Option<KafkaCluster>,
+    pub store: Option<StoreSettings>,
+    pub registry: Option<RegistryClient>,
+    /// The variables with the settings of the nodes.
+    pub node_settings: Vec<(String, String)>,
+    pub mutation: Option<String>,
+    pub reads: u64,
+    pub deadline: Duration,
+    pub recover: Duration,
+    pub max_failed_reads: Option<u64>,
+    pub max_recovery: Option<Duration>,
+    /// For the data folders of the nodes, and other temporary files.
+    pub work_folder: PathBuf,
+    pub log_folder: PathBuf,
+}
+
+/// The content of `result.json`.
+#[derive(Default, Serialize)]
+pub struct ChaosResult {
+    pub verdict: RunVerdict,
+    pub events: usize,
+    pub reads: usize,
+    pub failed_reads: u64,
+    pub compared: u64,
+    pub present: u64,
+    pub differing: u64,
+    #[serde(flatten)]
+    pub timeline: RunTimeline,
+}
+
+struct ChaosRun<'s> {
+    settings: &'s ChaosSettings,
+    plan: Arc<Plan>,
+    injector: FaultInjector,
+    load: Arc<ChaosLoad>,
+    /// After their clients, which are dropped first.
+    servers: ChaosServers,
+    replayed: ReplayOutcome,
+}
+
+/// Runs until the end, or until `stop` completes.
+///
+/// # Errors
+/// Nothing has run, because a folder or a client cannot be created.
+pub async fn run(
+    settings: &ChaosSettings,
+    sample: ChaosSample,
+    stop: impl Future<Output = ()>,
+) -> anyhow::Result<ChaosResult> {
+    let mut run = ChaosRun::new(settings, sample)?;
+    let ended = tokio::select! {
+        ended = run.perform() => Some(ended),
+        () = stop => None,
+    };
+    for node in run.injector.cluster.nodes() {
+        // It may have ended by itself.
+        let _ = run.injector.cluster.kill(node).await;
+    }
+    let timeline = &mut run.injector.timeline;
+    match ended {
+        Some(Ok(())) => {}
+        Some(Err(error)) => timeline.check("the run ends", RunVerdict::Failed, format!("{error:#}")),
+        None => timeline.check("the run ends", RunVerdict::Inconclusive, "it was interrupted"),
+    }
+    Ok(run.finish().await)
+}
+
+impl<'s> ChaosRun<'s> {
+    fn new(settings: &'s ChaosSettings, sample: ChaosSample) -> anyhow::Result<Self> {
+        let ChaosSettings { plan: size, work_folder: folder, .. } = settings;
+        let run = format!("featuregrid-chaos-{:08x}", entropy::number() as u32);
+        let text = definitions::rewrite(&settings.definitions, &run);
+        let plan = Arc::new(definition::compile(&text, "the definitions of the run", None, ControlIndex(0))?);
+        let servers = ChaosServers::new(&run, settings.brokers.clone(), settings.store.clone(), &folder.join("store"))?;
+        let brokers = servers.brokers.brokers();
+        let store = vec![FlagValue { name: "store.url", flag: "--store", value: servers.store.location.to_string() }];
+        let mut cluster = LocalCluster::new(
+            LocalClusterSettings { folder, definitions: &text, brokers, store, tls: None },
+            size.nodes,
+        )?;
+        cluster.ranges = size.ranges;
+        cluster.copies = size.copies;
+        cluster.log_folder.clone_from(&settings.log_folder);
+        // The replay needs the history of the tables.
+        cluster.flags.retain(|(flag, _)| *flag != "--history-every");
+        cluster.flags.push(("--kafka-group", "off".into()));
+        cluster.flags.extend(settings.mutation.iter().map(|name| ("--plant", name.into())));
+        cluster.launcher.command = vec!["chaos-node".into()];
+        if servers.is_mock() {
+            cluster.launcher.command.push("--mock-brokers".into());
+            // The mock lets a fetch wait this long even if records arrive.
+            cluster.flags.push(("--kafka-setting", "fetch.wait.max.ms=50".into()));
+        }
+        let is_setting = |name: &OsString| {
+            name.to_str().is_some_and(|name| {
+                name != "FEATUREGRID_LOG" && (name.starts_with("FEATUREGRID_") || name.starts_with("OTEL_"))
+            })
+        };
+        cluster.launcher.hidden_variables = std::env::vars_os().map(|(name, _)| name).filter(is_setting).collect();
+        let tables = write_tables(&plan, &sample, &folder.join("tables"))?;
+        cluster
+            .environment
+            .push((format!("FEATUREGRID_CONNECTIONS__{}__URL", CONNECTION.to_uppercase()), tables.to_string()));
+        cluster.environment.extend(settings.node_settings.iter().cloned());
+
+        let mut injector = FaultInjector::new(cluster, size.nodes);
+        injector.fault_duration = FAULT_DURATION_MIN;
+        injector.patience = settings.recover;
+        injector.is_thorough = true;
+        injector.timeline.title = format!("chaos run of {}, seed {}", plan.project, size.seed);
+        injector.timeline.notes.push(format!(
+            "{} nodes, {} ranges with {} replicas, {} partitions. The log is in {}, and the object store in {}.",
+            size.nodes,
+            size.ranges,
+            size.copies,
+            size.partitions,
+            if servers.is_mock() { "librdkafka's mock cluster" } else { "Kafka" },
+            if matches!(servers.store.location, StoreLocation::Folder(_)) { "a folder" } else { "a bucket" }
+        ));
+        let load = ChaosLoad::new(Arc::clone(&plan), sample, &servers.brokers, injector.began)?;
+        Ok(Self { settings, plan, injector, servers, load, replayed: ReplayOutcome::default() })
+    }
+
+    async fn perform(&mut self) -> anyhow::Result<()> {
+        let ChaosSettings { plan: size, .. } = self.settings;
+        self.servers.create_topics(&self.plan, size.partitions).await?;
+        self.load.append_until(self.load.sample.initial).await?;
+        (1..=size.nodes).try_for_each(|node| self.injector.start(node))?;
+        self.injector.await_recovery().await.context("at the start")?;
+        self.sync_tables().await?;
+        eprintln!("{:>8}  the cluster is whole", seconds(self.injector.now_ms()));
+        self.apply_steps().await?;
+        self.injector.timeline.check(
+            "the cluster recovers",
+            RunVerdict::Passed,
+            format!("after each of {} faults", size.steps.len()),
+        );
+        eprintln!("{:>8}  checking the replies and the state", seconds(self.injector.now_ms()));
+        self.check_values().await?;
+        self.check_state().await
+    }
+
+    async fn apply_steps(&mut self) -> anyhow::Result<()> {
+        let ChaosSettings { plan, reads, deadline, .. } = self.settings;
+        let client = NodeDialer::default().client(
+            &self.injector.cluster.addresses(),
+            ClientTimeouts { deadline: *deadline, ..ClientTimeouts::default() },
+        )?;
+        let load = &self.load;
+        let is_done = std::cell::Cell::new(false);
+        let steps = async {
+            for (at, step) in plan.steps.iter().enumerate() {
+                load.begin_step(plan.steps.len() - at);
+                let FaultSpan { fault, target, at_ms, effect, recovery_ms, .. } = self.injector.run(*step).await?;
+                let effect = effect.as_deref().unwrap_or("no effect");
+                let recovery = seconds(recovery_ms.unwrap_or(0));
+                eprintln!(
+                    "{:>8}  {}/{} {fault} of {target}: {effect}; whole after {recovery}",
+                    seconds(*at_ms),
+                    at + 1,
+                    plan.steps.len()
+                );
+            }
+            load.end_steps();
+            is_done.set(true);
+            anyhow::Ok(())
+        };
+        let reading = async {
+            load.read(&client, *reads, plan.seed, || is_done.get()).await;
+            Ok(())
+        };
+        tokio::try_join!(steps, load.produce(), reading).map(drop)
+    }
+
+    /// Repeats a call at a node until it succeeds or the time for a recovery has passed.
+    async fn call<R, T>(
+        &mut self,
+        what: &str,
+        node: usize,
+        request: R,
+        send: impl AsyncFn(Channel, tonic::Request<R>) -> Result<Response<T>, Status>,
+    ) -> anyhow::Result<T>
+    where
+        R: Clone,
+    {
+        let deadline = Instant::now() + self.settings.recover;
+        loop {
+            let mut request = tonic::Request::new(request.clone());
+            request.set_timeout(self.settings.recover.min(Duration::from_secs(30)));
+            match send(self.injector.cluster.channel(node, self.settings.recover)?, request).await {
+                Ok(reply) => return Ok(reply.into_inner()),
+                Err(status) if Instant::now() >= deadline || status.code() == Code::FailedPrecondition => {
+                    return Err(anyhow!("{what} at {}: {}", name(node), status.message()));
+                }
+                Err(_) => tokio::time::sleep(RETRY_DELAY).await,
+            }
+            self.injector.wait_until(|_| true).await?;
+        }
+    }
+
+    fn first_node(&self) -> usize {
+        self.injector.cluster.nodes().first().copied().unwrap_or(1)
+    }
+
+    async fn sync_tables(&mut self) -> anyhow::Result<()> {
+        for table in Arc::clone(&self.plan).sources.iter().filter(|source| source.table.is_some()) {
+            let request = SyncTableRequest { table: table.name.clone(), ..SyncTableRequest::default() };
+            let send = async |node, request| TablesClient::new(node).sync_table(request).await;
+            self.call(&format!("the load of `{}`", table.name), self.first_node(), request, send).await?;
+        }
+        Ok(())
+    }
+
+    async fn check_values(&mut self) -> anyhow::Result<()> {
+        self.sync_tables().await?;
+        let wait_durable = async |node, request| AdminClient::new(node).wait_durable(request).await;
+        let ends = self
+            .call("the last snapshots", self.first_node(), WaitDurableRequest::default(), wait_durable)
+            .await?
+            .token;
+        let ends = encode::offsets(ends);
+        let timeouts = ClientTimeouts { deadline: self.settings.recover, ..ClientTimeouts::default() };
+        let client = NodeDialer::default().client(&self.injector.cluster.addresses(), timeouts)?;
+        let mut replies = self.load.read_all(&client, |_| true, self.load.newest(), &ends).await?;
+        replies.append(&mut self.load.reads.lock().served);
+        // Which rows of a dated table are loaded depends on the clock.
+        let is_undated = |view: usize| {
+            self.plan
+                .views
+                .get(view)
+                .and_then(|view| self.plan.source_of(view).table.as_ref())
+                .is_some_and(|table| table.dated.is_none())
+        };
+        let table_rows = self.load.read_all(&client, is_undated, clock::wall(), &ends).await?;
+        if self.plan.sources.iter().any(|source| source.table.is_some()) {
+            self.call(
+                "the history of the tables",
+                self.first_node(),
+                WaitDurableRequest { history: true },
+                wait_durable,
+            )
+            .await?;
+        }
+
+        let plan = Arc::clone(&self.plan);
+        let load = Arc::clone(&self.load);
+        let store = self.servers.store.clone();
+        let registry = self.settings.registry.clone();
+        let folder = self.settings.work_folder.clone();
+        let replay = move || {
+            ChaosReplay { plan: &plan, sample: &load.sample, store: &store, registry, folder: &folder }
+                .compare(&replies, &table_rows)
+        };
+        self.replayed = tokio::task::spawn_blocking(replay).await??;
+        let ReplayOutcome { compared, present, differing, .. } = self.replayed;
+        let verdict = if differing == 0 && present == 0 {
+            RunVerdict::Inconclusive
+        } else {
+            RunVerdict::failed_if(differing > 0)
+        };
+        let [compared, present, differing] = [compared, present, differing].map(thousands);
+        self.injector.timeline.check(
+            "values equal a replay",
+            verdict,
+            format!("{differing} of {compared} differ; {present} are present"),
+        );
+        Ok(())
+    }
+
+    async fn check_state(&mut self) -> anyhow::Result<()> {
+        let mut unbalanced = Vec::new();
+        for node in self.injector.cluster.nodes() {
+            let send = async |node, request| AdminClient::new(node).get_status(request).await;
+            unbalanced.extend(
+                (!self.call("the status", node, GetStatusRequest::default(), send).await?.accounting_holds)
+                    .then(|| name(node)),
+            );
+        }
+        let detail =
+            if unbalanced.is_empty() { "on all nodes".to_owned() } else { format!("not on {}", unbalanced.join(", ")) };
+        self.injector.timeline.check("accounting holds", RunVerdict::failed_if(!unbalanced.is_empty()), detail);
+
+        let get_digest = async |node, request| AdminClient::new(node).get_digest(request).await;
+        let request = GetDigestRequest { at_log_end: true };
+        let digest = self.call("the digest", self.first_node(), request, get_digest).await?.sha256;
+        self.injector.kill_all().await?;
+        let mut damage = None;
+        let verified = verify(&open(&self.servers.store).await?, &mut |found| damage = Some(found.to_string())).await?;
+        let detail = damage.unwrap_or_else(|| format!("{} parts of {} ranges", verified.parts, verified.ranges));
+        self.injector.timeline.check("snapshots are intact", RunVerdict::failed_if(verified.damaged > 0), detail);
+
+        // A second join may have used the number before it.
+        let node = self.settings.plan.nodes + 3;
+        self.injector.start(node)?;
+        self.injector.await_recovery().await.context("with a new node alone")?;
+        let restored = self.call("the digest", node, request, get_digest).await?.sha256;
+        let detail = if restored == digest {
+            format!("digest {digest:.16}")
+        } else {
+            format!("digest {restored}, not {digest}")
+        };
+        self.injector.timeline.check(
+            "a new node restores the state",
+            RunVerdict::failed_if(restored != digest),
+            detail,
+        );
+        Ok(())
+    }
+
+    /// Adds the checks that need no node, and cleans up after a pass.
+    async fn finish(mut self) -> ChaosResult {
+        let ChaosSettings { max_failed_reads, max_recovery, log_folder, .. } = self.settings;
+        let reads = std::mem::take(&mut *self.load.reads.lock());
+        let mut timeline = std::mem::take(&mut self.injector.timeline);
+        timeline.reads = reads.samples;
+        timeline.violation = self.replayed.violation;
+        timeline.finish(self.injector.now_ms());
+
+        let detail = format!("{} of {} went back", reads.regressions, thousands(reads.monotonic));
+        timeline.check("reads are monotonic", RunVerdict::failed_if(reads.regressions > 0), detail);
+        let crash = first_panic(log_folder).or_else(|| self.injector.crashes.first().cloned());
+        let fenced = format!("{} were fenced and started again", self.injector.fenced);
+        timeline.check("no node panics or crashes", RunVerdict::failed_if(crash.is_some()), crash.unwrap_or(fenced));
+        let idle: Vec<&str> = timeline.faults.iter().filter(|it| it.effect.is_none()).map(|it| it.fault).collect();
+        match idle[..] {
+            [] => timeline.check(
+                "each fault has an effect",
+                RunVerdict::Passed,
+                format!("{} faults", timeline.faults.len()),
+            ),
+            _ => {
+                timeline.check("each fault has an effect", RunVerdict::Inconclusive, format!("not {}", idle.join(", ")))
+            }
+        }
+        let failed_reads: u64 = reads.failures.values().sum();
+        if let Some(most) = max_failed_reads {
+            timeline.check(
+                "few reads fail",
+                RunVerdict::failed_if(failed_reads > *most),
+                format!("{failed_reads} failed reads; the limit is {most}"),
+            );
+        }
+        if let Some(most) = max_recovery.map(|most| most.as_millis() as u64) {
+            let longest = timeline.faults.iter().filter_map(|fault| fault.recovery_ms).max().unwrap_or(0);
+            let detail = format!("the longest took {}; the limit is {}", seconds(longest), seconds(most));
+            timeline.check("recoveries are short", RunVerdict::failed_if(longest > most), detail);
+        }
+        timeline.notes.extend(
+            reads.failures.iter().take(10).map(|(message, count)| format!("{count} reads failed with {message}")),
+        );
+        if timeline.verdict() == RunVerdict::Passed
+            && let Err(error) = self.servers.clean_up().await
+        {
+            timeline.notes.push(format!("The clean-up failed: {error:#}"));
+        }
+        if let leftovers @ [_, ..] = &self.servers.leftovers()[..] {
+            timeline
+                .notes
+                .push(format!("The run has left {}. Delete them when you no longer need them.", leftovers.join(", ")));
+        }
+        let ReplayOutcome { compared, present, differing, .. } = self.replayed;
+        ChaosResult {
+            verdict: timeline.verdict(),
+            events: self.load.appended(),
+            reads: timeline.reads.len(),
+            failed_reads,
+            compared,
+            present,
+            differing,
+            timeline,
+        }
+    }
+}
+
+/// Writes a file for each table of files.
+fn write_tables(plan: &Plan, sample: &ChaosSample, folder: &Path) -> anyhow::Result<StoreLocation> {
+    std::fs::create_dir_all(folder)?;
+    for (id, table) in (0..).map(SourceId).zip(&plan.sources).filter(|(_, source)| !has_topic(source)) {
+        let rows: Vec<&[u8]> = sample.of_source(id).into_iter().filter_map(|it| it.record.payload.as_deref()).collect();
+        std::fs::write(folder.join(definitions::table_file(&table.name)), rows.join(&b'\n'))?;
+    }
+    Ok(StoreLocation::Folder(folder.to_owned()))
+}
+
+fn first_panic(log_folder: &Path) -> Option<String> {
+    std::fs::read_dir(log_folder).ok()?.flatten().find_map(|file| {
+        let log = String::from_utf8_lossy(&std::fs::read(file.path()).ok()?).into_owned();
+        Some(format!("{}: {}", file.file_name().display(), log.lines().find(|line| line.contains("panicked at"))?))
+    })
+}

@@ -1,0 +1,228 @@
+//! The records of a chaos run in the order in which they are appended, each with its place in the log.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context, bail, ensure};
+use arrow_array::builder::{BinaryBuilder, ListBuilder, StringBuilder, StructBuilder};
+use arrow_array::{ArrayRef, BinaryArray, BooleanArray, Int64Array, RecordBatch, TimestampMicrosecondArray};
+use arrow_schema::{DataType, Field};
+use featuregrid_base::log::NewRecord;
+use featuregrid_base::{clock, output_file};
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
+use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_server::machine::memory_budget;
+use featuregrid_server::schemas::RegistryClient;
+use featuregrid_server::training::events::{AppendableRecord, read_records};
+use parquet::arrow::ArrowWriter;
+
+use crate::demo::workload::{GeneratorSettings, SimulatedWorkload};
+
+const DEMO_RECORDS: u64 = 12_000;
+/// The mock cluster deletes the oldest records of a larger partition.
+const MOCK_PARTITION_BYTES: usize = 5 << 20;
+/// What Kafka adds to a record in a batch of its own, and to each header.
+const RECORD_OVERHEAD: usize = 90;
+const HEADER_OVERHEAD: usize = 6;
+/// librdkafka takes the timestamp 0 for the current time.
+const EARLIEST: Timestamp = Timestamp(1_000);
+
+pub struct PlacedRecord {
+    pub(super) record: NewRecord,
+    pub(super) partition: PartitionId,
+    pub(super) offset: Offset,
+    /// The newest event time of the sources up to this record.
+    pub(super) newest: Timestamp,
+    /// The view and the key of each row.
+    pub(super) rows: Vec<(usize, Vec<u8>)>,
+}
+
+pub struct ChaosSample {
+    pub(super) records: Vec<PlacedRecord>,
+    /// This many are there before the nodes start: the tables of files, and half of each other table.
+    pub(super) initial: usize,
+    pub warnings: Vec<String>,
+}
+
+pub(super) fn has_topic(source: &SourcePlan) -> bool {
+    source.table.as_ref().is_none_or(|table| table.files.is_none())
+}
+
+/// A table has one partition, so that the order of its records decides.
+pub(super) fn partitions_of(source: &SourcePlan, partitions: u32) -> u32 {
+    if source.table.is_some() { 1 } else { partitions }
+}
+
+impl ChaosSample {
+    /// Blocks.
+    ///
+    /// # Errors
+    /// A file is unusable, or a source has no event that a view accepts.
+    pub fn read(
+        plan: &Arc<Plan>,
+        events: &[String],
+        registry: Option<RegistryClient>,
+        partitions: u32,
+    ) -> anyhow::Result<Self> {
+        let mut records = Vec::new();
+        let mut left = memory_budget(None) / 4;
+        let warnings = read_records(plan, events, registry, &mut |sampled| {
+            left = left
+                .checked_sub(stored_bytes(&sampled.record))
+                .context("the events do not fit into memory; take a sample of them")?;
+            records.push(sampled);
+            Ok(())
+        })?;
+        for (id, source) in (0..).map(SourceId).zip(&plan.sources) {
+            let mut own = records.iter().filter(|it| it.record.source == id).peekable();
+            ensure!(own.peek().is_some(), "`{0}` has no events; add --events {0}=FILE", source.name);
+            if plan.views.iter().any(|view| view.source == id) && own.all(|it| it.rows.is_empty()) {
+                let advice = format!(
+                    "no view accepts any event of `{}`; correct the definitions, or take other --events",
+                    source.name
+                );
+                bail!([warnings, vec![advice]].concat().join("\n"));
+            }
+        }
+        Self::arrange(plan, records, partitions, warnings)
+    }
+
+    /// Writes the records of the fraud demo, for [`Self::read`].
+    pub fn write_demo(seed: u64, partitions: u32, path: &Path) -> anyhow::Result<()> {
+        let generated = SimulatedWorkload::Payments.records_with_errors(GeneratorSettings::history(
+            seed,
+            DEMO_RECORDS,
+            partitions,
+            clock::wall(),
+        ));
+        let records = (0..).zip(generated).map(|(offset, it)| PlacedRecord {
+            record: NewRecord {
+                key: Some(it.key),
+                timestamp: it.log_timestamp,
+                payload: it.payload,
+                ..NewRecord::default()
+            },
+            partition: it.partition,
+            offset,
+            newest: it.log_timestamp,
+            rows: Vec::new(),
+        });
+        write_log(&records.collect::<Vec<_>>().iter().collect::<Vec<_>>(), path)
+    }
+
+    /// Merges the partitions of all sources by time, and spreads the records of tables between them.
+    fn arrange(
+        plan: &Plan,
+        mut records: Vec<AppendableRecord>,
+        partitions: u32,
+        warnings: Vec<String>,
+    ) -> anyhow::Result<Self> {
+        let mut latest = BTreeMap::new();
+        let mut order = Vec::new();
+        let mut counts: BTreeMap<Option<SourceId>, usize> = BTreeMap::new();
+        for (at, AppendableRecord { record, event_time, .. }) in records.iter_mut().enumerate() {
+            let table = plan.is_table(record.source).then_some(record.source);
+            let latest: &mut Timestamp = latest.entry((record.source, record.partition)).or_insert(EARLIEST);
+            if record.timestamp == Timestamp::MAX {
+                record.timestamp = event_time.filter(|_| table.is_none()).unwrap_or(*latest);
+            }
+            record.timestamp = record.timestamp.floor(Span::millis(1)).max(EARLIEST);
+            *latest = record.timestamp.max(*latest);
+            order.push((table, *latest, at));
+            *counts.entry(table).or_default() += 1;
+        }
+        order.sort_unstable();
+        // From 0 at the start of the nodes to 1 at the end of the run.
+        let mut due = vec![0.0; records.len()];
+        for own in order.chunk_by(|one, other| one.0 == other.0) {
+            for (rank, (table, _, at)) in own.iter().enumerate() {
+                let share = rank as f64 / counts[table] as f64;
+                due[*at] = match table.and_then(|table| plan.source(table)) {
+                    None => share,
+                    Some(table) if has_topic(table) => 2.0 * share - 1.0,
+                    Some(_) => share - 2.0,
+                };
+            }
+        }
+        let initial = due.iter().filter(|due| **due < 0.0).count();
+        let mut records: Vec<(f64, AppendableRecord)> = due.into_iter().zip(records).collect();
+        records.sort_by(|one, other| one.0.total_cmp(&other.0));
+
+        let time_of = |it: &AppendableRecord| it.event_time.filter(|_| !plan.is_table(it.record.source));
+        let mut newest = records.iter().find_map(|(_, it)| time_of(it)).unwrap_or_else(clock::wall);
+        let mut ends = OffsetVector::default();
+        let mut placed = Vec::with_capacity(records.len());
+        for (_, sampled) in records {
+            newest = newest.max(time_of(&sampled).unwrap_or(newest));
+            let AppendableRecord { mut record, rows, .. } = sampled;
+            let number = record.partition(partitions_of(&plan.sources[usize::from(record.source.0)], partitions));
+            record.partition = Some(number);
+            let partition = PartitionId::of(record.source, number).context("there are too many partitions")?;
+            let end = ends.0.entry(partition).or_default();
+            placed.push(PlacedRecord { record, partition, offset: *end, newest, rows });
+            *end += 1;
+        }
+        Ok(Self { records: placed, initial, warnings })
+    }
+
+    /// # Errors
+    /// The mock cluster would delete records.
+    pub fn check_fits_mock(&self, plan: &Plan) -> anyhow::Result<()> {
+        let mut bytes: BTreeMap<PartitionId, usize> = BTreeMap::new();
+        self.records.iter().for_each(|it| *bytes.entry(it.partition).or_default() += stored_bytes(&it.record));
+        for (partition, bytes) in bytes {
+            let source = &plan.sources[usize::from(partition.source().0)];
+            ensure!(
+                bytes <= MOCK_PARTITION_BYTES || !has_topic(source),
+                "a partition of `{}` would have {:.1} MiB, and the built-in brokers keep 5 MiB; use real ones with --brokers, or take fewer --events or more --partitions",
+                source.name,
+                bytes as f64 / f64::from(1 << 20)
+            );
+        }
+        Ok(())
+    }
+
+    pub(super) fn of_source(&self, source: SourceId) -> Vec<&PlacedRecord> {
+        self.records.iter().filter(|it| it.record.source == source).collect()
+    }
+}
+
+fn stored_bytes(record: &NewRecord) -> usize {
+    let length = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
+    let headers: usize = record.headers.iter().map(|(name, value)| HEADER_OVERHEAD + name.len() + length(value)).sum();
+    RECORD_OVERHEAD + length(&record.key) + length(&record.payload) + headers
+}
+
+/// Writes log records as Parquet, for `training-set`.
+pub(super) fn write_log(records: &[&PlacedRecord], path: &Path) -> anyhow::Result<()> {
+    let fields = vec![Field::new("name", DataType::Utf8, false), Field::new("value", DataType::Binary, true)];
+    let mut headers = ListBuilder::new(StructBuilder::from_fields(fields, 0));
+    for PlacedRecord { record, .. } in records {
+        for (name, value) in &record.headers {
+            let header = headers.values();
+            header.field_builder::<StringBuilder>(0).context("a header has a name")?.append_value(name);
+            header.field_builder::<BinaryBuilder>(1).context("a header has a value")?.append_option(value.as_ref());
+            header.append(true);
+        }
+        headers.append(true);
+    }
+    let all = || records.iter();
+    let columns: [(&str, ArrayRef); 7] = [
+        ("partition", Arc::new(Int64Array::from_iter_values(all().map(|it| it.partition.number().into())))),
+        ("offset", Arc::new(Int64Array::from_iter_values(all().map(|it| it.offset as i64)))),
+        ("log_timestamp", Arc::new(TimestampMicrosecondArray::from_iter_values(all().map(|it| it.record.timestamp.0)))),
+        ("admit", Arc::new(all().map(|it| Some(it.record.admit)).collect::<BooleanArray>())),
+        ("payload", Arc::new(all().map(|it| it.record.payload.as_deref()).collect::<BinaryArray>())),
+        ("key", Arc::new(all().map(|it| it.record.key.as_deref()).collect::<BinaryArray>())),
+        ("headers", Arc::new(headers.finish())),
+    ];
+    let batch = RecordBatch::try_from_iter(columns)?;
+    output_file::write(path, |file| {
+        let mut writer = ArrowWriter::try_new(file, batch.schema(), None)?;
+        writer.write(&batch)?;
+        Ok(writer.close().map(drop)?)
+    })
+}

@@ -1,0 +1,359 @@
+//! `featuregrid chaos`: checks its input, starts the run, and writes its report. Also the command of its nodes.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use clap::ValueEnum as _;
+use featuregrid_base::say;
+use featuregrid_base::terminal::{escaped, thousands};
+use featuregrid_kafka::KafkaCluster;
+use featuregrid_lab::chaos::node_faults::{FaultFiles, NodeFaults};
+use featuregrid_lab::chaos::plan::{ChaosFault, ChaosPlan, ChaosSchedule};
+use featuregrid_lab::chaos::run::{self, ChaosResult, ChaosSettings};
+use featuregrid_lab::chaos::sample::ChaosSample;
+use featuregrid_lab::demo::workload::SimulatedWorkload;
+use featuregrid_lab::processes::local_cluster::{RANGES, REPLICAS};
+use featuregrid_lab::processes::{exit_with_parent, is_launched};
+use featuregrid_object_store::settings::StoreSettings;
+use featuregrid_protocol::definition;
+use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_server::config::{EffectiveSettings, FlagValue, NodeConfig, SettingOrigin, effective};
+use featuregrid_server::disk::WorkFolder;
+use featuregrid_server::files;
+use featuregrid_server::schemas::RegistryClient;
+use featuregrid_simulations::cli::parse_ranges;
+use featuregrid_simulations::timeline::{FaultSpan, RunVerdict, seconds};
+
+use super::huge_pages::HugePages;
+use super::output::{OutputFormat, print_warnings, table};
+use super::produce::rate;
+use super::serve::{self, ServeArguments};
+use super::{duration, find_mutation, millis, shutdown_signal};
+
+const BAD_INPUT: u8 = 2;
+const INCONCLUSIVE: u8 = 3;
+/// The settings that the nodes get from `--config` and the environment, or their beginnings. The run sets the others.
+const NODE_SETTINGS: [&str; 9] = [
+    "node.shards",
+    "node.memory_",
+    "node.disk_budget",
+    "node.one_partition_",
+    "gossip.profile",
+    "store.snapshot_interval",
+    "serve.outage_staleness",
+    "health.sample",
+    "history.every",
+];
+
+/// `featuregrid chaos`
+#[derive(Debug, clap::Args)]
+pub(super) struct ChaosArguments {
+    /// Definitions file (YAML) [default: that of the fraud demo].
+    definitions: Option<PathBuf>,
+    /// JSON lines or files of the event history, for each source and table.
+    #[arg(long, value_name = "SOURCE=FILE", num_args = 1..)]
+    events: Vec<String>,
+    /// Repeat the faults of this plan.json, with its size, and by default with its definitions and events.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["nodes", "copies", "ranges", "partitions", "faults", "rounds", "seed"])]
+    plan: Option<PathBuf>,
+    /// Number of nodes.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(2..=16))]
+    nodes: u8,
+    /// Number of replicas of each range [default: as in --config, or 2].
+    #[arg(long)]
+    copies: Option<u32>,
+    /// Number of ranges, a power of two [default: as in --config, or 64].
+    #[arg(long, value_parser = parse_ranges)]
+    ranges: Option<u32>,
+    /// Number of partitions of each source.
+    #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=256))]
+    partitions: u32,
+    /// Faults of a round, with commas [default: all].
+    #[arg(long, value_enum, value_delimiter = ',')]
+    faults: Vec<ChaosFault>,
+    /// How often each fault occurs.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    rounds: u32,
+    /// Seed of the order of the faults, their nodes, and the reads.
+    #[arg(long, default_value_t = 7)]
+    seed: u64,
+    /// Reads per second.
+    #[arg(long, value_name = "R/s", value_parser = rate, default_value = "100/s")]
+    reads: u64,
+    /// Deadline of a read.
+    #[arg(long, value_name = "TIME", value_parser = millis, default_value = "250ms")]
+    deadline: Duration,
+    /// How long to wait for the effect of a fault, and for the recovery after it.
+    #[arg(long, value_name = "TIME", value_parser = duration, default_value = "2m")]
+    recover: Duration,
+    /// Fail if more reads fail in the whole run.
+    #[arg(long, value_name = "N")]
+    max_failed_reads: Option<u64>,
+    /// Fail if a recovery takes longer.
+    #[arg(long, value_name = "TIME", value_parser = millis)]
+    max_recovery: Option<Duration>,
+    /// Configuration file of the nodes [env: FEATUREGRID_CONFIG]. Its addresses of servers are ignored.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Kafka bootstrap servers, in which the run creates topics [default: built-in brokers].
+    #[arg(long)]
+    brokers: Option<String>,
+    /// Object store, below which the run creates a prefix [default: a temporary folder].
+    #[arg(long, value_name = "URL")]
+    store: Option<String>,
+    /// Schema registry, for Avro or Protobuf records with schema ids.
+    #[arg(long, value_name = "URL")]
+    schema_registry: Option<String>,
+    /// Empty folder for report.html, result.json, plan.json and the logs [default: a new temporary one].
+    #[arg(long, value_name = "FOLDER")]
+    out: Option<PathBuf>,
+    /// Enable a known bug in the nodes; needs a build with `--features plants`.
+    #[arg(long = "plant")]
+    mutation: Option<String>,
+    /// Output format.
+    #[arg(short, long, visible_alias = "report", value_enum, default_value = "table")]
+    output: OutputFormat,
+}
+
+struct CheckedInput {
+    settings: ChaosSettings,
+    sample: ChaosSample,
+    out: PathBuf,
+    sinks: Vec<String>,
+}
+
+pub(super) async fn run(arguments: ChaosArguments) -> anyhow::Result<ExitCode> {
+    let work = WorkFolder::open(None)?;
+    let CheckedInput { settings, sample, out, sinks } =
+        match tokio::task::block_in_place(|| arguments.check(work.path())) {
+            Ok(input) => input,
+            Err(error) => {
+                eprintln!("{}", escaped(&format!("{error:#}")));
+                return Ok(BAD_INPUT.into());
+            }
+        };
+    // Some records of the demo are malformed on purpose.
+    if !settings.plan.events.is_empty() {
+        print_warnings(&sample.warnings);
+    }
+    let mut result = run::run(&settings, sample, shutdown_signal()).await?;
+    result.timeline.command = command_line();
+    if !sinks.is_empty() {
+        result.timeline.notes.insert(1, format!("Sinks are left out: {}.", sinks.join(", ")));
+    }
+    let report = out.join("report.html");
+    write(&report, &result.timeline.to_html())?;
+    write(&out.join("result.json"), &serde_json::to_string_pretty(&result)?)?;
+    match arguments.output {
+        OutputFormat::Json => say!("{}", serde_json::to_string(&result)?),
+        OutputFormat::Table => print_result(&result),
+    }
+    eprintln!("the report is {}", report.display());
+    Ok(match result.verdict {
+        RunVerdict::Passed => ExitCode::SUCCESS,
+        RunVerdict::Failed => ExitCode::FAILURE,
+        RunVerdict::Inconclusive => INCONCLUSIVE.into(),
+    })
+}
+
+impl ChaosArguments {
+    /// Writes nothing outside of `work` unless all input is valid.
+    fn check(&self, work: &Path) -> anyhow::Result<CheckedInput> {
+        if let Some(out) = self.out.as_ref().filter(|out| out.exists()) {
+            ensure!(
+                out.read_dir().is_ok_and(|mut files| files.next().is_none()),
+                "--out {} is not an empty folder; choose another",
+                out.display()
+            );
+        }
+        self.mutation.as_deref().map(find_mutation).transpose()?;
+        let effective = self.effective()?;
+        let node_settings = self.node_settings(&effective);
+        let variables = node_settings.iter().cloned();
+        let config = NodeConfig::of(&EffectiveSettings::resolve(None, variables, &self.server_flags())?)?;
+        let plan = self.plan(&effective)?;
+        let (text, file) = match &plan.definitions {
+            Some(path) => (files::definitions(path)?, path.display().to_string()),
+            None => (SimulatedWorkload::Payments.definitions().to_owned(), "the fraud demo".to_owned()),
+        };
+        let compiled = Arc::new(definition::compile(&text, &file, None, ControlIndex(0))?);
+        let registry = config.schema_registry.map(RegistryClient::new).transpose()?;
+        let mut events = plan.events.clone();
+        if events.is_empty() && plan.definitions.is_none() {
+            let path = work.join("demo.parquet");
+            ChaosSample::write_demo(plan.seed, plan.partitions, &path)?;
+            events.push(path.display().to_string());
+        }
+        let sample =
+            ChaosSample::read(&compiled, &events, registry.clone(), plan.partitions)?;
+        if self.brokers.is_none() {
+            sample.check_fits_mock(&compiled)?;
+        }
+        let brokers = config.brokers.map(|brokers| KafkaCluster::new(&brokers, config.kafka_settings)).transpose()?;
+        let store = config.store.map(|location| StoreSettings { location, s3: config.bucket, prices: None });
+
+        let out = match &self.out {
+            Some(out) => out.clone(),
+            None => tempfile::Builder::new().prefix("featuregrid-chaos-").tempdir()?.keep(),
+        };
+        let log_folder = out.join("logs");
+        std::fs::create_dir_all(&log_folder).with_context(|| format!("--out {}", out.display()))?;
+        write(&out.join("plan.json"), &serde_json::to_string_pretty(&plan)?)?;
+        let Self { reads, deadline, recover, max_failed_reads, max_recovery, .. } = *self;
+        let settings = ChaosSettings {
+            plan,
+            definitions: text,
+            brokers,
+            store,
+            registry,
+            node_settings,
+            mutation: self.mutation.clone(),
+            reads,
+            deadline,
+            recover,
+            max_failed_reads,
+            max_recovery,
+            work_folder: work.to_owned(),
+            log_folder,
+        };
+        Ok(CheckedInput { settings, sample, out, sinks: compiled.sinks.iter().map(|sink| sink.name.clone()).collect() })
+    }
+
+    fn server_flags(&self) -> Vec<FlagValue> {
+        let flags = [
+            ("kafka.brokers", "--brokers", &self.brokers),
+            ("store.url", "--store", &self.store),
+            ("schema_registry.url", "--schema-registry", &self.schema_registry),
+        ];
+        flags
+            .into_iter()
+            .filter_map(|(name, flag, value)| Some(FlagValue { name, flag, value: value.clone()? }))
+            .collect()
+    }
+
+    fn effective(&self) -> anyhow::Result<EffectiveSettings> {
+        effective(self.config.as_deref(), &self.server_flags())
+    }
+
+    /// As variables. The settings of a server count only if a flag names it.
+    fn node_settings(&self, effective: &EffectiveSettings) -> Vec<(String, String)> {
+        let servers =
+            [self.store.as_ref().map(|_| "store."), self.schema_registry.as_ref().map(|_| "schema_registry.")];
+        let is_passed = |name: &str| {
+            NODE_SETTINGS.into_iter().chain(servers.into_iter().flatten()).any(|start| name.starts_with(start))
+        };
+        let set =
+            effective.iter().filter(|(name, setting)| is_passed(name) && setting.origin != SettingOrigin::Default);
+        let variable = |name: &str| format!("FEATUREGRID_{}", name.replace('.', "__").to_uppercase());
+        let mut variables: Vec<_> =
+            set.filter_map(|(name, setting)| Some((variable(&name), setting.value.clone()?))).collect();
+        let kafka: Vec<String> = effective
+            .kafka()
+            .filter_map(|(name, setting)| Some(format!("{name}={}", setting.value.as_ref()?)))
+            .collect();
+        if self.brokers.is_some() && !kafka.is_empty() {
+            variables.push((variable("kafka.settings"), kafka.join("\n")));
+        }
+        variables
+    }
+
+    fn plan(&self, effective: &EffectiveSettings) -> anyhow::Result<ChaosPlan> {
+        let configured =
+            |name| effective.get(name).filter(|_| effective.origin(name) != SettingOrigin::Default)?.parse().ok();
+        let mut plan = match &self.plan {
+            Some(path) => ChaosPlan::read(path)?,
+            None => {
+                let mut schedule = ChaosSchedule::new(self.seed, self.nodes.into());
+                let faults = if self.faults.is_empty() { ChaosFault::value_variants() } else { &self.faults };
+                ChaosPlan {
+                    definitions: None,
+                    events: Vec::new(),
+                    seed: self.seed,
+                    nodes: self.nodes.into(),
+                    copies: self.copies.or_else(|| configured("gossip.copies")).unwrap_or(REPLICAS),
+                    ranges: self.ranges.or_else(|| configured("node.ranges")).unwrap_or(RANGES),
+                    partitions: self.partitions,
+                    steps: (0..self.rounds).flat_map(|_| schedule.round(faults)).collect(),
+                }
+            }
+        };
+        plan.definitions = self.definitions.clone().or(plan.definitions);
+        if !self.events.is_empty() {
+            plan.events.clone_from(&self.events);
+        }
+        plan.check().map(|()| plan)
+    }
+}
+
+fn write(path: &Path, text: &str) -> anyhow::Result<()> {
+    std::fs::write(path, text).with_context(|| path.display().to_string())
+}
+
+/// That of this process, without `--out` and without passwords in URLs.
+fn command_line() -> String {
+    let mut words = vec!["featuregrid".to_owned()];
+    let mut arguments = std::env::args_os().skip(1).map(|argument| argument.to_string_lossy().into_owned());
+    while let Some(mut word) = arguments.next() {
+        if word == "--out" && arguments.next().is_some() || word.starts_with("--out=") {
+            continue;
+        }
+        if let Some((scheme, at)) = word.find("://").zip(word.rfind('@')).filter(|(scheme, at)| scheme < at) {
+            word.replace_range(scheme + 3..=at, "");
+        }
+        let is_plain = !word.is_empty() && word.chars().all(|c| c.is_alphanumeric() || "-_=./:,".contains(c));
+        words.push(if is_plain { word } else { format!("'{}'", word.replace('\'', r"'\''")) });
+    }
+    words.join(" ")
+}
+
+fn print_result(ChaosResult { verdict, events, reads, failed_reads, timeline, .. }: &ChaosResult) {
+    let row = |it: &FaultSpan| {
+        vec![
+            it.fault.to_owned(),
+            it.target.clone(),
+            it.recovery_ms.map_or("none".to_owned(), seconds),
+            it.failed_reads.to_string(),
+        ]
+    };
+    table(&["fault", "target", "recovery", "failed reads"], &timeline.faults.iter().map(row).collect::<Vec<_>>());
+    say!("");
+    let checks =
+        timeline.checks.iter().map(|it| vec![it.name.to_owned(), it.verdict.name().to_owned(), it.detail.clone()]);
+    table(&["check", "verdict", ""], &checks.collect::<Vec<_>>());
+    say!("");
+    timeline.notes.iter().for_each(|note| say!("{}", escaped(note)));
+    if let Some(it) = &timeline.violation {
+        let [expected, served] = [&it.expected, &it.served].map(|value| value.as_deref().unwrap_or_default());
+        say!("{}", escaped(&format!("{}: expected {expected}, served {served}", it.description)));
+    }
+    say!(
+        "{}: {} events, {} reads, {failed_reads} of them failed",
+        verdict.name(),
+        thousands(*events as u64),
+        thousands(*reads as u64)
+    );
+}
+
+/// `featuregrid chaos-node`
+#[derive(Debug, clap::Args)]
+pub(super) struct ChaosNodeArguments {
+    /// The brokers are librdkafka's mock cluster.
+    #[arg(long)]
+    mock_brokers: bool,
+    #[command(flatten)]
+    serve: ServeArguments,
+}
+
+pub(super) async fn run_node(arguments: ChaosNodeArguments, huge_pages: HugePages) -> anyhow::Result<ExitCode> {
+    ensure!(is_launched(), "only `featuregrid chaos` starts this command; run a node with `featuregrid serve`");
+    // A frozen node does not notice the end of its input.
+    #[cfg(target_os = "linux")]
+    rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;
+    exit_with_parent()?;
+    let files =
+        FaultFiles::beside(Path::new(arguments.serve.effective()?.get("node.data").context("--data is missing")?));
+    serve::run(arguments.serve, huge_pages, Some(NodeFaults::follow(files, arguments.mock_brokers).await?)).await
+}

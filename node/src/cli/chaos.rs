@@ -187,8 +187,7 @@ impl ChaosArguments {
             ChaosSample::write_demo(plan.seed, plan.partitions, &path)?;
             events.push(path.display().to_string());
         }
-        let sample =
-            ChaosSample::read(&compiled, &events, registry.clone(), plan.partitions)?;
+        let sample = ChaosSample::read(&compiled, &events, registry.clone(), plan.partitions)?;
         if self.brokers.is_none() {
             sample.check_fits_mock(&compiled)?;
         }

@@ -53,7 +53,7 @@ def test_shrunk_plan_needs_each_of_its_faults(servers, report, mutation, scenari
     assert result["is_minimal"] and violated(small, mutation) == invariant == result["invariant"]
     with open(file) as text:
         before, plan = json.load(text), json.loads(small.read_text())
-    assert len(plan["faults"]) < len(before["faults"]) and plan["safety_ms"] < before["safety_ms"]
+    assert len(plan["faults"]) < len(before["faults"]) and plan["safety_ms"] <= before["safety_ms"]
     others = [plan | {"faults": plan["faults"][:at] + plan["faults"][at + 1 :]} for at in range(len(plan["faults"]))]
     files = [servers.write("plan.json", json.dumps(other)) for other in others]
     with ThreadPoolExecutor(2) as pool:

@@ -33,7 +33,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
             "actor",
         ],
     ),
-    ("Test and measure", &["load", "selftest", "bench", "sim"]),
+    ("Test and measure", &["load", "chaos", "selftest", "bench", "sim"]),
     ("Use a shell", &["completions"]),
 ];
 /// Flags that other commands share with this one are listed only in its section.

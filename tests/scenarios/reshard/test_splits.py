@@ -151,7 +151,9 @@ def test_owner_may_die_at_each_step_of_a_split(servers, kafka, s3):
 
 
 def test_bad_numbers_a_backfill_and_a_missing_owner_change_nothing(servers, kafka, s3):
-    cluster = node, other, _ = filled_cluster(servers, kafka, "--store", s3.url, "--backfill-rate", 1)
+    proxy = S3Proxy(s3.address)
+    store = ["--store", s3.url, "--store-endpoint", serve(servers, proxy.forward)]
+    cluster = node, other, _ = filled_cluster(servers, kafka, *store, "--backfill-rate", 1)
     for ranges in (0, 2, 12, 32_768):
         assert "choose a power of two from 4 to 16384" in refused(node, "ranges", "split", "--to", ranges)
     assert "already has 4 ranges" in node.command("ranges", "split", "--to", 4).stdout
@@ -161,13 +163,14 @@ def test_bad_numbers_a_backfill_and_a_missing_owner_change_nothing(servers, kafk
     assert "apply --cancel" in refused(node, "ranges", "split", "--to", 8)
     node.command("apply", "--cancel")
 
-    # The lease of a frozen owner cannot be fenced while no node may write to it.
     owner = next(it for it in cluster if cluster.ranges_of(it))
     asked = other if owner is node else node
-    owner.freeze()
-    done = asked.command("ranges", "split", "--to", 8, "--wait", "500ms", check=False)
-    assert done.returncode == 1 and "featuregrid members" in done.stderr
+    # Its ranges stay without a running owner, because no node can fence its lease.
+    proxy.blocked = "/lease/"
     owner.kill()
+    done = asked.command("ranges", "split", "--to", 8, "--wait", "3s", check=False)
+    assert done.returncode == 1 and "featuregrid members" in done.stderr
+    proxy.blocked = None
     cluster.taken_over()
     assert len(asked.json("ranges")) == 4
 

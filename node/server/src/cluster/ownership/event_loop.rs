@@ -328,7 +328,7 @@ impl OwnershipEventLoop {
 
     fn perform(&mut self, effect: OwnershipEffect) -> Result<(), OwnershipTaskError> {
         match effect {
-            OwnershipEffect::Store(request) => self.store.spawn(request),
+            OwnershipEffect::Store(request) => self.store.spawn(request, self.controller.engine.incarnation()),
             OwnershipEffect::Send { to, message } => self.cluster_view.send(to, message),
             OwnershipEffect::Damaged {
                 key: ObjectKey::Control(_) | ObjectKey::Decision(_),

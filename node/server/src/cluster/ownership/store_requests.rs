@@ -8,6 +8,7 @@ use std::time::Duration;
 use featuregrid_actors::ports::{ObjectKey, StoreReply, StoreRequest};
 use featuregrid_object_store::crashing;
 use featuregrid_object_store::object::ObjectStore;
+use featuregrid_protocol::ids::Incarnation;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
@@ -17,7 +18,7 @@ use super::{PublishedState, TaskInput};
 /// overloading the store.
 const SMALL_MAX: usize = 64;
 /// Concurrent part transfers: enough to fill the network with bounded memory. A separate limit, so that parts never
-/// delay the lease.
+/// delay a manifest.
 const LARGE_MAX: usize = 8;
 
 pub(super) struct StoreRequests {
@@ -42,24 +43,29 @@ impl StoreRequests {
         }
     }
 
-    pub(super) fn spawn(self: &Arc<Self>, request: StoreRequest) {
+    pub(super) fn spawn(self: &Arc<Self>, request: StoreRequest, me: Option<Incarnation>) {
         let requests = Arc::clone(self);
         self.runtime.spawn(async move {
             let deadline = Duration::from_micros(request.deadline().0.unsigned_abs());
             let nothing = request.unanswered();
-            let reply = tokio::time::timeout(deadline, requests.perform(request)).await.unwrap_or(nothing);
+            let reply = tokio::time::timeout(deadline, requests.perform(request, me)).await.unwrap_or(nothing);
             // Fails only if the task has stopped.
             let _ = requests.inputs.send(TaskInput::Reply(reply));
         });
     }
 
-    async fn perform(&self, request: StoreRequest) -> StoreReply {
-        let is_large = matches!(
-            &request,
-            StoreRequest::Get { key: ObjectKey::Part(..), .. } | StoreRequest::Put { key: ObjectKey::Part(..), .. }
-        );
+    async fn perform(&self, request: StoreRequest, me: Option<Incarnation>) -> StoreReply {
+        let key = match &request {
+            StoreRequest::Get { key, .. } | StoreRequest::Put { key, .. } => Some(key),
+            StoreRequest::List { .. } | StoreRequest::Delete { .. } => None,
+        };
         // The semaphores are never closed.
-        let _permit = if is_large { &self.large } else { &self.small }.acquire().await;
+        let _permit = match key {
+            // The lease would expire behind the manifests of many ranges.
+            Some(ObjectKey::Lease(holder)) if Some(*holder) == me => None,
+            Some(ObjectKey::Part(..)) => self.large.acquire().await.ok(),
+            _ => self.small.acquire().await.ok(),
+        };
         crashing::before_rights_check(&request);
         // The request may have waited for its permit, or the process may have been frozen since the engine's check.
         if let StoreRequest::Put { key: key @ (ObjectKey::Part(..) | ObjectKey::Manifest(_)), .. }
@@ -85,7 +91,7 @@ mod tests {
     use featuregrid_actors::replicas::ReplicaTable;
     use featuregrid_base::clock;
     use featuregrid_object_store::local::LocalStore;
-    use featuregrid_protocol::ids::Incarnation;
+
     use featuregrid_protocol::range::{RangeId, RangeSet};
     use featuregrid_protocol::time::Span;
 
@@ -104,7 +110,7 @@ mod tests {
         let creates = async |key| {
             let id = RequestIdAllocator::new(0, 0).next_id();
             let request = StoreRequest::Put { id, key, body: Arc::from([1]), condition: PutCondition::Absent };
-            matches!(requests.perform(request).await, StoreReply::Put { outcome: PutOutcome::Done(_), .. })
+            matches!(requests.perform(request, None).await, StoreReply::Put { outcome: PutOutcome::Done(_), .. })
         };
         lease_for(Span(0));
         assert!(creates(ObjectKey::Lease(Incarnation::default())).await);
@@ -112,5 +118,18 @@ mod tests {
         lease_for(Span::seconds(3_600));
         assert!(creates(ObjectKey::Manifest(RangeId::WHOLE)).await);
         assert_eq!(published.counters.refused_effects.load(Ordering::Relaxed), 1);
+    }
+
+    #[tokio::test]
+    async fn own_lease_does_not_wait_behind_other_requests() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = Arc::new(LocalStore::open(folder.path()).unwrap());
+        let requests = StoreRequests::new(store, sync_channel(1).0, PublishedState::default());
+        let _others = requests.small.acquire_many(SMALL_MAX as u32).await.unwrap();
+        let me = Incarnation::default();
+        let renewal =
+            StoreRequest::Get { id: RequestIdAllocator::new(0, 0).next_id(), key: ObjectKey::Lease(me), bytes: None };
+        let reply = tokio::time::timeout(Duration::from_secs(60), requests.perform(renewal, Some(me))).await;
+        assert!(reply.is_ok());
     }
 }

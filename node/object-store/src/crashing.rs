@@ -7,6 +7,7 @@ use std::task::Poll;
 
 use featuregrid_actors::ports::{ObjectKey, PutOutcome, StoreReply, StoreRequest};
 use featuregrid_base::crash::{self, CrashPoint};
+use featuregrid_protocol::lease::{Lease, LeaseState};
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::{codec, mutations};
@@ -59,7 +60,7 @@ impl ObjectStore for CrashingStore {
         };
         // Checked at send time: an earlier request may have completed before the freeze, even if its reply is read
         // after it.
-        let is_late = crash::has_frozen();
+        let is_late = crash::has_frozen() && !is_question(&request);
         let answer = self.inner.perform(request);
         Box::pin(async move {
             let reply = match key {
@@ -102,6 +103,12 @@ pub fn before_rights_check(request: &StoreRequest) {
 /// Whether a manifest releases its range.
 fn is_release(manifest: &[u8]) -> bool {
     codec::decode::<Manifest>(manifest).is_ok_and(|manifest| manifest.released_to.is_some())
+}
+
+/// Whether a request asks another node for a sign of life, which needs no lease.
+fn is_question(request: &StoreRequest) -> bool {
+    matches!(request, StoreRequest::Put { key: ObjectKey::Lease(_), body, .. }
+        if codec::decode::<Lease>(body).is_ok_and(|lease| lease.state == LeaseState::Asked))
 }
 
 /// Crashes while the request is in flight. If the reply arrives first, the next upload crashes instead.

@@ -59,7 +59,7 @@ def test_store_accepts_no_write_of_a_node_that_was_frozen_and_replaced(servers, 
         until("it ends", lambda: watch() or not frozen.is_alive())
         watch()
     assert len(watch.before) == 64
-    # Any node may record the log's end offsets; all other writes require a lease.
+    # Any node may record the log's end offsets, or ask another for a sign of life, which it does not print.
     writes = re.findall(r"^wrote (?!ends/log)(\S+) after it stood still: (\w+)", frozen.log(), re.MULTILINE)
     assert not any(outcome == "Done" for _, outcome in writes)
     # The node learns this from a read of its lease, so it may end before any write has a reply.

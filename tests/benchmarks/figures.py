@@ -133,7 +133,7 @@ def instructions(bench, program):
 @group(is_long=True)
 def counted(bench, program):
     """instructions of a whole node per event and per read, counted by valgrind"""
-    events, reads, topic = 200_000, 10_000, f"counted-{uuid.uuid4().hex}"
+    events, reads, topic = 200_000, 4_000, f"counted-{uuid.uuid4().hex}"
     produce = [bench.program, "produce", "payments", "--brokers", bench.brokers, "--topic", topic]
     run(*produce, "--create", 4, "--count", 1)
     with Servers() as servers:
@@ -163,7 +163,7 @@ def counted(bench, program):
                 time.sleep(2)
 
         def read():
-            rates = ["--events", "1/s", "--reads", "250/s", "--for", f"{reads // 250}s", "--entities", 1]
+            rates = ["--events", "1/s", "--reads", "50/s", "--for", f"{reads // 50}s", "--entities", 1]
             load = ["load", "--addresses", node.address, "--brokers", bench.brokers, "--hedge-after", "30s"]
             run(bench.program, *load, *rates, *DEADLINE)
 

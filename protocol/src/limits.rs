@@ -142,6 +142,8 @@ pub const REPORT_EVERY: Span = Span::millis(200);
 pub const PROPOSE_RETRY_AFTER: Span = Span::seconds(1);
 /// Poll interval for the manifests of ranges that a node should own, and for the leases that it waits for.
 pub const RECONCILE_EVERY: Span = Span::millis(500);
+/// Ranges that a node claims, or brings to a new index, at a time. Thousands would time out together, again and again.
+pub const RECONCILING_RANGES_MAX: usize = 256;
 /// Placement must be stable for this long before replicas are added or dropped, so that a flapping node moves no state.
 pub const PLACEMENT_SETTLED_AFTER: Span = Span::seconds(1);
 /// Delay after a failed restore of a replica.

@@ -47,6 +47,8 @@ pub struct OwnershipContext<'a> {
     pub index: ControlIndex,
     /// Whether an outgoing transfer may begin its final snapshot now.
     pub may_cut: bool,
+    /// Whether the range may begin a claim, or the write of a new index. Others may have to end theirs first.
+    pub may_reconcile: bool,
 }
 
 /// Why a transfer was not started. Nothing changed.
@@ -141,6 +143,16 @@ impl RangeOwnership {
     #[must_use]
     pub fn is_inheriting(&self) -> bool {
         matches!(self.origin, RangeOrigin::OwnedParent(_))
+    }
+
+    /// Whether it is being claimed, or its manifest is being brought to the `index` in force.
+    #[must_use]
+    pub fn is_reconciling(&self, index: ControlIndex) -> bool {
+        self.pending_write.is_some() && (self.known.is_none() || self.has_index_below(index))
+    }
+
+    fn has_index_below(&self, index: ControlIndex) -> bool {
+        self.known.as_ref().is_some_and(|known| known.manifest.index < index)
     }
 
     /// Whether a manifest was sent whose outcome is unknown.
@@ -355,8 +367,12 @@ impl RangeOwnership {
     pub fn advance(&mut self, context: OwnershipContext, out: &mut Vec<OwnershipEffect>) {
         self.complete_write(context, out);
         self.advance_transfer(context, out);
-        let index_is_old = self.known.as_ref().is_some_and(|known| known.manifest.index < context.index);
-        if index_is_old && self.pending_write.is_none() && self.may_commit() && context.leased {
+        if context.may_reconcile
+            && self.has_index_below(context.index)
+            && self.pending_write.is_none()
+            && self.may_commit()
+            && context.leased
+        {
             // This fails only if the manifest is too large, which the next snapshot commit reports.
             let _ = self.begin(context, ManifestChange::Index(context.index), out);
         }
@@ -369,7 +385,8 @@ impl RangeOwnership {
             Some(ActiveTransfer::Incoming(_)) => true,
             None => false,
         };
-        if (self.desired || self.is_inheriting()) && self.known.is_none() && !waits && self.claim_due <= context.now {
+        let is_due = context.may_reconcile && self.claim_due <= context.now;
+        if is_due && (self.desired || self.is_inheriting()) && self.known.is_none() && !waits {
             self.claim(context, None);
         }
         match &mut self.pending_write {

@@ -4,6 +4,7 @@ import re
 import shutil
 import subprocess
 import sys
+import time
 
 import pytest
 from proxy import S3Proxy
@@ -189,6 +190,17 @@ def test_level_2_needs_an_upgrade_and_its_snapshots_and_tokens_survive_the_split
     cluster.restart(node)
     assert len(node.json("ranges")) == 8 and node.digest() == digest
     assert client.get("spend", {"user_id": "u7"}, at_least=before.token)["spend_lifetime"] == 7 + 3007
+
+
+def test_one_node_gets_thousands_of_ranges_and_restarts_with_them(servers, kafka, report):
+    cluster = [node] = filled_cluster(servers, kafka, "--store", f"file://{servers.path('store')}", size=1)
+    digest = node.digest()
+    began = time.monotonic()
+    split(node, 4096)
+    report(split_seconds=round(time.monotonic() - began, 1))
+    assert node.digest() == digest
+    cluster.restart(node)
+    assert len(node.json("ranges")) == 4096 and node.digest() == digest
 
 
 def test_simulated_splits_violate_no_invariant():

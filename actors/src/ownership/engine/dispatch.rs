@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use featuregrid_protocol::control::{ControlDecision, ControlEntry};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation};
-use featuregrid_protocol::limits::PROPOSE_RETRY_AFTER;
+use featuregrid_protocol::limits::{PROPOSE_RETRY_AFTER, RECONCILING_RANGES_MAX};
 use featuregrid_protocol::range::RangeId;
 
 use super::part_references::RangeOwnerships;
@@ -85,7 +85,15 @@ impl OwnershipEngine {
         let ownership = self.ownerships.get_mut(range.index()).filter(|_| all == 1 << range.bits)?;
         Some(act(
             ownership,
-            OwnershipContext { now, leased, fenced: &self.fenced, v0: &self.v0, index, may_cut: false },
+            OwnershipContext {
+                now,
+                leased,
+                fenced: &self.fenced,
+                v0: &self.v0,
+                index,
+                may_cut: false,
+                may_reconcile: true,
+            },
         ))
     }
 
@@ -145,7 +153,15 @@ impl OwnershipEngine {
         if (RANGE_MACHINE_IDS..OTHER_MACHINE_IDS).contains(&machine_id) {
             let leased = self.may_write(now);
             let index = self.index();
-            let context = OwnershipContext { now, leased, fenced: &self.fenced, v0: &self.v0, index, may_cut: false };
+            let context = OwnershipContext {
+                now,
+                leased,
+                fenced: &self.fenced,
+                v0: &self.v0,
+                index,
+                may_cut: false,
+                may_reconcile: true,
+            };
             let at = machine_id.checked_sub(self.first_range_machine_id);
             if let Some(ownership) = at.and_then(|at| self.ownerships.get_mut(at as usize)) {
                 ownership.reply(context, reply, out);
@@ -347,9 +363,14 @@ impl OwnershipEngine {
         let index = self.index();
         let delays = |it: &RangeOwnership| it.outgoing_transfer().is_some_and(|source| source.delays_other_cuts(now));
         let mut may_cut = !self.ownerships.iter().any(delays);
+        let mut reconciling = self.ownerships.iter().filter(|it| it.is_reconciling(index)).count();
         for ownership in &mut self.ownerships {
-            ownership
-                .advance(OwnershipContext { now, leased, fenced: &self.fenced, v0: &self.v0, index, may_cut }, out);
+            reconciling -= usize::from(ownership.is_reconciling(index));
+            let may_reconcile = reconciling < RECONCILING_RANGES_MAX;
+            let context =
+                OwnershipContext { now, leased, fenced: &self.fenced, v0: &self.v0, index, may_cut, may_reconcile };
+            ownership.advance(context, out);
+            reconciling += usize::from(ownership.is_reconciling(index));
             may_cut &= !delays(ownership);
         }
         let Some(me) = self.incarnation() else { return };

@@ -3,6 +3,7 @@
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::lease::Lease;
+use featuregrid_protocol::limits::RECONCILING_RANGES_MAX;
 use featuregrid_protocol::position::{PartitionPosition, PartitionPositions, offsets};
 use featuregrid_protocol::time::Span;
 
@@ -18,19 +19,32 @@ struct Script {
 }
 
 impl Script {
-    /// A node that owns four ranges.
-    fn owning() -> Self {
-        let genesis = ControlChange::Genesis { ranges: 4, v0: v(&[(0, 5), (1, 5)]), definitions: String::new() };
+    /// A node that owns none of the ranges.
+    fn running(ranges: u32) -> Self {
+        let genesis = ControlChange::Genesis { ranges, v0: v(&[(0, 5), (1, 5)]), definitions: String::new() };
         let engine = OwnershipEngine::new(NodeId(1), 7, Some(genesis));
         let mut script = Self { engine, store: ScriptedStore::default(), now: ms(0) };
         while !script.engine.is_running() {
             script.tick();
         }
-        let all: RangeSet = script.engine.ranges().into_iter().collect();
-        let effects = script.engine.set_desired(script.now, &all);
-        script.serve(effects);
-        assert!(script.engine.ranges().into_iter().all(|range| script.engine.manifest(range).is_some()));
         script
+    }
+
+    /// A node that owns four ranges.
+    fn owning() -> Self {
+        let mut script = Self::running(4);
+        script.claim_all();
+        script
+    }
+
+    /// Returns the number of requests before the first reply.
+    fn claim_all(&mut self) -> usize {
+        let all: RangeSet = self.engine.ranges().into_iter().collect();
+        let effects = self.engine.set_desired(self.now, &all);
+        let first = requests(&effects).len();
+        self.serve(effects);
+        assert!(self.engine.ranges().into_iter().all(|range| self.engine.manifest(range).is_some()));
+        first
     }
 
     fn serve(&mut self, effects: Vec<OwnershipEffect>) -> Vec<OwnershipEffect> {
@@ -86,6 +100,11 @@ impl Script {
         });
         positions.collect()
     }
+}
+
+#[test]
+fn many_ranges_are_claimed_a_few_at_a_time() {
+    assert_eq!(Script::running(1024).claim_all(), RECONCILING_RANGES_MAX);
 }
 
 #[test]

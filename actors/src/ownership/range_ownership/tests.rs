@@ -47,7 +47,15 @@ impl Script {
         let now = self.now;
         let leased = self.leased;
         let index = ControlIndex(0);
-        let context = OwnershipContext { may_cut: true, now, leased, fenced: &self.fenced, v0: &self.v0, index };
+        let context = OwnershipContext {
+            may_cut: true,
+            may_reconcile: true,
+            now,
+            leased,
+            fenced: &self.fenced,
+            v0: &self.v0,
+            index,
+        };
         let mut out = Vec::new();
         (act(&mut self.ownership, context, &mut out), out)
     }
@@ -207,8 +215,15 @@ fn foreign_write_with_own_incarnation_reveals_a_duplicate_process() {
 #[test]
 fn an_index_in_force_is_written_without_state() {
     let mut script = Script::owned();
-    let context =
-        |fenced, v0| OwnershipContext { may_cut: true, now: ms(1), leased: true, fenced, v0, index: ControlIndex(4) };
+    let context = |fenced, v0| OwnershipContext {
+        may_cut: true,
+        may_reconcile: true,
+        now: ms(1),
+        leased: true,
+        fenced,
+        v0,
+        index: ControlIndex(4),
+    };
     let mut out = Vec::new();
     script.ownership.advance(context(&FencedNodes::new(), &v(&[])), &mut out);
     let written: Manifest = body(&request(&out));
@@ -229,8 +244,15 @@ fn c4_the_record_waits_for_the_manifest_and_the_manifest_repeats_the_record() {
     let mut out = Vec::new();
     let fenced = FencedNodes::new();
     let v0 = v(&[]);
-    let context =
-        OwnershipContext { may_cut: true, now: ms(1), leased: true, fenced: &fenced, v0: &v0, index: ControlIndex(1) };
+    let context = OwnershipContext {
+        may_cut: true,
+        may_reconcile: true,
+        now: ms(1),
+        leased: true,
+        fenced: &fenced,
+        v0: &v0,
+        index: ControlIndex(1),
+    };
     script.ownership.advance(context, &mut out);
     assert_eq!(body::<Manifest>(&request(&out)).positions, snapshot(40).positions);
     assert!(!script.ownership.may_advance_idle(), "its outcome is not certain");

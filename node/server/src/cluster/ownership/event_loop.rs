@@ -178,11 +178,13 @@ impl OwnershipEventLoop {
     /// Handles queued inputs, waiting up to `wait` for the first, then ticks the engine and performs its effects.
     fn step(&mut self, wait: Duration) -> Result<(), OwnershipTaskError> {
         let mut input = self.received.recv_timeout(wait).ok();
+        // The lease is renewed only between steps, and replies can cause new requests without an end.
+        let end = Instant::now() + TICK;
         while let Some(next) = input {
             self.handle_input(next);
             // Perform the engine's effects before giving it the next input.
             self.perform_all()?;
-            input = self.received.try_recv().ok();
+            input = if Instant::now() < end { self.received.try_recv().ok() } else { None };
         }
         self.controller.tick(clock::monotonic());
         self.report_offsets();

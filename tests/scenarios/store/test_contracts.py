@@ -56,9 +56,8 @@ def test_profile_of_aws_sso_login_opens_the_bucket(servers, s3):
     assert set(tokens) == {"signed-in"}, tokens
 
 
-def test_throttling_store_is_asked_more_slowly_and_a_refusing_one_is_an_obstacle(servers, s3):
-    proxy = S3Proxy(s3.address)
-    proxy.throttled, proxy.write_interval = "/lease/", 1
+def node_behind(servers, s3, proxy):
+    """The node, and a function that causes a write of its lease and returns the number of those so far."""
     store = ["--store", f"{s3.url}/limited", "--store-endpoint", serve(servers, proxy.forward)]
     node = servers.node("--definitions", PUSH, "--ranges", 4, "--snapshot-interval", "1s", *store).ready()
 
@@ -68,6 +67,19 @@ def test_throttling_store_is_asked_more_slowly_and_a_refusing_one_is_an_obstacle
         node.command("push", "payments", json.dumps(event))
         return sum(count for key, count in list(proxy.written.items()) if "/lease/" in key)
 
+    return node, lease_writes
+
+
+def test_manual_names_the_lifecycle_rule_for_rewritten_leases(servers, s3):
+    _, lease_writes = node_behind(servers, s3, S3Proxy(s3.address))
+    until("the lease is rewritten", lambda: lease_writes() > 3)
+    assert "NoncurrentVersionExpiration" in (ROOT / "docs/operate/object-store.md").read_text()
+
+
+def test_throttling_store_is_asked_more_slowly_and_a_refusing_one_is_an_obstacle(servers, s3):
+    proxy = S3Proxy(s3.address)
+    proxy.throttled, proxy.write_interval = "/lease/", 1
+    node, lease_writes = node_behind(servers, s3, proxy)
     until("ten writes of the lease", lambda: lease_writes() > 10)
     assert proxy.refused.total() <= 2.5 * lease_writes(), proxy.refused
     assert "is unknown" not in node.log()

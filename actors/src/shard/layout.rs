@@ -58,7 +58,7 @@ pub(crate) struct FeatureLayout {
     /// The baseline window of an anomaly feature.
     pub(crate) baseline: Option<WindowAccess>,
     pub(crate) answer: AnswerSpec,
-    /// Whether its value follows from the [`aggregate::BasicStatistics`] of its window at the evaluation time.
+    /// Whether its value follows from the [`crate::aggregate::BasicStatistics`] of its window at the evaluation time.
     pub(crate) is_basic: bool,
     /// Values at earlier evaluation times have partial coverage.
     pub(crate) whole_from: Timestamp,

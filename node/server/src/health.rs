@@ -2,7 +2,7 @@
 //! queue; everything else happens in the background.
 //!
 //! `sampler` takes that sample, and `store` exchanges profiles through the object store. `report` compares them, and
-//! [`reference`] profiles a training set.
+//! [`mod@reference`] profiles a training set.
 
 pub mod reference;
 mod report;

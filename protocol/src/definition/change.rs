@@ -9,7 +9,6 @@ use crate::plan::JoinedViewPlan;
 use crate::plan::sink::SinkPlan;
 use crate::plan::{ExponentialDecay, FormulaInput, Plan, ServiceResult, SourcePlan, ViewPlan, Window};
 use crate::time::Timestamp;
-use crate::wire::v1;
 
 /// One difference between two plans.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -138,7 +137,8 @@ pub fn lost_coverage<'p>(
     lost
 }
 
-impl From<&PlanChange> for v1::DefinitionsChange {
+#[cfg(feature = "wire")]
+impl From<&PlanChange> for crate::wire::v1::DefinitionsChange {
     fn from(PlanChange { kind, subject, effect }: &PlanChange) -> Self {
         Self {
             change: kind.name().to_owned(),

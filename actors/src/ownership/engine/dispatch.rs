@@ -79,10 +79,19 @@ impl OwnershipEngine {
         range: RangeId,
         act: impl FnOnce(&mut RangeOwnership, OwnershipContext) -> T,
     ) -> Option<T> {
+        self.ownership(range)?;
+        self.with_range_at(now, range.index(), act)
+    }
+
+    fn with_range_at<T>(
+        &mut self,
+        now: MonotonicTime,
+        at: usize,
+        act: impl FnOnce(&mut RangeOwnership, OwnershipContext) -> T,
+    ) -> Option<T> {
         let leased = self.may_write(now);
         let index = self.index();
-        let all = self.ownerships.len();
-        let ownership = self.ownerships.get_mut(range.index()).filter(|_| all == 1 << range.bits)?;
+        let ownership = self.ownerships.get_mut(at)?;
         Some(act(
             ownership,
             OwnershipContext {
@@ -151,20 +160,8 @@ impl OwnershipEngine {
     pub(super) fn route(&mut self, now: MonotonicTime, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) {
         let machine_id = reply.id().machine_id;
         if (RANGE_MACHINE_IDS..OTHER_MACHINE_IDS).contains(&machine_id) {
-            let leased = self.may_write(now);
-            let index = self.index();
-            let context = OwnershipContext {
-                now,
-                leased,
-                fenced: &self.fenced,
-                v0: &self.v0,
-                index,
-                may_cut: false,
-                may_reconcile: true,
-            };
-            let at = machine_id.checked_sub(self.first_range_machine_id);
-            if let Some(ownership) = at.and_then(|at| self.ownerships.get_mut(at as usize)) {
-                ownership.reply(context, reply, out);
+            if let Some(at) = machine_id.checked_sub(self.first_range_machine_id) {
+                self.with_range_at(now, at as usize, |ownership, context| ownership.reply(context, reply, out));
             }
             return;
         }

@@ -29,7 +29,7 @@ pub struct ModelArguments {
     #[arg(long, default_value_t = 700, value_parser = clap::value_parser!(u16).range(1..))]
     tick_ms: u16,
     /// Format level of the cluster; below 3, leases are renewed by writing.
-    #[arg(long, default_value_t = FormatLevel::NEWEST.0, value_parser = clap::value_parser!(u32).range(1..=3))]
+    #[arg(long, default_value_t = FormatLevel::NEWEST.0, value_parser = clap::value_parser!(u32).range(1..=i64::from(FormatLevel::NEWEST.0)))]
     level: u32,
     /// Stop after this many states; each takes about 2 KB while it waits to be visited.
     #[arg(long, default_value_t = 10_000_000)]

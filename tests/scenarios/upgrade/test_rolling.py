@@ -45,7 +45,7 @@ def test_nodes_go_forward_back_and_forward_and_the_level_rises_despite_a_kill(
         first.await_barrier(upgrade, barriers)
         third.kill()
         assert upgrade.wait() == 0
-        until("both nodes are at level 3", lambda: format_level(first) == format_level(second) == 3)
+        until("both nodes are at level 4", lambda: format_level(first) == format_level(second) == 4)
 
         third.program = released
         logged = len(third.log())
@@ -55,7 +55,7 @@ def test_nodes_go_forward_back_and_forward_and_the_level_rises_despite_a_kill(
         third.program = PROGRAM
         third.start()
         cluster.complete()
-    assert load.report["failed"] == 0 and format_level(third) == 3
+    assert load.report["failed"] == 0 and format_level(third) == 4
 
 
 def test_old_node_joins_an_upgraded_cluster_owns_ranges_and_leaves(servers, kafka, s3, released):

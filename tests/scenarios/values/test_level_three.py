@@ -61,5 +61,5 @@ def test_cluster_of_both_releases_works_and_rises_to_level_three_under_load(serv
         assert refused.returncode == 1 and old.name in refused.stderr and first.status()["format_level"] == 2
         cluster.restart(old, PROGRAM)
         first.command("upgrade", *WAIT)
-        until("all are at level 3", lambda: all(node.status()["format_level"] == 3 for node in cluster))
+        until("all are at level 4", lambda: all(node.status()["format_level"] == 4 for node in cluster))
     assert load.report["failed"] == 0

@@ -19,6 +19,7 @@ use featuregrid_protocol::value::Value;
 
 use crate::aggregate::row_value;
 use crate::decode::RecordDecoder;
+use crate::dedup::KnownIds;
 use crate::shard::{EntityExplanation, ExplainQuery, Shard};
 
 /// Older events are checked, but not listed.
@@ -64,6 +65,8 @@ pub struct EntityReplay {
     /// That of an aggregate, or else the one of all rows.
     measure: usize,
     shard: Shard,
+    /// A shard keeps the ids of an import only while a backfill reads it.
+    imported_ids: KnownIds,
     listed: Range<Timestamp>,
     listing: EventListing,
     reached: BTreeMap<PartitionId, LogCursor>,
@@ -92,6 +95,7 @@ impl EntityReplay {
             hash: KeyHash::of(&query.key),
             measure: feature.map_or(0, |it| view.ladders[it.ladder].columns[it.column].measure),
             shard,
+            imported_ids: KnownIds::default(),
             listed,
             listing: EventListing::default(),
             reached: BTreeMap::new(),
@@ -146,7 +150,11 @@ impl EntityReplay {
         let plan = Arc::clone(&self.plan);
         let view = &plan.views[0];
         let duplicates = self.shard.rows(view.id).duplicate;
-        self.advance(partition, LogCursor { next: head.place.offset() + 1, max: head.ts }, of_view(OWN_VIEW));
+        let rules = plan.source_of(view).id_rules(partition);
+        let is_imported_again = partition.is_import()
+            && of_view(OWN_VIEW).is_some_and(|row| !self.imported_ids.admit(partition, view.id, row, rules));
+        let applied = of_view(OWN_VIEW).filter(|_| !is_imported_again);
+        self.advance(partition, LogCursor { next: head.place.offset() + 1, max: head.ts }, applied);
         if !self.listed.contains(&head.ts) {
             return;
         }
@@ -155,7 +163,7 @@ impl EntityReplay {
             _ if plan.source_of(view).is_replaced(partition, head.ts) => EventOutcome::Replaced,
             (None, None) => EventOutcome::Filtered,
             (None, Some(_)) => EventOutcome::Rejected,
-            _ if self.shard.rows(view.id).duplicate > duplicates => EventOutcome::Duplicate,
+            _ if is_imported_again || self.shard.rows(view.id).duplicate > duplicates => EventOutcome::Duplicate,
             (Some(own), _) if has_bit(own.head.present & !own.head.bad) => EventOutcome::Counted,
             (Some(own), Some(filters)) if filters.head.present == 0 && !has_bit(own.head.bad) => EventOutcome::Filtered,
             (Some(_), _) => EventOutcome::NoValue,

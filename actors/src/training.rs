@@ -3,7 +3,8 @@
 //! There are two steps, which may run on different machines. `queries` has the reads that the spine requests.
 //!
 //! 1. `history` decodes the records of each partition in offset order, and `drafts` does most of that in parallel. The
-//!    rows that pass the `filter` go into the buckets of `rows`, and the rest is summed up in `facts`.
+//!    rows that pass the `filter` go into the buckets of `rows`, and the rest is summed up in `facts` and a
+//!    `timeline`.
 //! 2. `replay` takes one bucket. It drops the `duplicates`, orders the rows by the `schedule` of their queries, and
 //!    passes one entity at a time through a shard. `in_memory` joins both steps for small inputs.
 //!
@@ -22,6 +23,7 @@ mod queries;
 mod replay;
 mod rows;
 mod schedule;
+mod timeline;
 
 pub use clocks::{ClockAdvance, PartitionCutoff, QueryClocks};
 pub use drafts::{DraftBatch, RecordDrafter, RecordOrigin};

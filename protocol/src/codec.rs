@@ -13,7 +13,7 @@ use thiserror::Error;
 
 use crate::control::{ControlDecision, ControlEntry, PartitionStart};
 use crate::format_level::FormatLevel;
-use crate::history::{HistoryBookmark, HistoryCoverage};
+use crate::history::{FirstBacklog, HistoryBookmark, HistoryCoverage, HistoryStarts};
 use crate::import::ImportIndex;
 use crate::lease::{Lease, LeaseRenewal, NodeName};
 use crate::limits::OBJECT_BYTES_MAX;
@@ -79,6 +79,8 @@ stored! {
     21 1 KnownSchema, "schema";
     22 1 SubjectSchema, "schema";
     23 1 ImportIndex, "index of an import";
+    28 1 HistoryStarts, "starts of the event history";
+    29 1 FirstBacklog, "ends of the log at the first start";
     40 1 SinkPositions, "positions of sinks";
     41 1 SinkDeadLetters, "dead letters of a sink";
     45 1 NodeName, "name of a node";

@@ -6,12 +6,16 @@
 //! A file's name depends only on the preceding link. The first writer of a name wins, and other writers continue from
 //! the end of that file.
 
+mod backlog;
 mod coverage;
+mod starts;
 
 use std::fmt;
 
+pub use backlog::FirstBacklog;
 pub use coverage::{HistoryCoverage, SourceCoverage};
 use serde::{Deserialize, Serialize};
+pub use starts::{HistoryFileStart, HistoryStarts};
 
 use crate::ids::{ControlIndex, Offset, PartitionId};
 use crate::position::RecordFingerprint;
@@ -21,7 +25,7 @@ use crate::time::{Span, Timestamp};
 pub const METADATA_KEY: &str = "featuregrid";
 
 /// A day in UTC.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct UtcDay(u32);
 
 impl UtcDay {
@@ -55,7 +59,7 @@ impl fmt::Display for UtcDay {
 }
 
 /// The name of a file below the history's folder: `source=payments/day=2026-12-18/00003-00000000000000012345.parquet`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct HistoryFileName {
     pub source: String,
     /// The day of the partition's log time at the start of the file.
@@ -81,12 +85,22 @@ impl HistoryFileName {
         };
         (name.to_string() == text).then_some(name)
     }
+
+    /// The name with these parts. A pattern may stand for the day.
+    #[must_use]
+    pub fn format(source: &str, day: impl fmt::Display, partition: u32, from: Offset) -> String {
+        format!("source={source}/day={day}/{partition:05}-{from:020}.parquet")
+    }
+
+    #[must_use]
+    pub fn start(&self) -> HistoryFileStart {
+        HistoryFileStart { from: self.from, day: self.day }
+    }
 }
 
 impl fmt::Display for HistoryFileName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { source, day, partition, from } = self;
-        write!(f, "source={source}/day={day}/{partition:05}-{from:020}.parquet")
+        f.write_str(&Self::format(&self.source, self.day, self.partition, self.from))
     }
 }
 
@@ -107,9 +121,14 @@ impl HistoryLink {
     /// The name of the file that begins here.
     #[must_use]
     pub fn file(&self, source: &str, partition: PartitionId) -> HistoryFileName {
-        let day = UtcDay::of(self.logged);
-        let partition = partition.number();
-        HistoryFileName { source: source.to_owned(), day, partition, from: self.next }
+        let HistoryFileStart { from, day } = self.start();
+        HistoryFileName { source: source.to_owned(), day, partition: partition.number(), from }
+    }
+
+    /// The place of that file.
+    #[must_use]
+    pub fn start(&self) -> HistoryFileStart {
+        HistoryFileStart { from: self.next, day: UtcDay::of(self.logged) }
     }
 }
 

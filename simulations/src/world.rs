@@ -593,6 +593,8 @@ impl<'p, 't> SimWorld<'p, 't> {
             | ObjectKey::NodeName(_)
             | ObjectKey::LogEnds
             | ObjectKey::HistoryCoverage
+            | ObjectKey::HistoryStarts
+            | ObjectKey::FirstBacklog
             | ObjectKey::Bookmark(_)
             | ObjectKey::Import(..)
             | ObjectKey::Segment(..)

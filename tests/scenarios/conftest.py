@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 pytest.register_assert_rewrite("servers", "clusters", "kafka_topics", "past_payments", "schema_topics", "sink_grid")
-pytest.register_assert_rewrite("shop_tables", "user_backlog", "explanations", "value_profiles")
+pytest.register_assert_rewrite("shop_tables", "stored_history", "user_backlog", "explanations", "value_profiles")
 
 from kubernetes_release import build_image  # noqa: E402
 from python_package import import_package  # noqa: E402

@@ -4,8 +4,10 @@
 //! control/00000000000000000007            entry 7 of the control log
 //! control/00000000000000000007.decision   its decision
 //! begin/0001048577                        start offset of a partition that no control entry lists
+//! begin/history                           the oldest file that the event history of each partition must have
 //! topic/payments                          id of the topic when it was first read
 //! ends/log                                log end offsets over time, for the staleness of restored state
+//! ends/first                              log end offsets at the first start, if the topics had records
 //! schema/7                                the schema with the id 7
 //! schema/7@5f1c09a2d4e3b876               the same for one topic, if `schema/7` belongs to another
 //! schema-use/00002/7                       empty; source 2 has used that schema
@@ -52,6 +54,10 @@ pub enum ObjectKey {
     LogEnds,
     /// How far the event history is complete.
     HistoryCoverage,
+    /// Where the event history of each partition begins.
+    HistoryStarts,
+    /// Log end offsets at the first start of the cluster.
+    FirstBacklog,
     /// What a schema id means.
     Schema(SchemaId),
     /// What it means in the topic with this hash of its name.
@@ -165,10 +171,12 @@ impl ObjectKey {
                 Some(number) => Self::Decision(ControlIndex(number.parse().ok()?)),
                 None => Self::Control(ControlIndex(name.parse().ok()?)),
             },
+            "begin" if name == "history" => Self::HistoryStarts,
             "begin" => Self::StartOffset(PartitionId(name.parse().ok()?)),
             "topic" if !name.contains('/') => Self::Topic(name.to_owned()),
             "ends" if name == "log" => Self::LogEnds,
             "ends" if name == "history" => Self::HistoryCoverage,
+            "ends" if name == "first" => Self::FirstBacklog,
             "schema" => match name.split_once('@') {
                 Some((id, topic)) => Self::TopicSchema(SchemaId::parse(id)?, u64::from_str_radix(topic, 16).ok()?),
                 None => Self::Schema(SchemaId::parse(name)?),
@@ -235,6 +243,8 @@ impl fmt::Display for ObjectKey {
             Self::Topic(name) => write!(f, "topic/{name}"),
             Self::LogEnds => write!(f, "ends/log"),
             Self::HistoryCoverage => write!(f, "ends/history"),
+            Self::HistoryStarts => write!(f, "begin/history"),
+            Self::FirstBacklog => write!(f, "ends/first"),
             Self::Schema(id) => write!(f, "schema/{id}"),
             Self::TopicSchema(id, topic) => write!(f, "schema/{id}@{topic:016x}"),
             Self::SchemaUse(source, id) => write!(f, "schema-use/{:05}/{id}", source.0),

@@ -9,6 +9,7 @@ use featuregrid_protocol::row::Row;
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::timeline::EventTimeline;
 use crate::decode::{InputReport, RoundingTally};
 
 /// What the rows of a view tell about why its entities were not found.
@@ -56,6 +57,10 @@ pub struct HistoryFacts {
     /// By index in the plan.
     pub views: Vec<ViewEvents>,
     pub(super) rounding: BTreeMap<SourceId, RoundingTally>,
+    /// The newest event of each source that the input is known to lack.
+    pub(super) newest_missing: BTreeMap<SourceId, Timestamp>,
+    /// Of the partitions that have event ids and count as sorted by time.
+    pub(super) timelines: BTreeMap<PartitionId, EventTimeline>,
 }
 
 impl HistoryFacts {
@@ -80,6 +85,17 @@ impl HistoryFacts {
             times.into_iter().flat_map(<[Timestamp; 2]>::from).for_each(|time| view.add_time(time));
         }
         later.rounding.iter().for_each(|(source, tally)| self.rounding.entry(*source).or_default().add(tally));
+        later.newest_missing.into_iter().for_each(|(source, time)| self.add_missing(source, time));
+        later
+            .timelines
+            .iter()
+            .for_each(|(partition, times)| self.timelines.entry(*partition).or_default().merge(times));
+    }
+
+    /// Notes that the input lacks events of a source, of which none is newer than `time`.
+    pub fn add_missing(&mut self, source: SourceId, time: Timestamp) {
+        let newest = self.newest_missing.entry(source).or_insert(time);
+        *newest = time.max(*newest);
     }
 
     /// The outcomes of all records.
@@ -102,6 +118,13 @@ impl HistoryFacts {
     #[must_use]
     pub fn first_applied_at(&self, source: SourceId) -> Option<Timestamp> {
         self.partitions.iter().filter(|(id, _)| id.source() == source).filter_map(|(_, it)| it.first_applied_at).min()
+    }
+
+    /// Like [`Self::first_applied_at`], without the import.
+    #[must_use]
+    pub fn first_applied_from_log(&self, source: SourceId) -> Option<Timestamp> {
+        let own = self.partitions.iter().filter(|(id, _)| id.source() == source && !id.is_import());
+        own.filter_map(|(_, span)| span.first_applied_at).min()
     }
 
     /// One line for each field whose values were rounded.

@@ -21,7 +21,8 @@ use super::facts::{HistoryFacts, PartitionSpan, ViewEvents};
 use super::filter::KeyFilter;
 use super::queries::{QueryScope, TrainingMode};
 use super::rows::{DuplicateRule, RowBuckets, RowOrigin};
-use crate::decode::{ParsedRecord, RawRecord, RecordDecoder, RecordOutcome, RoundingTally};
+use super::timeline::EventTimeline;
+use crate::decode::{DraftTimes, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome, RoundingTally};
 
 /// An error in reading the history or evaluating its queries.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -78,7 +79,7 @@ impl From<io::Error> for TrainingHistoryError {
 pub enum EventOrder {
     /// They arrived in this order, which determines late records and duplicates.
     Arrival,
-    /// Nothing: they count as sorted by event time. None is late, and of those with one id, the earliest counts.
+    /// Nothing: they count as sorted by event time. None is late, and duplicates are those of a sorted topic.
     Time,
 }
 
@@ -104,6 +105,9 @@ struct HistoryPartition {
     first_offset: Option<Offset>,
     /// The offset from which a record shows that the first load of a table is complete.
     loaded_from: Offset,
+    /// Earlier records were in the topic before the first start, and are known from their own time.
+    backlog_end: Offset,
+    timeline: EventTimeline,
     /// Since they were last taken.
     advances: Vec<ClockAdvance>,
     /// For each record in the open chunk of the decoder: its offset, when it became visible, and whether it
@@ -136,6 +140,9 @@ impl HistoryPartition {
     /// Notes the record that the decoder has just processed.
     #[inline]
     fn note(&mut self, offset: Offset, applied_at: Option<Timestamp>, known: TrainingMode) {
+        let PartitionPosition { next, max, .. } = *self.decoder.position();
+        // The maximum stands for the record's own time, because it never falls.
+        let applied_at = if offset < self.backlog_end { applied_at.map(|time| time.min(max)) } else { applied_at };
         let span = &mut self.span;
         span.first_applied_at = span.first_applied_at.or(applied_at);
         let applied_at = applied_at.unwrap_or(Timestamp::MIN);
@@ -145,11 +152,27 @@ impl HistoryPartition {
         if offset >= self.loaded_from {
             span.loaded_at.get_or_insert(applied_at);
         }
-        let PartitionPosition { next, max, .. } = *self.decoder.position();
         if max > span.end.max && known == TrainingMode::AsKnown {
             self.advances.push(ClockAdvance { offset, applied_at, max });
         }
         span.end = LogCursor { next, max };
+    }
+
+    /// Notes the event times of an accepted record.
+    #[inline]
+    fn note_times(&mut self, offset: Offset, times: DraftTimes, order: EventOrder) {
+        if order == EventOrder::Time && self.decoder.source_plan().event_id.is_some() {
+            self.timeline.add(times.oldest, offset);
+            if times.newest > times.oldest {
+                self.timeline.add(times.newest, offset);
+            }
+        }
+    }
+
+    /// When a row became visible, if its record was applied at `applied_at`.
+    #[inline]
+    fn visible_from(&self, row: &Row<'_>, applied_at: Timestamp) -> Timestamp {
+        if row.head.place.offset() < self.backlog_end { applied_at.min(row.head.ts) } else { applied_at }
     }
 }
 
@@ -284,6 +307,8 @@ impl TrainingHistory {
             },
             first_offset,
             loaded_from: source.past.first_load_end.map_or(Offset::MAX, |end| end.saturating_sub(2)),
+            backlog_end: source.past.backlog_ends.get(&id.number()).copied().unwrap_or(0),
+            timeline: EventTimeline::default(),
             advances: Vec::new(),
             open: Vec::new(),
         });
@@ -305,7 +330,9 @@ impl TrainingHistory {
         let is_repeated =
             record.headers.rejected_offset().is_some_and(|original| first().is_some_and(|it| it <= original));
         let record = RawRecord { admit: self.retention.order.admits(record.admit), ..*record };
-        self.read(partition, (record.offset, applied_at, is_repeated), |decoder| decoder.record(&record))
+        self.read(partition, (record.offset, applied_at, is_repeated), |decoder, inspect| {
+            decoder.record_and_inspect(&record, inspect)
+        })
     }
 
     /// Like [`TrainingHistory::record`], for an already parsed record.
@@ -319,7 +346,13 @@ impl TrainingHistory {
         applied_at: Option<Timestamp>,
     ) -> Result<RecordOutcome, TrainingHistoryError> {
         let event = ParsedRecord { admit: self.retention.order.admits(event.admit), ..*event };
-        self.read(partition, (event.offset, applied_at, false), |decoder| decoder.event(&event))
+        self.read(partition, (event.offset, applied_at, false), |decoder, inspect| {
+            let outcome = decoder.event(&event)?;
+            if outcome.is_accepted() {
+                inspect(&event);
+            }
+            Some(outcome)
+        })
     }
 
     /// The offset after the last record of a partition.
@@ -332,7 +365,7 @@ impl TrainingHistory {
         &mut self,
         id: PartitionId,
         (offset, applied_at, is_repeated): (Offset, Option<Timestamp>, bool),
-        read: impl FnOnce(&mut RecordDecoder) -> Option<RecordOutcome>,
+        read: impl FnOnce(&mut RecordDecoder, &mut dyn FnMut(&ParsedRecord<'_>)) -> Option<RecordOutcome>,
     ) -> Result<RecordOutcome, TrainingHistoryError> {
         self.register_partition(id)?;
         let Some(partition) = self.partitions.get_mut(&id) else { return Err(TrainingHistoryError::UnknownSource(id)) };
@@ -341,9 +374,17 @@ impl TrainingHistory {
         let counts_as_happened = source.table.is_some() && source.past.first_load_end.is_none();
         let applied_at = if counts_as_happened { Some(Timestamp::MIN) } else { applied_at };
         let visible_from = partition.check(offset, applied_at, self.needs_applied_at)?;
-        let outcome =
-            read(&mut partition.decoder).ok_or(TrainingHistoryError::OutOfOrder { partition: id, offset, next })?;
+        let mut times: Option<DraftTimes> = None;
+        let outcome = read(&mut partition.decoder, &mut |event| {
+            let Some(time) = event.event_time else { return };
+            let known = times.get_or_insert(DraftTimes { oldest: time, newest: time });
+            *known = DraftTimes { oldest: known.oldest.min(time), newest: known.newest.max(time) };
+        });
+        let outcome = outcome.ok_or(TrainingHistoryError::OutOfOrder { partition: id, offset, next })?;
         partition.note(offset, applied_at, self.known);
+        if let Some(times) = times {
+            partition.note_times(offset, times, self.retention.order);
+        }
         partition.open.push((offset, visible_from, is_repeated));
         if partition.decoder.is_full() {
             self.flush(id);
@@ -356,12 +397,14 @@ impl TrainingHistory {
     fn flush(&mut self, id: PartitionId) {
         let Some(partition) = self.partitions.get_mut(&id) else { return };
         let Some(chunk) = partition.decoder.cut() else { return };
-        let mut records = partition.open.drain(..).peekable();
+        let mut records = partition.open.iter().peekable();
         for row in &chunk.rows {
             while records.next_if(|(offset, ..)| *offset < row.head.place.offset()).is_some() {}
-            let Some(&(_, applied_at, is_repeated)) = records.peek() else { unreachable!("each row has a record") };
-            self.retention.add((id, partition.decoder.source_plan()), &row, applied_at, is_repeated);
+            let Some(&&(_, applied_at, is_repeated)) = records.peek() else { unreachable!("each row has a record") };
+            let visible_from = partition.visible_from(&row, applied_at);
+            self.retention.add((id, partition.decoder.source_plan()), &row, visible_from, is_repeated);
         }
+        partition.open.clear();
     }
 
     fn flush_all(&mut self) {
@@ -395,6 +438,9 @@ impl TrainingHistory {
             *facts.counters.entry(id.source()).or_default() += &partition.decoder.position().counters;
             facts.rounding.entry(id.source()).or_default().add(&partition.decoder.take_rounding());
             facts.partitions.insert(id, partition.span);
+            if partition.timeline != EventTimeline::default() {
+                facts.timelines.insert(id, partition.timeline);
+            }
         }
         // These decoders have seen only the records with something to report, unless none could be drafted.
         facts.rounding.extend(self.rounding.into_iter().filter(|(_, drafted)| !drafted.is_empty()));

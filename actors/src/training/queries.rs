@@ -17,6 +17,7 @@ use super::clocks::{PartitionCutoff, QueryClocks};
 use super::facts::HistoryFacts;
 use super::filter::KeyFilter;
 use super::history::TrainingHistoryError;
+use super::timeline::EventTimeline;
 use crate::shard::ViewReading;
 
 /// Which events count.
@@ -184,6 +185,7 @@ pub struct TrainingQueries {
     pub(super) tokens: Vec<OffsetVector>,
     /// When the first load of each table became visible.
     loaded_at: BTreeMap<SourceId, Timestamp>,
+    pub(super) timelines: BTreeMap<PartitionId, EventTimeline>,
     /// Bytes of keys and tokens.
     heap_bytes: usize,
 }
@@ -205,6 +207,7 @@ impl TrainingQueries {
             index: HashTable::new(),
             tokens: Vec::new(),
             loaded_at: BTreeMap::new(),
+            timelines: BTreeMap::new(),
             heap_bytes: 0,
         }
     }
@@ -292,7 +295,8 @@ impl TrainingQueries {
         clocks
     }
 
-    /// Takes what only the records tell: lower bounds for the T of queries, and the first loads of tables.
+    /// Takes what only the records tell: lower bounds for the T of queries, the first loads of tables, the times of
+    /// events, and which events are missing.
     pub fn resolve(&mut self, clocks: impl Iterator<Item = (u32, Timestamp)>, facts: &HistoryFacts) {
         for (query, clock) in clocks {
             let known = &mut self.list[query as usize].clock;
@@ -300,6 +304,15 @@ impl TrainingQueries {
         }
         self.loaded_at =
             facts.partitions.iter().filter_map(|(id, span)| Some((id.source(), span.loaded_at?))).collect();
+        self.timelines.clone_from(&facts.timelines);
+        if !facts.newest_missing.is_empty() {
+            let plan = Arc::make_mut(&mut self.plan);
+            for (source, missing) in &facts.newest_missing {
+                let past = &mut plan.sources[usize::from(source.0)].past;
+                past.newest_deleted = past.newest_deleted.max(*missing);
+            }
+            plan.cover_from_start();
+        }
     }
 
     /// The approximate memory that the queries need until they are evaluated.

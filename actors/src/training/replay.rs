@@ -133,7 +133,7 @@ impl TrainingPart<'_> {
         let mut is_done = false;
         if list.bytes + list.rows * SORT_BYTES <= memory {
             let chunks = list.chunks(&**file).collect::<io::Result<Vec<_>>>()?;
-            let duplicates = DuplicateRows::find(&queries.plan, (list, memory), || chunks.iter().map(|it| Ok(&**it)))?;
+            let duplicates = DuplicateRows::find(queries, (list, memory), || chunks.iter().map(|it| Ok(&**it)))?;
             let mut placer = RowPlacer::new(&schedule, &duplicates);
             let mut placed = Vec::with_capacity(list.rows);
             // A row is placed for each chain of its entity.
@@ -147,7 +147,7 @@ impl TrainingPart<'_> {
             }
         }
         if !is_done {
-            let duplicates = DuplicateRows::find(&queries.plan, (list, memory), || list.chunks(&**file))?;
+            let duplicates = DuplicateRows::find(queries, (list, memory), || list.chunks(&**file))?;
             let window_bytes = (memory / 2).max(1);
             let bytes = |row: &Row<'_>| row_bytes::<RowStep>(row) + SORT_BYTES;
             let mut positions = vec![0; schedule.steps.len()];
@@ -248,11 +248,16 @@ impl<H: QueryHandler> ReplayRun<'_, H> {
         let by_step = IndexGroups::new(last - first + 1, steps.map(|step| step - first));
         for step in first..=last {
             self.advance_to(step);
+            let is_as_known = !matches!(self.steps[step].visible, VisibleRows::HappenedBefore(_));
             for index in by_step.of(step - first) {
                 let ((_, partition), row) = &rows[*index as usize];
                 if self.shard.frame.partition != *partition || self.shard.frame.chunk.rows.len() == FRAME_ROWS {
                     self.flush();
                     self.shard.frame.partition = *partition;
+                }
+                // A row that is known from its own time may follow a newer one that is not known yet.
+                if is_as_known {
+                    self.shard.frame.chunk.max_after = self.shard.frame.chunk.max_after.max(row.head.ts);
                 }
                 self.shard.frame.chunk.rows.copy(&Row { id: None, ..*row });
             }

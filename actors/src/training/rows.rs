@@ -67,7 +67,7 @@ impl KeyBuckets {
 pub(super) enum DuplicateRule {
     /// As in serving.
     FirstToArrive,
-    /// Of the rows with one id, the earliest counts.
+    /// As in serving, if the events had arrived in order of time.
     Earliest,
     /// It is one, and its id does not count.
     Always,

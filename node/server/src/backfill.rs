@@ -1,14 +1,14 @@
 //! Computes new features from past events (PROTOCOLS G). `featuregrid_actors::backfill` has the decisions.
 //!
 //! Before a backfill, `planner` turns a request into a control entry, with what `past` finds in the event history and
-//! the log; `seam` first compares an import with them. While it runs, each node has a `reader`, which passes `records`
-//! through a `sender` to the shards, and a `supervisor`, which reports the progress and proposes the end.
+//! the log; `seam` first compares an import with their `event_times`. While it runs, each node has a `reader`, which
+//! passes records through a `sender` to the shards, and a `supervisor`, which reports the progress and proposes the end.
 
 mod context;
+mod event_times;
 mod past;
 mod planner;
 mod reader;
-pub(crate) mod records;
 mod seam;
 mod sender;
 mod supervisor;
@@ -20,6 +20,7 @@ use featuregrid_actors::backfill::BackfillProgress;
 use tokio::task::JoinHandle;
 
 pub use self::context::{BackfillContext, ChangeError};
+pub use self::event_times::{TopicEvent, TopicEventVisitor};
 pub use self::planner::{ChangeRequest, NewImport, PlannedChange, truncation_warning};
 pub use self::seam::ImportSeam;
 

@@ -7,16 +7,15 @@ mod stretches;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use featuregrid_actors::explain::EntityReplay;
-use featuregrid_base::background;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::position::LogCursor;
 use featuregrid_protocol::time::Timestamp;
 
 use crate::backfill::BackfillContext;
+use crate::past::{PastError, read_in_background};
 
 /// Which records are needed.
 pub(crate) struct ScanBounds {
@@ -61,6 +60,18 @@ pub(crate) struct ScanReport {
     pub(crate) has_other_plans: bool,
 }
 
+impl ScanReport {
+    /// Keeps an error that another attempt would meet too, and returns any other.
+    fn add_gap(&mut self, error: PastError) -> Result<(), PastError> {
+        match error {
+            PastError::Damaged(damaged) => self.gap = Some(format!("{} {}", damaged.object, damaged.problem)),
+            PastError::Unreadable(why) => self.gap = Some(why),
+            PastError::StoreUnavailable(_) | PastError::LogUnavailable(_) | PastError::Cancelled => return Err(error),
+        }
+        Ok(())
+    }
+}
+
 /// Passes the records to `replay`, at low priority. Dropping the future stops that.
 ///
 /// # Errors
@@ -69,23 +80,13 @@ pub(crate) async fn scan(
     context: &Arc<BackfillContext>,
     bounds: ScanBounds,
     mut replay: EntityReplay,
-) -> anyhow::Result<(EntityReplay, ScanReport)> {
+) -> Result<(EntityReplay, ScanReport), PastError> {
     let mut report = ScanReport::default();
     let stretches = stretches::select(context, &bounds, &mut report).await?;
-    let caller = WaitingCaller(Arc::default());
-    let has_left = Arc::clone(&caller.0);
     let context = Arc::clone(context);
-    background::run(move || {
-        scan::read(&context, &bounds, stretches, &has_left, (&mut replay, &mut report))?;
+    let reading = read_in_background(move |is_cancelled| {
+        scan::read(&context, &bounds, stretches, is_cancelled, &mut replay, &mut report)?;
         Ok((replay, report))
-    })
-    .await?
-}
-
-struct WaitingCaller(Arc<AtomicBool>);
-
-impl Drop for WaitingCaller {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
+    });
+    reading.await
 }

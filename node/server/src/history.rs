@@ -1,18 +1,21 @@
 //! The event history: accepted events as Parquet files in the object store, because windows and training sets need
 //! events for longer than a topic retains them.
 //!
-//! [`HistoryWriter`] reads the log a second time, behind ingest, and writes the files; [`HistoryReader`] or any Parquet
+//! [`HistoryWriter`] reads the log a second time, behind ingest, and writes the files; [`crate::past`] or any Parquet
 //! tool reads them. Files are written atomically, and each event is in exactly one.
 //!
-//! Parts: [`HistoryFileBuilder`] builds one file, `EventEncoder` encodes its columns, [`HistoryChain`] keeps the files
-//! of a partition contiguous, `coverage` records how far they are complete. `stored` reads files for backfills.
+//! Parts: [`HistoryFileBuilder`] builds one file, `EventEncoder` encodes its columns, and `checksums` protects it.
+//! [`HistoryChain`] keeps the files of a partition contiguous. `starts` and `coverage` record where they begin and how
+//! far they are complete, each in a `shared_record`. `backlog` records what the topics had before the first start.
 
+mod backlog;
 mod chain;
+pub(crate) mod checksums;
 mod coverage;
 mod file_builder;
 mod writer;
-pub(crate) mod stored;
-mod reader;
+mod shared_record;
+mod starts;
 mod encoder;
 mod raw_columns;
 #[cfg(test)]
@@ -24,10 +27,9 @@ use featuregrid_protocol::ids::{Offset, PartitionId};
 use parquet::errors::ParquetError;
 use thiserror::Error;
 
+pub(crate) use self::backlog::record_backlog;
 pub use self::chain::HistoryChain;
 pub use self::file_builder::{EncodedHistoryFile, HistoryFileBuilder};
-pub use self::reader::HistoryReader;
-pub use self::stored::ListedHistoryFile;
 pub use self::writer::{HistoryContext, HistorySettings, HistoryStats, HistoryWriter};
 
 /// A failure to read or write a history file. Existing files are unchanged.
@@ -40,7 +42,7 @@ pub enum EventHistoryError {
     #[error(transparent)]
     Log(#[from] LogError),
     /// The log has more records but delivers none.
-    #[error("{partition} of `{topic}`: no records for {seconds} s after offset {next}, although the log has more")]
+    #[error("partition {} of `{topic}`: no records for {seconds} s after offset {next}, although the log has more", partition.number())]
     LogStalled {
         topic: String,
         partition: PartitionId,
@@ -51,9 +53,11 @@ pub enum EventHistoryError {
     /// The log starts after the end of the history, and no snapshot has the maximum event time there yet, which the
     /// lateness check needs.
     #[error(
-        "{partition}: the event history needs offset {wanted}, but the log begins at {earliest}; it continues from the next snapshot"
+        "partition {} of `{topic}`: the event history needs offset {wanted}, but the log begins at {earliest}; it continues from the next snapshot",
+        partition.number()
     )]
     LogTruncated {
+        topic: String,
         partition: PartitionId,
         /// The offset at which the history has to continue.
         wanted: Offset,
@@ -66,7 +70,7 @@ pub enum EventHistoryError {
     /// An object is truncated or is not a history file.
     #[error("{0} in {1} is damaged: {2}; restore it from a copy of the object store")]
     Damaged(String, String, String),
-    /// The bookmark or the coverage cannot be encoded.
+    /// The bookmark or a shared record cannot be encoded.
     #[error(transparent)]
     Bookmark(CodecError),
     #[error("events do not become Parquet: {0}")]

@@ -15,6 +15,7 @@
 //! | [`table_sources`] | the topics and the files of tables |
 //! | [`inference`] | writes first definitions from a sample of events |
 //! | [`training`] | training sets |
+//! | [`past`] | reads and checks imports, the event history and intervals of the log |
 //! | [`import`], [`history`] | imported events; the event history |
 //! | `event_files` | the records in files of events |
 //! | [`sinks`] | sends records to Kafka, HTTP, Redis and Parquet, and asks models |
@@ -48,6 +49,7 @@ mod joins;
 pub mod listening;
 pub mod machine;
 pub mod node;
+pub mod past;
 pub mod routing;
 pub mod schemas;
 pub mod serve;

@@ -1,6 +1,7 @@
 //! State that the tasks of a node share: the active [`plans`], the view of the [`replicas`], the [`progress`] in each
 //! partition, the [`visibility`] of frames, and the [`recovery`] of ranges and [`rebuild`] from the log after a start.
 
+pub mod damaged_object;
 pub mod outage;
 pub mod plans;
 pub mod progress;

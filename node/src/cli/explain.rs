@@ -12,6 +12,7 @@ use featuregrid_base::text_file;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1;
 use featuregrid_server::client;
+use featuregrid_server::convert::json::is_same_json;
 use serde_json::Value as Json;
 use serde_json::value::RawValue;
 use tonic::Code;
@@ -78,7 +79,8 @@ pub(super) async fn run(arguments: ExplainArguments) -> anyhow::Result<ExitCode>
     let served = arguments
         .reply
         .as_deref()
-        .map(|path| served_read(path, view, feature).with_context(|| format!("--reply {}", path.display())));
+        .map(|path| SavedReply::read(path, view, feature).with_context(|| format!("--reply {}", path.display())))
+        .transpose()?;
     let mut request = tonic::Request::new(v1::ExplainRequest {
         view: view.to_owned(),
         feature: feature.to_owned(),
@@ -88,7 +90,7 @@ pub(super) async fn run(arguments: ExplainArguments) -> anyhow::Result<ExitCode>
         events: arguments.events || served.is_some(),
         tile_micros: arguments.tile.map(|time| time.0),
         scan: arguments.scan,
-        served: served.transpose()?,
+        served: served.as_ref().map(|served| served.read.clone()),
     });
     request.set_timeout(TIMEOUT);
     let reply = client::admin(&arguments.address, Duration::ZERO).await?.explain(request).await;
@@ -96,7 +98,14 @@ pub(super) async fn run(arguments: ExplainArguments) -> anyhow::Result<ExitCode>
         Code::Unimplemented => anyhow!("the node runs a release without `explain`; restart it with this one"),
         _ => anyhow!("{}", status.message()),
     })?;
-    let reply = reply.into_inner();
+    let mut reply = reply.into_inner();
+    // An incomplete replay may yield a value that was never served. Its check still names that one.
+    let is_incomplete = reply.check.as_ref().is_some_and(|check| check.verdict == "incomplete");
+    if let Some(SavedReply { value: served, .. }) = served.filter(|_| is_incomplete)
+        && let Some(shown) = reply.value.as_mut().filter(|shown| !is_same_json(&shown.value, &served.value))
+    {
+        *shown = served;
+    }
     match arguments.output {
         OutputFormat::Table => output::print_text(&reply, arguments.tile.is_some()),
         OutputFormat::Json => output::print_json(view, &reply)?,
@@ -104,28 +113,46 @@ pub(super) async fn run(arguments: ExplainArguments) -> anyhow::Result<ExitCode>
     Ok(exit_code(reply.check.is_none_or(|check| check.verdict != "different")))
 }
 
-fn served_read(path: &Path, view: &str, feature: &str) -> anyhow::Result<v1::ServedRead> {
-    let advice = "save the output of `featuregrid get -o json`";
-    let text = text_file::read(path)?;
-    let text = text.trim_start_matches('\u{feff}');
-    let reply: Json = serde_json::from_str(text).with_context(|| format!("this is not one JSON object; {advice}"))?;
-    let position = |position: &Json| {
-        let as_of_micros = Timestamp::parse(position["as_of"].as_str()?).ok()?.0;
-        let sources = position["offsets"].as_object()?.values().map(Json::as_object).collect::<Option<Vec<_>>>()?;
-        let offsets = sources.into_iter().flatten().map(|(partition, next)| partition.parse().ok().zip(next.as_u64()));
-        Some(v1::ServedPosition { as_of_micros, offsets: offsets.collect::<Option<_>>()? })
-    };
-    let views = reply["tokens"]
-        .as_object()
-        .and_then(|views| views.iter().map(|(name, it)| Some((name.clone(), position(it)?))).collect());
-    let (views, control_index): (HashMap<_, _>, _) = views
-        .zip(reply["control_index"].as_u64())
-        .with_context(|| format!("it has no offsets (`tokens`, `control_index`); {advice}"))?;
-    // Numbers keep their digits.
-    let members = |text| serde_json::from_str::<BTreeMap<String, &RawValue>>(text).ok();
-    let value = members(text).and_then(|reply| members(reply.get("features")?.get())?.get(feature).copied());
-    let value = value.filter(|_| views.contains_key(view));
-    let value =
-        value.with_context(|| format!("it has no value of `{view}:{feature}`, so it is of another view or feature"))?;
-    Ok(v1::ServedRead { control_index, views, value: value.get().to_owned() })
+/// The output of `get -o json`.
+struct SavedReply {
+    read: v1::ServedRead,
+    value: v1::ExplainedValue,
+}
+
+impl SavedReply {
+    fn read(path: &Path, view: &str, feature: &str) -> anyhow::Result<Self> {
+        let advice = "save the output of `featuregrid get -o json`";
+        let text = text_file::read(path)?;
+        let text = text.trim_start_matches('\u{feff}');
+        let reply: Json =
+            serde_json::from_str(text).with_context(|| format!("this is not one JSON object; {advice}"))?;
+        let position = |position: &Json| {
+            let as_of_micros = Timestamp::parse(position["as_of"].as_str()?).ok()?.0;
+            let sources = position["offsets"].as_object()?.values().map(Json::as_object).collect::<Option<Vec<_>>>()?;
+            let offsets =
+                sources.into_iter().flatten().map(|(partition, next)| partition.parse().ok().zip(next.as_u64()));
+            Some(v1::ServedPosition { as_of_micros, offsets: offsets.collect::<Option<_>>()? })
+        };
+        let views = reply["tokens"]
+            .as_object()
+            .and_then(|views| views.iter().map(|(name, it)| Some((name.clone(), position(it)?))).collect());
+        let (views, control_index): (HashMap<_, _>, _) = views
+            .zip(reply["control_index"].as_u64())
+            .with_context(|| format!("it has no offsets (`tokens`, `control_index`); {advice}"))?;
+        // Numbers keep their digits.
+        let members = |text| serde_json::from_str::<BTreeMap<String, &RawValue>>(text).ok();
+        let value = members(text).and_then(|reply| members(reply.get("features")?.get())?.get(feature).copied());
+        let value = value.filter(|_| views.contains_key(view));
+        let value = value
+            .with_context(|| format!("it has no value of `{view}:{feature}`, so it is of another view or feature"))?;
+        let status = reply["status"][feature].as_str().and_then(v1::Status::from_str_name);
+        let flags = reply["flags"][feature].as_array().into_iter().flatten().filter_map(Json::as_str);
+        let value = v1::ExplainedValue {
+            feature: feature.to_owned(),
+            value: value.get().to_owned(),
+            status: status.unwrap_or_default().into(),
+            flags: flags.map(str::to_owned).collect(),
+        };
+        Ok(Self { read: v1::ServedRead { control_index, views, value: value.value.clone() }, value })
+    }
 }

@@ -75,9 +75,10 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
     let description = description.unwrap_or_default();
     let stored = description.views.iter().map(|view| (&view.name, &view.join_keys));
     let joined = description.joined_views.iter().map(|view| (&view.name, &view.join_keys));
-    let parts = key_parts(&pairs, stored.chain(joined).find(|(name, _)| **name == arguments.view));
+    let described = stored.chain(joined).find(|(name, _)| **name == arguments.view);
+    let parts = key_parts(&pairs, described);
     let request = GetFeaturesRequest {
-        entities: vec![EntityKey { parts, as_of_micros: None }],
+        entities: vec![EntityKey { parts: parts.clone(), as_of_micros: None }],
         views: vec![arguments.view.clone()],
         as_of_micros: as_of.map(|at| at.0),
         request,
@@ -119,12 +120,21 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
                 (shown.feature.to_owned(), FeatureColumn::flag_names(shown.flags).collect::<Vec<_>>().into())
             };
             let flags: serde_json::Map<String, serde_json::Value> = features.iter().map(flags).collect();
-            let report = json!({
+            let mut report = json!({
                 "status": statuses, "flags": flags, "effective_instant": evaluation_time.to_string(),
                 "epoch": view.epochs.first(), "control_index": response.control_index, "token": furthest_offsets(&response),
                 "tokens": spine_tokens(&description, &response),
                 "staleness_ms": staleness_ms,
             });
+            // With the keys and the request values, the line is a row of a spine.
+            let given = pairs.iter().map(|(name, _)| *name).collect();
+            let names: Vec<&str> = described.map_or(given, |(_, names)| names.iter().map(String::as_str).collect());
+            let sent = arguments.request.iter().filter_map(|pair| pair.split_once('='));
+            for (name, value) in names.into_iter().zip(parts.iter().map(String::as_str)).chain(sent) {
+                if report.get(name).is_none() {
+                    report[name] = value.into();
+                }
+            }
             say!("{}", with_values(&report, &[("features", &features)])?);
         }
     }

@@ -15,7 +15,7 @@ use featuregrid_base::say;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_server::files;
-use featuregrid_server::history::HistoryReader;
+use featuregrid_server::past::HistoryReader;
 use featuregrid_server::training::checks::{HistoryChecks, HistoryFindings, IncompletePolicy};
 use featuregrid_server::training::compare::{TrainingComparison, compare};
 use featuregrid_server::training::events::EventInput;
@@ -75,6 +75,9 @@ pub(super) struct TrainingSetArguments {
     /// What to do with rows that are newer than the event history. Event files are not checked.
     #[arg(long, value_enum, default_value = "auto")]
     incomplete: IncompletePolicy,
+    /// Continue without files of the event history that are gone. Windows that reach them have partial_coverage.
+    #[arg(long)]
+    allow_gap: bool,
     /// How long to wait until the event history covers all rows, for example 10m.
     #[arg(long, value_parser = duration)]
     wait: Option<Duration>,
@@ -199,7 +202,7 @@ impl TrainingSetArguments {
     }
 
     fn events(&self) -> anyhow::Result<Vec<EventInput>> {
-        self.events.iter().map(|given| events(given)).collect()
+        self.events.iter().map(|given| events(given, self.allow_gap)).collect()
     }
 
     fn checks(&self) -> HistoryChecks {
@@ -208,11 +211,18 @@ impl TrainingSetArguments {
     }
 }
 
-fn events(given: &str) -> anyhow::Result<EventInput> {
-    if given.starts_with("s3://") || given.starts_with("file://") {
-        return HistoryReader::open(&super::store::settings_from_url(given, "--events")?).map(EventInput::History);
-    }
-    Ok(EventInput::File(given.to_owned()))
+fn events(given: &str, allow_gap: bool) -> anyhow::Result<EventInput> {
+    let has_folder = |name| Path::new(given).join(name).is_dir();
+    let url = match given {
+        _ if given.starts_with("s3://") || given.starts_with("file://") => given.to_owned(),
+        _ if has_folder("control") && has_folder("lease") => {
+            format!("file://{}", std::path::absolute(given)?.display())
+        }
+        _ => return Ok(EventInput::File(given.to_owned())),
+    };
+    let mut reader = HistoryReader::open(&super::store::settings_from_url(&url, "--events")?)?;
+    reader.allow_gap = allow_gap;
+    Ok(EventInput::History(reader))
 }
 
 fn print(

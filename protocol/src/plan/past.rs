@@ -23,6 +23,8 @@ pub struct SourcePast {
     pub is_pending: bool,
     /// For a training set, the offset after the first load of a table whose history it reads. Earlier rows count as happened.
     pub first_load_end: Option<Offset>,
+    /// For a training set, the end of each partition at the first start. Earlier events are known from their own time.
+    pub backlog_ends: BTreeMap<u32, Offset>,
 }
 
 impl Default for SourcePast {
@@ -34,6 +36,7 @@ impl Default for SourcePast {
             newest_deleted: Timestamp::MIN,
             is_pending: false,
             first_load_end: None,
+            backlog_ends: BTreeMap::new(),
         }
     }
 }

@@ -261,6 +261,8 @@ impl SimStore {
             | ObjectKey::NodeName(_)
             | ObjectKey::LogEnds
             | ObjectKey::HistoryCoverage
+            | ObjectKey::HistoryStarts
+            | ObjectKey::FirstBacklog
             | ObjectKey::Health(..)
             | ObjectKey::HealthReference
             | ObjectKey::SinkResend(_)

@@ -245,3 +245,27 @@ def test_bad_input_says_what_to_do(servers):
     reply["features"]["spend_1h"] = 13
     done = node.command("explain", *spend, "--reply", servers.write_lines("edited.json", [reply]), check=False)
     assert done.returncode == 1 and "different" in done.stdout + done.stderr
+
+
+def test_duplicates_of_an_import_are_listed_as_such(servers):
+    node = start_node(servers, definitions(SPEND, event_id="id", **AT)).ready()
+    seam = int(time.time()) - 600
+    rows = [{"id": name, "user": "u1", "amount": 100, "at": iso(seam - 60)} for name in "aab"]
+    node.command("import", "s", servers.write_lines("past.jsonl", rows), "--until", iso(seam))
+    report = explain(node, "v:spend", "user=u1", "--events")
+    assert checked(report) == 200
+    assert [it["outcome"] for it in report["events"]] == ["counted", "duplicate", "counted"]
+
+
+def test_reply_keeps_its_value_where_the_replay_has_more_events(servers):
+    node = start_node(servers, definitions(SPEND, **AT)).ready()
+    push(node, 100)
+    more = definitions(SPEND | {"largest": {"max": "amount", "window": "30d"}}, **AT)
+    node.command("apply", servers.write("more.yaml", more), "--from-now")
+    reply = saved_reply(servers, node, "v", "user=u1")
+    served = json.loads(reply.read_text())
+    report = explain(node, "v:largest", "user=u1", "--reply", reply)
+    assert (report["value"], report["status"]) == (None, served["status"]["largest"])
+    assert (report["check"]["verdict"], report["check"]["value"]) == ("incomplete", 100)
+    assert "the reply has the value null, which differs" in report["check"]["reason"]
+    assert node.command("explain", "v:largest", "user=u1", "--reply", reply).stdout.startswith("largest = null")

@@ -16,8 +16,8 @@ use super::{ParsedRecord, RecordDecoder, RecordOutcome};
 /// The event times of a record about which there is nothing to report.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DraftTimes {
-    oldest: Timestamp,
-    newest: Timestamp,
+    pub(crate) oldest: Timestamp,
+    pub(crate) newest: Timestamp,
 }
 
 impl RecordDecoder {

@@ -79,11 +79,13 @@ impl TrainingHistory {
         let heads = &batch.rows.heads()[record.rows.clone()];
         let Some(max_before) = partition.decoder.accept_draft(&whole, times, heads) else { return false };
         partition.note(offset, origin.applied_at, self.known);
+        partition.note_times(offset, times, self.retention.order);
         for row in rows.take(heads.len()) {
             let head = RowHead { place: moved(row.head.place, offset), ..*row.head };
             let event_id = row.id.map(|event_id| EventId { max_before, ..*event_id });
             let row = Row { head: &head, id: event_id.as_ref(), ..row };
-            self.retention.add((id, partition.decoder.source_plan()), &row, applied_at, false);
+            let visible_from = partition.visible_from(&row, applied_at);
+            self.retention.add((id, partition.decoder.source_plan()), &row, visible_from, false);
         }
         true
     }

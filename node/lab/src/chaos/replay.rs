@@ -15,8 +15,8 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{FeatureColumn, GetFeaturesResponse};
 use featuregrid_server::convert::encode;
-use featuregrid_server::history::HistoryReader;
 use featuregrid_server::machine::{cores, memory_budget};
+use featuregrid_server::past::HistoryReader;
 use featuregrid_server::schemas::RegistryClient;
 use featuregrid_server::training::events::EventInput;
 use featuregrid_server::training::spine::{Spine, token_json};
@@ -134,9 +134,9 @@ impl ChaosReplay<'_> {
             let folder = path.with_extension("log");
             std::fs::create_dir_all(&folder)?;
             for file in reader.files(&source.name)? {
-                let (bytes, contents) = reader.file(&file.name)?;
-                if contents.events > 0 {
-                    std::fs::write(folder.join(format!("{:020}.parquet", file.name.from)), bytes)?;
+                let fetched = reader.fetch(&file)?;
+                if fetched.footer.events > 0 {
+                    std::fs::write(folder.join(format!("{:020}.parquet", file.name.from)), fetched.content)?;
                 }
             }
             logged.push(input(&folder));

@@ -10,7 +10,8 @@ use featuregrid_protocol::history::HistoryLink;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_server::history::{HistoryChain, HistoryFileBuilder, HistoryReader};
+use featuregrid_server::history::{HistoryChain, HistoryFileBuilder};
+use featuregrid_server::past::HistoryReader;
 use featuregrid_server::training::TableNotation;
 use featuregrid_server::training::compare::compare;
 use featuregrid_server::training::events::EventInput;
@@ -192,7 +193,7 @@ fn event_history_reproduces_served_values() {
     std::fs::remove_file(files.path("store/history").join(names[1].name.to_string())).unwrap();
     let spine = Spine::read(&files.path("spine.jsonl"), &run.plan, usize::MAX, &TableNotation::default()).unwrap();
     let gone = build(&run.plan, spine, &[EventInput::History(reader())], all(TrainingMode::AsHappened)).unwrap_err();
-    assert!(format!("{gone:#}").contains("the records in between are missing"), "{gone:#}");
+    assert!(format!("{gone:#}").contains(&format!("{} is gone", names[1].name)), "{gone:#}");
 }
 
 /// A query for day 9 skips the first days and still detects the duplicate event.

@@ -2,30 +2,22 @@
 
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::bail;
 use featuregrid_actors::backfill::{PartitionPast, RetainedLog};
 use featuregrid_base::log::backoff::OutagePolicy;
-use featuregrid_object_store::read::StoreTimeoutError;
 use featuregrid_protocol::control::ActivationPoint;
-use featuregrid_protocol::history::HistoryFileMetadata;
 use featuregrid_protocol::ids::ViewId;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
-use futures_util::{StreamExt, stream};
 
 use super::context::{BackfillContext, ChangeError};
-use crate::history::HistoryChain;
-use crate::history::stored::{HistoryListing, ListedHistoryFile, list_history};
 use crate::ingest::log_start::first_timestamps;
+use crate::past::{HistoryListing, ListedHistoryFile, NewestFiles, PastError};
 
-/// Footers that are requested at a time.
-const FOOTERS_MAX: usize = 32;
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The past of all sources, as of one moment.
@@ -33,9 +25,25 @@ pub(super) struct PastEvents<'c> {
     context: &'c BackfillContext,
     /// How far the node's replicas have read.
     pub(super) reached: ActivationPoint,
-    pub(super) files: HistoryListing,
+    history: HistoryListing,
     /// The views that have rejected a row.
     pub(super) rejecting: BTreeSet<ViewId>,
+}
+
+pub(super) struct FoundPartition {
+    pub(super) past: PartitionPast,
+    /// Those that it is read from.
+    pub(super) files: Vec<ListedHistoryFile>,
+}
+
+impl From<PastError> for ChangeError {
+    fn from(error: PastError) -> Self {
+        match error {
+            PastError::StoreUnavailable(error) => Self::Store(error),
+            PastError::LogUnavailable(error) => Self::Log(error),
+            PastError::Damaged(_) | PastError::Unreadable(_) | PastError::Cancelled => Self::Refused(error.to_string()),
+        }
+    }
 }
 
 impl<'c> PastEvents<'c> {
@@ -50,7 +58,8 @@ impl<'c> PastEvents<'c> {
         let counters =
             positions.values().flat_map(|range| range.values()).flat_map(|position| &position.counters.views);
         let rejecting = counters.filter(|(_, counters)| counters.rejected > 0).map(|(view, _)| *view).collect();
-        Ok(Self { context, reached, rejecting, files: list_history(&*context.objects, served).await? })
+        let history = HistoryListing::read(&*context.objects, Some(served)).await?;
+        Ok(Self { context, reached, rejecting, history })
     }
 
     fn max(&self, partition: PartitionId) -> Timestamp {
@@ -70,6 +79,19 @@ impl<'c> PastEvents<'c> {
         from: Timestamp,
         allow_gap: bool,
     ) -> Result<BTreeMap<PartitionId, PartitionPast>, ChangeError> {
+        let found = self.find_files(id, source, from, allow_gap).await?;
+        Ok(found.into_iter().map(|(partition, found)| (partition, found.past)).collect())
+    }
+
+    /// Like [`Self::find`], with the files of the event history.
+    pub(super) async fn find_files(
+        &self,
+        id: SourceId,
+        source: &SourcePlan,
+        from: Timestamp,
+        allow_gap: bool,
+    ) -> Result<BTreeMap<PartitionId, FoundPartition>, ChangeError> {
+        let mut damaged = self.history.damaged.first().cloned();
         let mut found = BTreeMap::new();
         for (partition, log) in self.retained_logs(id, source).await? {
             if let Some(why) = self.context.ingest.progress.halted(partition) {
@@ -77,19 +99,17 @@ impl<'c> PastEvents<'c> {
             }
             // By then, the ids of all skipped events have expired.
             let skip_before = from.min(self.max(partition)) - source.id_retention();
-            let mut footers = Vec::new();
-            match self.read_footers((partition, source), log, skip_before, &mut footers).await {
-                Err(error) if error.is::<StoreTimeoutError>() => return Err(error.into()),
-                Err(error) if !allow_gap => {
-                    return Err(ChangeError::Refused(format!(
-                        "{error:#}; restore it from a copy of the object store, or add --allow-gap to continue without the events up to there"
-                    )));
-                }
-                _ => footers.reverse(),
-            }
-            found.insert(partition, PartitionPast::find(&footers, log, skip_before));
+            let newest = match self.history.of_partition(&source.name, partition) {
+                Some(history) => history.newest_files(&*self.context.objects, skip_before).await?,
+                None => NewestFiles::default(),
+            };
+            damaged = damaged.or(newest.damaged);
+            let past = PartitionPast::find(&newest.footers, log, skip_before);
+            let mut files = newest.files;
+            files.retain(|file| (past.read.start.next..past.read.history_end).contains(&file.name.from));
+            found.insert(partition, FoundPartition { past, files });
         }
-        Ok(found)
+        damaged.filter(|_| !allow_gap).map_or(Ok(found), |damaged| Err(PastError::Damaged(damaged).into()))
     }
 
     async fn retained_logs(
@@ -112,37 +132,5 @@ impl<'c> PastEvents<'c> {
             (partition, RetainedLog { begin: progress.start_offset(partition), earliest, newest_deleted })
         };
         Ok(earliest.0.into_iter().map(retained).collect())
-    }
-
-    /// Adds the footers of consecutive files, newest first. An error names the first one that is damaged or gone.
-    async fn read_footers(
-        &self,
-        (partition, source): (PartitionId, &SourcePlan),
-        log: RetainedLog,
-        skip_before: Timestamp,
-        footers: &mut Vec<HistoryFileMetadata>,
-    ) -> anyhow::Result<()> {
-        let store = &self.context.objects;
-        let files: &[ListedHistoryFile] = self.files.get(&partition).map_or(&[], |files| files);
-        let requests: Vec<_> = files.iter().rev().map(|file| file.footer(&**store)).collect();
-        let mut older = pin!(stream::iter(requests).buffered(FOOTERS_MAX));
-        while let Some(footer) = older.next().await.transpose()? {
-            let end = match footers.last() {
-                Some(later) => Some(later.from.next),
-                // The log has no substitute for a lost last file, which only the bookmark shows.
-                None if log.earliest > footer.to.next => {
-                    HistoryChain::find(Arc::clone(store), &source.name, partition).await?.map(|chain| chain.end().next)
-                }
-                None => None,
-            };
-            if end.is_some_and(|end| end > footer.to.next) {
-                bail!("{}/history/{} is gone", store.location(), footer.to.file(&source.name, partition));
-            }
-            footers.push(footer);
-            if footer.from.max < skip_before {
-                break;
-            }
-        }
-        Ok(())
     }
 }

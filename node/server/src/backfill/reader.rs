@@ -3,30 +3,28 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use featuregrid_actors::backfill::{BackfillDecoder, BackfillStretch, StretchOrigin};
-use featuregrid_actors::decode::{DecodedField, RawRecord};
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::replicas::ReplicaState;
 use featuregrid_actors::schemas::NeededSchema;
 use featuregrid_base::memory;
-use featuregrid_object_store::read::StoreTimeoutError;
 use featuregrid_protocol::ids::SourceId;
-use featuregrid_protocol::plan::{BackfillPlan, Plan};
+use featuregrid_protocol::plan::BackfillPlan;
 use featuregrid_protocol::position::{LogCursor, OffsetVector, RangePositions};
 use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::time::Timestamp;
-use futures_util::future::join_all;
 
 use super::context::BackfillContext;
-use super::records::{read_history_file, read_log};
 use super::sender::{FrameSender, ReaderState};
-use crate::event_files::{FileRecord, RecordVisitor, RowOfBlock, SharedSchemas};
-use crate::history::stored::{HistoryListing, list_history};
+use crate::event_files::SharedSchemas;
 use crate::import::StoredImport;
-use crate::ingest::retrying_consumer::RetryingConsumer;
+use crate::past::{
+    HistoryListing, ListedHistoryFile, PartitionHistory, PastError, PastReader, PastRecord, open_import,
+};
 
 /// The files of the event history that are fetched at a time, and the size after which no further one is.
 const FETCH_FILES_MAX: usize = 16;
@@ -34,12 +32,11 @@ const FETCH_BYTES_MAX: usize = 16 << 20;
 
 struct BackfillReader<'a> {
     context: &'a BackfillContext,
-    state: &'a ReaderState,
     history: &'a ActivationHistory,
     backfill: &'a BackfillPlan,
     sender: FrameSender<'a>,
     schemas: SharedSchemas,
-    consumer: RetryingConsumer,
+    past: PastReader<'a>,
     files: Option<HistoryListing>,
     imports: BTreeMap<SourceId, StoredImport>,
 }
@@ -64,14 +61,14 @@ pub(super) fn run(
     history: &ActivationHistory,
     state: &Arc<ReaderState>,
 ) -> anyhow::Result<()> {
+    let backfill = history.latest().plan.backfill().context("no backfill runs")?;
     let mut reader = BackfillReader {
         context,
-        state,
         history,
-        backfill: history.latest().plan.backfill().context("no backfill runs")?,
+        backfill,
         sender: FrameSender::new(context, state),
         schemas: schemas(context, Arc::clone(state)),
-        consumer: RetryingConsumer::new(Arc::clone(&context.ingest.log)),
+        past: PastReader::new(&backfill.target, &context.ingest, &*context.objects, &state.stop),
         files: None,
         imports: BTreeMap::new(),
     };
@@ -86,7 +83,8 @@ pub(super) fn run(
         }
         reader.sender.begin_round(ranges);
         match stretches.iter().try_for_each(|stretch| reader.read(*stretch)) {
-            Err(error) if error.is::<StoreTimeoutError>() => state.wait("the object store")?,
+            Err(PastError::StoreUnavailable(_)) => state.wait("the object store")?,
+            Err(PastError::LogUnavailable(_)) => state.wait("the log")?,
             result => result?,
         }
         earlier = stretches;
@@ -108,8 +106,8 @@ fn schemas(context: &BackfillContext, state: Arc<ReaderState>) -> SharedSchemas 
     })
 }
 
-impl<'a> BackfillReader<'a> {
-    fn read(&mut self, stretch: BackfillStretch) -> anyhow::Result<()> {
+impl BackfillReader<'_> {
+    fn read(&mut self, stretch: BackfillStretch) -> Result<(), PastError> {
         match stretch.origin {
             StretchOrigin::Import => self.read_import(stretch),
             StretchOrigin::History => self.read_history(stretch),
@@ -121,110 +119,95 @@ impl<'a> BackfillReader<'a> {
         stretch.decoder(self.history, self.backfill, self.context.ingest.progress.start_offset(stretch.partition))
     }
 
-    fn read_log(&mut self, stretch: BackfillStretch) -> anyhow::Result<()> {
+    fn read_log(&mut self, stretch: BackfillStretch) -> Result<(), PastError> {
         let mut decoder = self.decoder(stretch);
-        let offsets = (stretch.partition, decoder.next_offset()..stretch.until);
-        let Self { consumer, state, sender, schemas, backfill, .. } = self;
-        let mut sink = RecordSink { plan: &backfill.target, decoder: &mut decoder, sender, schemas };
-        read_log(consumer, offsets, || state.check(), &mut |record| sink.take(record))?;
+        let offsets = decoder.next_offset()..stretch.until;
+        let Self { past, sender, schemas, .. } = self;
+        let _ = past.read_log(stretch.partition, offsets, &mut |record| take(record, &mut decoder, schemas, sender))?;
         decoder.records.advance_to(stretch.until);
-        sender.send(&mut decoder)
+        sender.send(&mut decoder).map_err(PastError::of)
     }
 
-    fn read_history(&mut self, mut stretch: BackfillStretch) -> anyhow::Result<()> {
+    fn read_history(&mut self, mut stretch: BackfillStretch) -> Result<(), PastError> {
         let BackfillContext { ingest, objects, .. } = self.context;
-        let plan = &self.backfill.target;
-        if self.files.is_none() {
-            self.files = Some(ingest.runtime.block_on(list_history(&**objects, plan))?);
-        }
-        let files = self.files.iter().filter_map(|files| files.get(&stretch.partition)).flatten();
-        let before = files.clone().take_while(|file| file.name.from <= stretch.first_offset()).count();
-        let mut bytes = 0;
-        let due = files.skip(before.saturating_sub(1)).take(FETCH_FILES_MAX).take_while(|file| {
-            let is_due = bytes < memory::share(128, FETCH_BYTES_MAX) as u64 && file.name.from < stretch.until;
-            bytes += file.bytes;
-            is_due
-        });
-        let due: Vec<_> = due.cloned().collect();
-        let lost = |stretch: BackfillStretch| {
-            format!(
-                "the file of the event history with offset {} of {} is gone",
-                stretch.first_offset(),
-                stretch.partition
-            )
+        let partition = stretch.partition;
+        let listing = match &mut self.files {
+            Some(known) => &*known,
+            unknown => &*unknown.insert(ingest.runtime.block_on(HistoryListing::read(&**objects, None))?),
         };
-        ensure!(!due.is_empty(), lost(stretch));
-        for (file, read) in due.iter().zip(ingest.runtime.block_on(join_all(due.iter().map(|it| it.read(&**objects)))))
-        {
-            let (content, footer) = read?;
-            ensure!((footer.from.next..footer.to.next).contains(&stretch.first_offset()), lost(stretch));
-            let mut decoder = self.decoder(stretch);
-            if footer.events > 0 {
-                let mut sink =
-                    RecordSink { plan, decoder: &mut decoder, sender: &mut self.sender, schemas: &self.schemas };
-                let file = (file.location(&**objects), content);
-                read_history_file(plan, stretch.partition.source(), file, &mut |record| sink.take(record))?;
+        let source = &self.backfill.target.sources[usize::from(partition.source().0)].name;
+        let no_files = PartitionHistory::empty(source, partition.number());
+        let files = listing.of_partition(source, partition).unwrap_or(&no_files);
+        let first = stretch.first_offset();
+        let mut before = None;
+        for file in self.past.fetch_all(due_files(&files.files, stretch)) {
+            let file = file?;
+            let footer = file.footer;
+            if footer.from.next > stretch.first_offset() {
+                break;
             }
+            before = Some(footer.to);
+            // A partition that was quiet at midnight has an empty file.
+            if footer.to.next <= stretch.first_offset() {
+                continue;
+            }
+            let mut decoder = stretch.decoder(self.history, self.backfill, ingest.progress.start_offset(partition));
+            let take = &mut |record: &PastRecord<'_>| take(record, &mut decoder, &self.schemas, &mut self.sender);
+            let _ = self.past.read_history(partition.source(), file, take)?;
             decoder.records.skip_to(LogCursor { next: footer.to.next, max: footer.to.max });
-            self.sender.send(&mut decoder)?;
-            let Some(rest) = stretch.after(&decoder) else { break };
+            self.sender.send(&mut decoder).map_err(PastError::of)?;
+            let Some(rest) = stretch.after(&decoder) else { return Ok(()) };
             stretch = rest;
         }
-        Ok(())
+        // The next round begins at a gap, and finds it then.
+        if stretch.first_offset() > first {
+            Ok(())
+        } else {
+            Err(files.lost_at(&**objects, before.as_ref(), first).into())
+        }
     }
 
-    fn read_import(&mut self, stretch: BackfillStretch) -> anyhow::Result<()> {
+    fn read_import(&mut self, stretch: BackfillStretch) -> Result<(), PastError> {
         let BackfillContext { ingest, objects, .. } = self.context;
-        let plan: &'a Plan = &self.backfill.target;
         let id = stretch.partition.source();
+        let source = &self.backfill.target.sources[usize::from(id.0)];
+        let lacks_rows = || PastError::Unreadable(format!("`{}` has no imported rows", source.name));
         let mut decoder = self.decoder(stretch);
         let import = match self.imports.entry(id) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(unknown) => {
-                let source = plan.source(id).and_then(|source| Some((&source.name, source.past.import?)));
-                let (name, import) = source.context("the source has no import")?;
-                unknown.insert(ingest.runtime.block_on(StoredImport::open(&**objects, name, import.id))?)
+                unknown.insert(ingest.runtime.block_on(open_import(&**objects, source))?.ok_or_else(lacks_rows)?)
             }
         };
-        let file = import.index.files.iter().rfind(|file| file.first_row <= stretch.first_offset());
-        let file = file.context("the import has no files")?;
-        let block = import.block(plan, id, file, &ingest.runtime.block_on(import.read(&**objects, file))?)?;
-        let sink = &mut RecordSink { plan, decoder: &mut decoder, sender: &mut self.sender, schemas: &self.schemas };
-        block.read((stretch.first_offset() - file.first_row) as usize..block.len(), sink)?;
-        self.sender.send(&mut decoder)
+        let first = stretch.first_offset();
+        let file = import.index.files.iter().rfind(|file| file.first_row <= first).ok_or_else(lacks_rows)?;
+        let take = &mut |record: &PastRecord<'_>| take(record, &mut decoder, &self.schemas, &mut self.sender);
+        let _ = self.past.read_import(id, import, file, first, take)?;
+        self.sender.send(&mut decoder).map_err(PastError::of)
     }
 }
 
-/// Decodes records, and sends the frames that they fill.
-struct RecordSink<'s, 'a> {
-    plan: &'s Plan,
-    decoder: &'s mut BackfillDecoder,
-    sender: &'s mut FrameSender<'a>,
-    schemas: &'s SharedSchemas,
+/// The files to fetch next, from the one that should have the first offset of the stretch.
+fn due_files(files: &[ListedHistoryFile], stretch: BackfillStretch) -> &[ListedHistoryFile] {
+    let files = &files[files.partition_point(|file| file.name.from <= stretch.first_offset()).saturating_sub(1)..];
+    let mut bytes = 0;
+    let due = files.iter().take(FETCH_FILES_MAX).take_while(|file| {
+        let is_due = bytes < memory::share(128, FETCH_BYTES_MAX) as u64 && file.name.from < stretch.until;
+        bytes += file.bytes;
+        is_due
+    });
+    &files[..due.count()]
 }
 
-impl RecordSink<'_, '_> {
-    fn take(&mut self, record: &RawRecord<'_>) -> anyhow::Result<()> {
-        self.schemas.load(&mut self.decoder.records, record)?;
-        self.decoder.records.record(record).map_or(Ok(()), |_| self.sender.after_record(self.decoder))
+/// Decodes a record, and sends a frame if one is due.
+fn take(
+    record: &PastRecord<'_>,
+    decoder: &mut BackfillDecoder,
+    schemas: &SharedSchemas,
+    sender: &mut FrameSender<'_>,
+) -> anyhow::Result<ControlFlow<()>> {
+    if record.decode(&mut decoder.records, schemas, |_| {})? {
+        sender.after_record(decoder)?;
     }
-}
-
-impl RecordVisitor for RecordSink<'_, '_> {
-    fn record(&mut self, source: SourceId, record: &FileRecord<'_>, _: RowOfBlock<'_>) -> anyhow::Result<()> {
-        let (_, raw) = record.to_raw(self.plan, source, |_| 0)?;
-        self.schemas.prepare(&mut self.decoder.records, record, &raw)?;
-        self.take(&raw)
-    }
-
-    fn event(
-        &mut self,
-        source: SourceId,
-        record: &FileRecord<'_>,
-        fields: &[DecodedField<'_>],
-        _: RowOfBlock<'_>,
-    ) -> anyhow::Result<()> {
-        self.decoder.records.event(&record.to_event(self.plan, source, fields, |_| 0)?.1);
-        self.sender.after_record(self.decoder)
-    }
+    Ok(ControlFlow::Continue(()))
 }

@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use featuregrid_actors::training::{EventOrder, PartitionStart, TrainingMode};
-use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::time::Timestamp;
 
 use super::block::{BlockRows, RecordBlock, SharedSchemas};
 use crate::input::TableNotation;
@@ -14,6 +15,8 @@ pub(crate) enum InputPiece<'p> {
     Order(EventOrder),
     /// A partition that tokens may name even if it has no records, and where it continues.
     Partition(PartitionId, Option<PartitionStart>),
+    /// The input lacks events of this source, of which none is newer than this time.
+    Missing(SourceId, Timestamp),
     Warning {
         path: PathBuf,
         text: String,
@@ -49,6 +52,10 @@ impl<'p> EventFeed<'_, 'p> {
 
     pub(crate) fn start_partition(&mut self, partition: PartitionId, start: PartitionStart) -> anyhow::Result<()> {
         (self.send)(InputPiece::Partition(partition, Some(start)))
+    }
+
+    pub(crate) fn missing(&mut self, source: SourceId, newest: Timestamp) -> anyhow::Result<()> {
+        (self.send)(InputPiece::Missing(source, newest))
     }
 
     pub(crate) fn warn(&mut self, path: &Path, text: String) -> anyhow::Result<()> {

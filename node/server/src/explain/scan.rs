@@ -1,65 +1,51 @@
 //! Reads the stretches of a scan. Everything here blocks.
 
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 
-use anyhow::ensure;
-use featuregrid_actors::decode::{DecodedField, RawRecord, RecordDecoder};
+use featuregrid_actors::decode::RecordDecoder;
 use featuregrid_actors::explain::EntityReplay;
 use featuregrid_actors::schemas::NeededSchema;
 use featuregrid_base::log::backoff::OutagePolicy;
-use featuregrid_object_store::read::StoreTimeoutError;
-use featuregrid_protocol::ids::{Offset, SourceId};
+use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::position::LogCursor;
 use featuregrid_protocol::time::Timestamp;
-use thiserror::Error;
 
 use super::stretches::{ScanStretch, StretchContent, limit_reason};
 use super::{ScanBounds, ScanReport};
 use crate::backfill::BackfillContext;
-use crate::backfill::records::{read_log, visit_history_file};
-use crate::event_files::{FileRecord, RecordVisitor, RowOfBlock, SharedSchemas};
-use crate::ingest::retrying_consumer::RetryingConsumer;
+use crate::event_files::SharedSchemas;
+use crate::past::{PastError, PastReader, PastRecord, partition_name};
 use crate::schemas::OfflineSchemas;
 
-#[derive(Debug, Error)]
-#[error("the rest of the partition is not needed")]
-struct PartitionEnd;
-
+/// What is damaged or gone becomes the gap of the report.
 pub(super) fn read(
     context: &BackfillContext,
     bounds: &ScanBounds,
     stretches: Vec<ScanStretch>,
-    has_left: &AtomicBool,
-    (replay, report): (&mut EntityReplay, &mut ScanReport),
-) -> anyhow::Result<()> {
+    is_cancelled: &AtomicBool,
+    replay: &mut EntityReplay,
+    report: &mut ScanReport,
+) -> Result<(), PastError> {
     let schemas = schemas(context);
+    let mut past = PastReader::new(&bounds.plan, &context.ingest, &*context.objects, is_cancelled);
     let mut ended = BTreeSet::new();
     for stretch in stretches {
         if ended.contains(&stretch.partition) {
             continue;
         }
         let decoder = replay.decoder_of_events(&bounds.plan, stretch.partition, stretch.cursors.start);
-        let mut reader = StretchReader {
-            context,
-            bounds,
-            stretch: &stretch,
-            has_left,
-            schemas: &schemas,
-            replay,
-            report,
-            decoder,
-            has_ended: false,
-        };
-        let result = reader.read();
-        let StretchReader { mut decoder, has_ended, .. } = reader;
+        let mut reader =
+            StretchReader { context, bounds, stretch: &stretch, schemas: &schemas, replay, report, decoder };
+        let result = reader.read(&mut past);
+        let StretchReader { mut decoder, .. } = reader;
         replay.take(&mut decoder);
         match result {
-            _ if has_ended => drop(ended.insert(stretch.partition)),
-            Err(error) if error.is::<StoreTimeoutError>() || has_left.load(Ordering::Relaxed) => return Err(error),
-            Err(error) => report.gap = Some(format!("{error:#}")),
-            Ok(()) => {}
+            Ok(ControlFlow::Continue(())) => {}
+            Ok(ControlFlow::Break(())) => _ = ended.insert(stretch.partition),
+            Err(error) => report.add_gap(error)?,
         }
     }
     Ok(())
@@ -79,34 +65,26 @@ struct StretchReader<'a> {
     context: &'a BackfillContext,
     bounds: &'a ScanBounds,
     stretch: &'a ScanStretch,
-    has_left: &'a AtomicBool,
     schemas: &'a SharedSchemas,
     replay: &'a mut EntityReplay,
     report: &'a mut ScanReport,
     decoder: RecordDecoder,
-    /// Whether the rest of the partition is not needed.
-    has_ended: bool,
 }
 
 impl StretchReader<'_> {
-    fn read(&mut self) -> anyhow::Result<()> {
-        let BackfillContext { ingest, objects, .. } = self.context;
-        let ScanBounds { plan, source, .. } = self.bounds;
+    /// Breaks if the rest of the partition is not needed.
+    fn read(&mut self, past: &mut PastReader<'_>) -> Result<ControlFlow<()>, PastError> {
+        let source = self.bounds.source;
         match &self.stretch.content {
             StretchContent::Import(import, file) => {
-                let block =
-                    import.block(plan, *source, file, &ingest.runtime.block_on(import.read(&**objects, file))?)?;
-                block.read(0..block.len(), self)
+                past.read_import(source, import, file, file.first_row, &mut |record| self.take(record))
             }
             StretchContent::History(file) => {
-                let (content, footer) = ingest.runtime.block_on(file.read(&**objects))?;
+                let file = past.fetch(file)?;
                 self.start_decoder(self.stretch.cursors.start, false);
-                if footer.events == 0 {
-                    return Ok(());
-                }
-                visit_history_file(plan, *source, (file.location(&**objects), content), self)
+                past.read_history(source, file, &mut |record| self.take(record))
             }
-            StretchContent::Log { first } => self.read_log(*first),
+            StretchContent::Log { first } => self.read_log(past, *first),
         }
     }
 
@@ -124,37 +102,37 @@ impl StretchReader<'_> {
         history.next_switch(partition, start.next).map_or(Offset::MAX, |(at, _)| at)
     }
 
-    fn read_log(&mut self, first: Offset) -> anyhow::Result<()> {
+    fn read_log(&mut self, past: &mut PastReader<'_>, first: Offset) -> Result<ControlFlow<()>, PastError> {
         let log = &self.context.ingest.log;
         let ScanStretch { partition, ref cursors, .. } = *self.stretch;
-        let retained = OutagePolicy::Fail.request(|| log.bounds(partition))?;
+        let name = partition_name(&self.bounds.plan, partition);
+        let retained = OutagePolicy::Fail.request(|| log.bounds(partition));
+        let retained = retained.map_err(|error| PastError::Unreadable(error.to_string()))?;
         let end = cursors.end.next;
-        ensure!(
-            end <= retained.end,
-            "{partition} ends at offset {}, before the offset {end} of the value",
-            retained.end
-        );
+        if end > retained.end {
+            let why = format!("{name} ends at offset {}, before the offset {end} of the value", retained.end);
+            return Err(PastError::Unreadable(why));
+        }
         let start = first.max(retained.earliest).min(end);
         let mut switch = self.start_decoder(LogCursor { next: start, ..cursors.start }, true);
         // No event before `start` is newer. Those are at most `max_skew` ahead of the timestamp of the first record.
         let mut newest_skipped = cursors.end.max;
         let mut is_first = true;
-        let has_left = self.has_left;
-        let mut consumer = RetryingConsumer::new(Arc::clone(log));
-        let result = read_log(&mut consumer, (partition, start..end), || check(has_left), &mut |record| {
-            if std::mem::take(&mut is_first) {
-                newest_skipped = newest_skipped.min(record.log_timestamp + self.bounds.source().max_skew);
+        let result = past.read_log(partition, start..end, &mut |record| {
+            if let Some(logged) = record.visible_at.filter(|_| is_first) {
+                newest_skipped = newest_skipped.min(logged + self.bounds.source().max_skew);
             }
+            is_first = false;
             if record.offset >= switch {
                 switch = self.start_decoder(LogCursor { next: record.offset, max: self.decoder.position().max }, true);
             }
-            self.take(record, Some(record.log_timestamp).filter(|time| *time < Timestamp::MAX))
+            self.take(record)
         });
         if start > cursors.start.next && newest_skipped >= self.bounds.skip_before() {
             self.report.gap = Some(match first > retained.earliest {
                 true => limit_reason(self.bounds),
                 false => format!(
-                    "the offsets {} to {} of {partition} are deleted from the log, and are not in the event history",
+                    "the offsets {} to {} in {name} are deleted from the log, and are not in the event history",
                     cursors.start.next,
                     start - 1
                 ),
@@ -163,50 +141,17 @@ impl StretchReader<'_> {
         result
     }
 
-    /// Fails if the record is not needed.
-    fn begin_record(&mut self, offset: Offset, visible_at: Option<Timestamp>) -> anyhow::Result<()> {
-        self.has_ended = offset >= self.stretch.cursors.end.next
-            || visible_at.is_some_and(|time| time > self.bounds.known_at)
-            || self.decoder.position().max >= self.bounds.stop_after();
-        ensure!(!self.has_ended, PartitionEnd);
+    fn take(&mut self, record: &PastRecord<'_>) -> anyhow::Result<ControlFlow<()>> {
+        if record.offset >= self.stretch.cursors.end.next
+            || record.visible_at.is_some_and(|time| time > self.bounds.known_at)
+            || self.decoder.position().max >= self.bounds.stop_after()
+        {
+            return Ok(ControlFlow::Break(()));
+        }
         if self.decoder.is_full() {
-            check(self.has_left)?;
             self.replay.take(&mut self.decoder);
         }
-        self.report.records += u64::from(offset >= self.decoder.position().next);
-        Ok(())
-    }
-
-    fn take(&mut self, record: &RawRecord<'_>, visible_at: Option<Timestamp>) -> anyhow::Result<()> {
-        self.begin_record(record.offset, visible_at)?;
-        self.schemas.load(&mut self.decoder, record)?;
-        self.decoder.record(record);
-        Ok(())
-    }
-}
-
-fn check(has_left: &AtomicBool) -> anyhow::Result<()> {
-    ensure!(!has_left.load(Ordering::Relaxed), "the caller has left");
-    Ok(())
-}
-
-impl RecordVisitor for StretchReader<'_> {
-    fn record(&mut self, source: SourceId, record: &FileRecord<'_>, _: RowOfBlock<'_>) -> anyhow::Result<()> {
-        let (_, raw) = record.to_raw(&self.bounds.plan, source, |_| 0)?;
-        self.schemas.prepare(&mut self.decoder, record, &raw)?;
-        self.take(&RawRecord { admit: true, ..raw }, record.applied_at)
-    }
-
-    fn event(
-        &mut self,
-        source: SourceId,
-        record: &FileRecord<'_>,
-        fields: &[DecodedField<'_>],
-        _: RowOfBlock<'_>,
-    ) -> anyhow::Result<()> {
-        let (_, event) = record.to_event(&self.bounds.plan, source, fields, |_| 0)?;
-        self.begin_record(event.offset, record.applied_at)?;
-        self.decoder.event(&event);
-        Ok(())
+        self.report.records += u64::from(record.decode(&mut self.decoder, self.schemas, |_| {})?);
+        Ok(ControlFlow::Continue(()))
     }
 }

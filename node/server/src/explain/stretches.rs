@@ -1,24 +1,19 @@
 //! Selects the files and the intervals of the log that a scan reads: the newest that fit into its limit.
 
 use std::ops::Range;
-use std::pin::pin;
 use std::sync::Arc;
 
-use featuregrid_object_store::read::StoreTimeoutError;
 use featuregrid_protocol::history::HistoryFileMetadata;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::import::ImportFile;
 use featuregrid_protocol::position::LogCursor;
 use featuregrid_protocol::time::Timestamp;
-use futures_util::{StreamExt as _, stream};
+use futures_util::StreamExt as _;
 
 use super::{ScanBounds, ScanReport};
 use crate::backfill::BackfillContext;
-use crate::history::stored::{ListedHistoryFile, list_history};
 use crate::import::StoredImport;
-
-/// Footers that are requested at a time.
-const FOOTERS_MAX: usize = 16;
+use crate::past::{HistoryListing, ListedHistoryFile, PartitionHistory, PastError, open_import};
 
 pub(super) enum StretchContent {
     Import(Arc<StoredImport>, ImportFile),
@@ -55,12 +50,15 @@ pub(super) async fn select(
     context: &BackfillContext,
     bounds: &ScanBounds,
     report: &mut ScanReport,
-) -> anyhow::Result<Vec<ScanStretch>> {
-    let files = list_history(&*context.objects, &bounds.plan).await?;
-    let mut partitions = vec![of_import(context, bounds).await?];
+) -> Result<Vec<ScanStretch>, PastError> {
+    let source = &bounds.source().name;
+    let listing = HistoryListing::read(&*context.objects, None).await?;
+    let imported = of_import(context, bounds).await.or_else(|error| report.add_gap(error).map(|()| Vec::new()));
+    let mut partitions = vec![imported?];
     for (partition, end) in &bounds.ends {
-        let files = files.get(partition).map_or(&[][..], |files| files);
-        partitions.push(of_partition(context, bounds, (*partition, *end), files).await?);
+        let no_files = PartitionHistory::empty(source, partition.number());
+        let history = listing.of_partition(source, *partition).unwrap_or(&no_files);
+        partitions.push(of_partition(context, bounds, *partition, *end, history).await?);
     }
     // Each gets an equal share of what the smaller ones have left.
     partitions.sort_by_key(|stretches| stretches.iter().map(ScanStretch::records).sum::<u64>());
@@ -86,11 +84,13 @@ pub(super) async fn select(
     Ok(partitions.into_iter().flatten().collect())
 }
 
-async fn of_import(context: &BackfillContext, bounds: &ScanBounds) -> anyhow::Result<Vec<ScanStretch>> {
+async fn of_import(context: &BackfillContext, bounds: &ScanBounds) -> Result<Vec<ScanStretch>, PastError> {
     let source = bounds.source();
     let from = bounds.from - source.id_retention();
-    let Some(import) = source.past.import.filter(|import| from <= import.newest) else { return Ok(Vec::new()) };
-    let stored = Arc::new(StoredImport::open(&*context.objects, &source.name, import.id).await?);
+    if source.past.import.as_ref().is_none_or(|import| import.newest < from) {
+        return Ok(Vec::new());
+    }
+    let Some(stored) = open_import(&*context.objects, source).await?.map(Arc::new) else { return Ok(Vec::new()) };
     let mut start = LogCursor::start(0);
     let files = stored.index.files.iter().map(|file| {
         let end = LogCursor { next: file.first_row + file.rows, max: file.newest };
@@ -108,13 +108,11 @@ async fn of_import(context: &BackfillContext, bounds: &ScanBounds) -> anyhow::Re
 async fn of_partition(
     context: &BackfillContext,
     bounds: &ScanBounds,
-    (partition, end): (PartitionId, LogCursor),
-    files: &[ListedHistoryFile],
-) -> anyhow::Result<Vec<ScanStretch>> {
-    let store = &*context.objects;
-    let files = files.iter().rev().filter(|file| file.name.from < end.next);
-    let requests: Vec<_> = files.map(|file| async move { (file, file.footer(store).await) }).collect();
-    let mut older = pin!(stream::iter(requests).buffered(FOOTERS_MAX));
+    partition: PartitionId,
+    end: LogCursor,
+    history: &PartitionHistory,
+) -> Result<Vec<ScanStretch>, PastError> {
+    let mut older = history.footers_before(&*context.objects, end.next);
     let mut stretches = Vec::new();
     // Everything from here on is covered, or not needed.
     let mut later = LogCursor { max: if end.max == Timestamp::MIN { Timestamp::MAX } else { end.max }, ..end };
@@ -122,8 +120,8 @@ async fn of_partition(
     while later.max >= bounds.skip_before() || stretches.is_empty() {
         let (file, HistoryFileMetadata { from, to, is_missing, .. }) = match older.next().await {
             Some((file, Ok(footer))) if records <= bounds.records_max => (file, footer),
-            Some((_, Err(error))) if error.is::<StoreTimeoutError>() => return Err(error),
-            Some((_, Err(_))) => continue,
+            Some((_, Err(PastError::Damaged(_)))) => continue,
+            Some((_, Err(error))) => return Err(error),
             _ => {
                 stretches.push(ScanStretch::log(
                     partition,

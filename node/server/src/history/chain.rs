@@ -14,12 +14,12 @@ use featuregrid_base::entropy;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::try_get;
 use featuregrid_protocol::codec::{self, CodecError};
-use featuregrid_protocol::history::{HistoryBookmark, HistoryFileMetadata, HistoryLink, METADATA_KEY};
+use featuregrid_protocol::history::{HistoryBookmark, HistoryFileMetadata, HistoryFileName, HistoryLink};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::position::RecordFingerprint;
-use parquet::file::metadata::ParquetMetaDataReader;
 
 use super::EventHistoryError;
+use super::checksums::check_footer;
 use super::file_builder::EncodedHistoryFile;
 
 #[derive(Debug)]
@@ -106,7 +106,7 @@ impl HistoryChain {
                 None => return Err(EventHistoryError::UnknownOutcome(self.store.location())),
                 Some(Some(object)) => {
                     let damaged = |why| EventHistoryError::Damaged(key.path(), self.store.location(), why);
-                    let contents = contents(object.bytes).map_err(damaged)?;
+                    let contents = check_footer(&Bytes::from_owner(object.bytes)).map_err(damaged)?;
                     if ObjectKey::History(contents.to.file(&self.source, self.partition)) == key {
                         return Err(damaged("it contains no offsets".to_owned()));
                     }
@@ -174,8 +174,13 @@ impl HistoryChain {
         from < self.marked
     }
 
+    /// The name of the file that begins at [`Self::end`].
+    pub(super) fn next_file(&self) -> HistoryFileName {
+        self.end.file(&self.source, self.partition)
+    }
+
     fn key(&self) -> ObjectKey {
-        ObjectKey::History(self.end.file(&self.source, self.partition))
+        ObjectKey::History(self.next_file())
     }
 }
 
@@ -198,17 +203,4 @@ fn encoded(
 ) -> Result<Arc<[u8]>, EventHistoryError> {
     let encoded = codec::encode(&HistoryBookmark { partition, link, last });
     encoded.map(Into::into).map_err(EventHistoryError::Bookmark)
-}
-
-/// Reads the history metadata from a file's footer.
-///
-/// # Errors
-/// The file is not a valid history file.
-pub(super) fn contents(file: impl AsRef<[u8]> + Send + 'static) -> Result<HistoryFileMetadata, String> {
-    let file = Bytes::from_owner(file);
-    let metadata = ParquetMetaDataReader::new().parse_and_finish(&file).map_err(|error| error.to_string())?;
-    let footer_value = metadata.file_metadata().key_value_metadata().into_iter().flatten();
-    let footer_value = footer_value.filter(|pair| pair.key == METADATA_KEY).find_map(|pair| pair.value.as_deref());
-    let footer_value = footer_value.ok_or("its offsets are missing; it was not written by featuregrid")?;
-    serde_json::from_str(footer_value).map_err(|error| error.to_string())
 }

@@ -1,20 +1,16 @@
 //! Computes and stores how far the event history is complete.
 
-use featuregrid_actors::ports::{ObjectKey, PutCondition, PutOutcome, RequestIdAllocator, StoreReply, StoreRequest};
-use featuregrid_base::{clock, entropy};
+use featuregrid_actors::ports::ObjectKey;
+use featuregrid_base::clock;
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_object_store::read::try_get;
-use featuregrid_protocol::codec;
 use featuregrid_protocol::history::{HistoryCoverage, SourceCoverage};
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 
 use super::EventHistoryError;
+use super::shared_record::update;
 use crate::state::progress::IngestProgress;
-
-/// Conflicts with other nodes after which the write is left to the next interval.
-const ATTEMPTS_MAX: usize = 3;
 
 /// The coverage of a history whose files end at `written`.
 ///
@@ -40,25 +36,7 @@ pub(super) fn measure(plan: &Plan, progress: &IngestProgress, mut written: Offse
 
 /// Merges `coverage` into the stored record, so that a node that lags never moves it backwards.
 pub(super) async fn publish(store: &dyn ObjectStore, coverage: &HistoryCoverage) -> Result<(), EventHistoryError> {
-    let mut requests = RequestIdAllocator::new(entropy::number(), 0);
-    for _ in 0..ATTEMPTS_MAX {
-        let key = ObjectKey::HistoryCoverage;
-        let Some(found) = try_get(store, &key, None).await else { break };
-        // A damaged record is replaced: all of it can be measured again.
-        let stored: Option<HistoryCoverage> = found.as_ref().and_then(|object| codec::decode(&object.bytes).ok());
-        let mut merged = stored.clone().unwrap_or_default();
-        merged.merge(coverage);
-        if stored.as_ref() == Some(&merged) {
-            return Ok(());
-        }
-        let body = codec::encode(&merged).map_err(EventHistoryError::Bookmark)?.into();
-        let condition = found.map_or(PutCondition::Absent, |object| PutCondition::Matches(object.etag));
-        let reply = store.perform(StoreRequest::Put { id: requests.next_id(), key, body, condition }).await;
-        if matches!(reply, StoreReply::Put { outcome: PutOutcome::Done(_), .. }) {
-            return Ok(());
-        }
-    }
-    Err(EventHistoryError::UnknownOutcome(store.location()))
+    update(store, ObjectKey::HistoryCoverage, |stored: &mut HistoryCoverage| stored.merge(coverage)).await
 }
 
 #[cfg(test)]
@@ -66,6 +44,8 @@ mod tests {
     use featuregrid_actors::decode::LogEndSample;
     use featuregrid_actors::ports::MonotonicTime;
     use featuregrid_object_store::memory::MemoryStore;
+    use featuregrid_object_store::read::try_get;
+    use featuregrid_protocol::codec;
     use featuregrid_protocol::ids::PartitionId;
     use featuregrid_protocol::time::{Span, Timestamp};
 

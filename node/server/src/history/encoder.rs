@@ -26,6 +26,7 @@ use parquet::file::metadata::KeyValue;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::ColumnPath;
 
+use super::checksums;
 use super::raw_columns::RawColumns;
 
 /// Rows handed to the writer at a time.
@@ -216,7 +217,7 @@ impl EventEncoder {
         }
         let json = serde_json::to_string(contents).map_err(|error| ParquetError::External(error.into()))?;
         self.writer.append_key_value_metadata(KeyValue::new(METADATA_KEY.to_owned(), json));
-        self.writer.into_inner()
+        self.writer.into_inner().map(checksums::insert)
     }
 }
 
@@ -285,6 +286,7 @@ fn number(field: &DecodedField<'_>, domain: NumericDomain) -> Option<i64> {
 
 fn properties() -> Result<WriterProperties, ParquetError> {
     let mut properties = WriterProperties::builder()
+        .set_created_by(checksums::WRITER.to_owned())
         .set_compression(Compression::ZSTD(ZstdLevel::try_new(1)?))
         .set_max_row_group_row_count(Some(GROUP_ROWS))
         .set_max_row_group_bytes(Some(memory::share(64, GROUP_BYTES_MAX)))

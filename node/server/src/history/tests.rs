@@ -21,7 +21,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use parking_lot::Mutex;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 
-use super::chain::contents;
+use super::checksums::check_file;
 use super::{EventHistoryError, HistoryChain, HistoryFileBuilder};
 
 const DEFINITIONS: &str = "project: p
@@ -280,7 +280,7 @@ fn each_accepted_event_is_in_exactly_one_file() {
         let mut found: BTreeMap<Offset, String> = BTreeMap::new();
         for (key, object) in objects.iter() {
             let ObjectKey::History(name) = key else { continue };
-            let contents = contents(Arc::clone(&object.bytes)).unwrap();
+            let contents = check_file(&bytes::Bytes::copy_from_slice(&object.bytes)).unwrap();
             assert_eq!(contents.records, contents.events + contents.late + contents.tombstones, "seed {seed}");
             let mut events = 0;
             for batch in rows(&object.bytes) {

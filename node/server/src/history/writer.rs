@@ -3,7 +3,7 @@
 //! The writer has no state of its own; after a crash it resumes from the stored files. It buffers at most one file and
 //! is independent of log readers and shards.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
@@ -11,14 +11,13 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::history::VisibilityTracker;
-use featuregrid_actors::ports::{ObjectKey, ObjectPrefix, RequestIdAllocator, StoreRequest};
+use featuregrid_actors::ports::{ObjectKey, RequestIdAllocator, StoreRequest};
 use featuregrid_base::log::{EventLog, LogEvent, PartitionBounds};
 use featuregrid_base::memory;
 use featuregrid_base::{clock, entropy};
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_object_store::read::try_list;
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::history::{HistoryLink, UtcDay};
+use featuregrid_protocol::history::{HistoryFileName, HistoryLink, UtcDay};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::HISTORY_FILE_BYTES;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition, RecordFingerprint};
@@ -29,7 +28,7 @@ use tokio::sync::Notify;
 
 use super::chain::HistoryChain;
 use super::file_builder::HistoryFileBuilder;
-use super::{EncodedHistoryFile, EventHistoryError, coverage};
+use super::{EncodedHistoryFile, EventHistoryError, coverage, starts};
 use crate::cluster::ownership::OwnershipHandle;
 use crate::schemas::OfflineSchemas;
 use crate::state::plans::PlanRegistry;
@@ -126,6 +125,7 @@ impl HistoryWriter {
             counters: Arc::clone(&counters),
             runtime: Handle::current(),
             chains: BTreeMap::new(),
+            started: BTreeSet::new(),
             last_warning: None,
             last_cleanup: None,
         };
@@ -211,6 +211,8 @@ struct WriterThread {
     counters: Arc<WriteCounters>,
     runtime: Handle,
     chains: BTreeMap<PartitionId, HistoryChain>,
+    /// The partitions whose start is known to be recorded.
+    started: BTreeSet<PartitionId>,
     last_warning: Option<Instant>,
     last_cleanup: Option<Instant>,
 }
@@ -283,7 +285,8 @@ impl WriterThread {
                 None => return Ok(false),
             },
         };
-        let written = self.append(&mut chain, partition, &visibility);
+        let written =
+            self.record_start(&chain, partition).and_then(|()| self.append(&mut chain, partition, &visibility));
         let end = chain.end().next;
         self.chains.insert(partition, chain);
         self.counters.ends.lock().insert(partition, end);
@@ -291,6 +294,18 @@ impl WriterThread {
             visibility.discard_before(end);
         }
         written
+    }
+
+    fn record_start(&mut self, chain: &HistoryChain, partition: PartitionId) -> Result<(), EventHistoryError> {
+        if self.records_starts() && !self.started.contains(&partition) && self.may_write(partition) {
+            self.runtime.block_on(starts::record(&*self.context.store, &chain.next_file()))?;
+            self.started.insert(partition);
+        }
+        Ok(())
+    }
+
+    fn records_starts(&self) -> bool {
+        self.context.plans.format_level() >= FormatLevel::FOUR
     }
 
     fn append(
@@ -399,7 +414,8 @@ impl WriterThread {
             }
             first.is_none()
         })?;
-        let Some(logged) = first else {
+        // If the history begins late, its bookmark tells readers which events it lacks, even before the next record.
+        let Some(logged) = first.or_else(|| (is_whole && max > Timestamp::MIN).then(clock::wall)) else {
             // Offsets without records, such as those of aborted transactions, need no file.
             if is_whole {
                 self.counters.ends.lock().insert(partition, next.max(visibility.next()));
@@ -422,7 +438,8 @@ impl WriterThread {
         let owned = self.context.ownership.owned().all();
         let positions = owned.values().filter_map(|manifest| manifest.positions.get(&partition));
         let first = positions.filter(|position| position.next >= earliest).min_by_key(|position| position.next);
-        first.cloned().ok_or(EventHistoryError::LogTruncated { partition, wanted, earliest })
+        let topic = self.context.log.name(partition).to_owned();
+        first.cloned().ok_or(EventHistoryError::LogTruncated { topic, partition, wanted, earliest })
     }
 
     /// Passes the records of `[from, until)` to `take` until it returns false. Returns false if the writer was stopped.
@@ -504,23 +521,38 @@ impl WriterThread {
             return;
         }
         self.last_cleanup = Some(Instant::now());
-        let store = &self.context.store;
+        if let Err(error) = self.runtime.block_on(self.delete_before(UtcDay::of(clock::wall() - keep))) {
+            tracing::warn!(%error, "cannot delete old files of the event history");
+        }
+    }
+
+    async fn delete_before(&self, first_day: UtcDay) -> Result<(), EventHistoryError> {
+        let store = &*self.context.store;
         let plan = self.context.plans.latest();
-        let Some(listed) = self.runtime.block_on(try_list(&**store, ObjectPrefix::History)) else { return };
-        let mut requests = RequestIdAllocator::new(entropy::number(), 0);
-        let first = UtcDay::of(clock::wall() - keep);
-        for key in listed.into_iter().map(|listed| listed.key) {
-            let ObjectKey::History(name) = &key else { continue };
+        let mut expired = Vec::new();
+        let mut oldest_kept: BTreeMap<PartitionId, HistoryFileName> = BTreeMap::new();
+        for name in starts::list_files(store).await?.into_iter().rev() {
             // The only record of a row may be of any age (trace T15).
             let source = plan.source_id(&name.source).filter(|source| !plan.is_table(*source));
-            let chain = source
-                .and_then(|source| PartitionId::of(source, name.partition))
-                .and_then(|partition| self.chains.get(&partition));
+            let Some(partition) = source.and_then(|source| PartitionId::of(source, name.partition)) else { continue };
+            let Some(chain) = self.chains.get(&partition) else { continue };
             // Files that the next writer needs to find the end of the chain are retained, however old.
-            if name.day < first && chain.is_some_and(|chain| chain.is_behind_bookmark(name.from)) {
-                let request = StoreRequest::Delete { id: requests.next_id(), key };
-                self.runtime.block_on(store.perform(request));
+            if name.day < first_day && chain.is_behind_bookmark(name.from) {
+                oldest_kept.entry(partition).or_insert_with(|| chain.next_file());
+                expired.push((partition, name));
+            } else {
+                oldest_kept.insert(partition, name);
             }
         }
+        let trimmed: BTreeSet<PartitionId> = expired.iter().map(|(partition, _)| *partition).collect();
+        oldest_kept.retain(|partition, _| trimmed.contains(partition));
+        if self.records_starts() && !expired.is_empty() {
+            starts::raise(store, &oldest_kept.into_values().collect::<Vec<_>>()).await?;
+        }
+        let mut requests = RequestIdAllocator::new(entropy::number(), 0);
+        for (_, name) in expired.into_iter().rev() {
+            store.perform(StoreRequest::Delete { id: requests.next_id(), key: ObjectKey::History(name) }).await;
+        }
+        Ok(())
     }
 }

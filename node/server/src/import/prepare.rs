@@ -52,7 +52,7 @@ impl PreparedImport {
             match piece {
                 InputPiece::Records(block) => checker.add_block(&block)?,
                 InputPiece::Warning { path, text } => _ = about_files.entry(text).or_insert(path),
-                InputPiece::Order(_) | InputPiece::Partition(..) => {}
+                InputPiece::Order(_) | InputPiece::Partition(..) | InputPiece::Missing(..) => {}
             }
             progress(checker.counts.rows);
             Ok(())

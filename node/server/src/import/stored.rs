@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use featuregrid_actors::ports::write::ConditionalWrite;
 use featuregrid_actors::ports::{ObjectKey, ObjectPrefix, PutCondition, RequestIdAllocator, StoreRequest};
 use featuregrid_base::entropy;
@@ -17,6 +17,7 @@ use featuregrid_protocol::plan::Plan;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::event_files::{ImportBlock, ImportReader};
+use crate::state::damaged_object::DamagedObject;
 
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long an unused import remains, for a command that is still writing it and training sets that still read it.
@@ -57,12 +58,12 @@ impl StoredImport {
 }
 
 async fn read_checked(store: &dyn ObjectStore, key: ObjectKey, checksum: u64) -> anyhow::Result<Vec<u8>> {
-    let (state, repair) = match get(store, &key, None).await? {
+    let (problem, remedy) = match get(store, &key, None).await? {
         Some(object) if xxh3_64(&object.bytes) == checksum => return Ok(object.bytes.to_vec()),
-        Some(_) => ("damaged", "delete it and repeat the import"),
-        None => ("gone", "repeat the import"),
+        Some(_) => ("is damaged", "restore it from a copy of the object store, or delete it and repeat the import"),
+        None => ("is gone", "restore it from a copy of the object store, or repeat the import"),
     };
-    bail!("{}/{key} is {state}; restore it from a copy of the object store, or {repair}", store.location())
+    Err(DamagedObject::new(store, key, problem.to_owned(), remedy).into())
 }
 
 /// Writes a file or the index. Its name follows from its content, so an existing one stays.

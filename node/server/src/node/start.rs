@@ -84,6 +84,7 @@ impl Node {
         let barrier = Arc::new(ReaderBarrier::default());
         let (command_sender, replica_commands) = mpsc::channel(ownership::INPUTS_MAX);
         let progress = Arc::new(IngestProgress::of_node(Arc::clone(&table_logs.first_loads), settings.outage.take()));
+        let is_new = matches!(try_get(&*objects, &ObjectKey::Control(ControlIndex(0)), None).await, Some(None));
         let (started, ownership_task) =
             acquire_lease(&settings, &objects, (&barrier, &progress), command_sender).await?;
         if let Some(members) = &settings.cluster_members {
@@ -103,6 +104,9 @@ impl Node {
             started_at,
         };
         opened.begin(settings.outage_policy).await?;
+        if is_new {
+            history::record_backlog(&*objects, &plan, &opened.progress).await;
+        }
         let dead_letter_file = Arc::new(DeadLetterFile::open(&settings.data.dead_letters())?);
         let dead_letters = dead_letter_store(settings.dead_letters.as_ref(), &dead_letter_file, &started.plans)?;
         let context = ingest_context(&settings, &started, &plan, &opened, &dead_letters, barrier, &objects)?;

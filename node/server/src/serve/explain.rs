@@ -29,6 +29,7 @@ use tonic::{Code, Status};
 
 use super::requested::find_with_advice;
 use super::service::{read_status, sent};
+use crate::convert::json::is_same_json;
 use crate::explain::{ScanBounds, ScanReport, scan};
 use crate::node::Node;
 use crate::routing::RETRY_INTERVAL;
@@ -232,7 +233,7 @@ impl Explainer<'_> {
         };
         let late = |_| Status::deadline_exceeded("the scan did not end in time; lower --scan, or list one tile");
         let scanned = tokio::time::timeout_at(self.deadline.into(), scanning).await.map_err(late)?;
-        let (replay, report) = scanned.map_err(|error| Status::unavailable(format!("{error:#}")))?;
+        let (replay, report) = scanned.map_err(|error| Status::unavailable(error.to_string()))?;
         let sum = self.report.get_or_insert_default();
         sum.records += report.records;
         sum.has_other_plans |= report.has_other_plans;
@@ -329,29 +330,36 @@ impl Explainer<'_> {
 
     /// Compares the value with that of an earlier reply. Without one, a replay has nothing to be equal to.
     fn check_served(&self, reply: &mut v1::ExplainResponse) {
-        if self.request.served.is_none() && !reply.is_replayed
-            || reply.check.as_ref().is_some_and(|it| it.verdict != "equal")
-        {
+        if self.request.served.is_none() && !reply.is_replayed {
             return;
         }
         let own = reply.value.clone().unwrap_or_default();
-        let json = |text: &str| serde_json::from_str::<serde_json::Value>(text).ok();
         let served = self.request.served.as_ref().filter(|_| reply.value.is_some());
-        let difference = served.filter(|served| served.value != own.value && json(&served.value) != json(&own.value));
-        let difference = difference.map(|served| format!("the reply has the value {}", served.value));
-        let has_table = self
-            .plan
-            .readable_index(&self.request.view)
-            .is_some_and(|view| self.plan.stored_views(view).any(|it| it.table.is_some()));
-        let lack = difference
-            .as_ref()
-            .filter(|_| has_table)
-            .map(|why| format!("{why}; a table has its old rows only for `keep`"));
-        let mut check = self.verdict(own.flags.iter().any(|flag| flag == "partial_coverage"), lack, difference);
-        if served.is_none() && check.verdict == "equal" {
-            "replayed".clone_into(&mut check.verdict);
+        let difference = served.filter(|served| !is_same_json(&served.value, &own.value)).map(|served| {
+            format!("the reply has the value {}, which differs from the explained {}", served.value, own.value)
+        });
+        let is_partial = own.flags.iter().any(|flag| flag == "partial_coverage");
+        let mut check = match reply.check.take() {
+            Some(of_events) if of_events.verdict != "equal" => of_events,
+            of_events => {
+                let view = self.plan.readable_index(&self.request.view);
+                let has_table = view.is_some_and(|view| self.plan.stored_views(view).any(|it| it.table.is_some()));
+                let lack =
+                    (has_table && difference.is_some()).then(|| "a table has its old rows only for `keep`".to_owned());
+                let (value, events) = of_events.map_or((own.value, 0), |check| (check.value, check.events));
+                v1::ExplainCheck { value, events, ..self.verdict(is_partial, lack, difference.clone()) }
+            }
+        };
+        match difference {
+            Some(difference) if !check.reason.starts_with(&difference) => {
+                check.reason = format!("{difference}; {}", check.reason);
+            }
+            None if served.is_none() && check.verdict == "equal" => "replayed".clone_into(&mut check.verdict),
+            None if served.is_none() && is_partial => {
+                check.reason.push_str("; the replay may have more events than a read of that time had");
+            }
+            _ => {}
         }
-        let (value, events) = reply.check.take().map_or((own.value, 0), |events| (events.value, events.events));
-        reply.check = Some(v1::ExplainCheck { value, events, ..check });
+        reply.check = Some(check);
     }
 }

@@ -85,7 +85,8 @@ pub(super) async fn import(node: &Node, request: v1::ImportRequest) -> Result<v1
     }
     let context = &node.backfills.context;
     let newest_row = Timestamp(request.newest_row_micros);
-    let seam = context.examine_seam(&served, source, index.until, newest_row).await.map_err(change_status)?;
+    let seam = context.examine_seam(&served, source, index.until, newest_row, request.allow_gap).await;
+    let seam = seam.map_err(change_status)?;
     response.safe_after_micros = event_micros(seam.newest_missing);
     response.safe_until_micros = seam.safe_until().map(|time| time.0);
     response.last_hour_events = seam.last_hour_events;

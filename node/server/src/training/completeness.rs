@@ -13,7 +13,10 @@ use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::spine::Spine;
-use crate::history::HistoryReader;
+use crate::past::HistoryReader;
+
+pub(super) const NO_HISTORY_ADVICE: &str =
+    "a node writes one only if it runs with --store, and `history.every` is not off";
 
 /// The rows that the history does not cover.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +29,8 @@ pub struct IncompleteRows {
     first: String,
     /// The sources that are behind, and the time until which each is complete.
     sources: BTreeMap<String, Option<Timestamp>>,
+    /// Whether one of them has no history at all.
+    is_unwritten: bool,
 }
 
 impl IncompleteRows {
@@ -42,6 +47,7 @@ impl IncompleteRows {
         self.by_token += other.by_token;
         self.by_time += other.by_time;
         self.sources.extend(other.sources);
+        self.is_unwritten |= other.is_unwritten;
     }
 
     /// The time that all sources that are behind have reached, if it is known.
@@ -62,6 +68,7 @@ impl fmt::Display for IncompleteRows {
         )?;
         match self.complete_until() {
             Some(time) => write!(f, "it is complete until {time}"),
+            None if self.is_unwritten => write!(f, "there is none yet; {NO_HISTORY_ADVICE}"),
             None => write!(f, "it has no time of completeness yet, which nodes store from format level 2 on"),
         }
     }
@@ -95,20 +102,24 @@ impl<'a> CompletenessCheck<'a> {
     pub(super) fn run(&mut self) -> anyhow::Result<IncompleteRows> {
         self.coverage.merge(&self.reader.coverage()?);
         let incomplete = self.compare()?;
-        if incomplete.by_token == 0 {
+        if incomplete.by_token == 0
+            && incomplete.sources.keys().all(|source| self.coverage.sources.contains_key(source))
+        {
             return Ok(incomplete);
         }
         // The record is written after the files, and not at all at format level 1.
         for source in incomplete.sources.keys() {
             self.inspect_last_files(source)?;
         }
-        self.compare()
+        let incomplete = self.compare()?;
+        let is_unwritten = incomplete.sources.keys().any(|source| !self.coverage.sources.contains_key(source));
+        Ok(IncompleteRows { is_unwritten, ..incomplete })
     }
 
     fn inspect_last_files(&mut self, source: &str) -> anyhow::Result<()> {
         let files = self.reader.files(source)?;
-        let coverage = self.coverage.sources.entry(source.to_owned()).or_default();
         for last in files.chunk_by(|a, b| a.name.partition == b.name.partition).filter_map(<[_]>::last) {
+            let coverage = self.coverage.sources.entry(source.to_owned()).or_default();
             if last.name.from >= coverage.end(last.name.partition) {
                 coverage.raise(last.name.partition, self.reader.footer(last)?.to.next);
             }

@@ -3,11 +3,13 @@
 //! A file holds the records of one source (`--events FILE`, or SOURCE=FILE if there are several), or names the source
 //! in each record.
 //!
-//! `groups` lists the files. One thread splits them into blocks ([`crate::event_files`]), and several decode these
-//! (`draft`). `sink` adds the results in order, and collects the reasons for which some records do not count. `records` reads files for a topic.
+//! `groups` lists the files, and `history` checks those of the event history. One thread splits them into blocks
+//! ([`crate::event_files`]), and several decode these (`draft`). `sink` adds the results in order, and collects the
+//! reasons for which some records do not count. `records` reads files for a topic.
 
 mod draft;
 mod groups;
+mod history;
 mod records;
 mod sink;
 
@@ -24,7 +26,7 @@ pub use self::records::{AppendableRecord, read_records};
 pub(super) use self::sink::{EventFindings, EventSink};
 use super::{TrainingOptions, parallel};
 use crate::event_files::{EventFeed, InputPiece, SharedSchemas};
-use crate::history::HistoryReader;
+use crate::past::HistoryReader;
 use crate::schemas::OfflineSchemas;
 
 #[derive(Debug)]

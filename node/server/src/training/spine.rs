@@ -32,6 +32,11 @@ pub const TOKEN: &str = "token";
 /// A time on the node's clock.
 pub const KNOWN_AT: &str = "known_at";
 
+/// The evaluation time in the output of `get -o json`, which serves if there is no `as_of`.
+const EFFECTIVE_INSTANT: &str = "effective_instant";
+/// The members of that output whose names a training set needs for its own results.
+const SERVED_RESULTS: [&str; 3] = ["features", "status", "flags"];
+
 /// The approximate memory per offset of a token, in an ordered map.
 const OFFSET_BYTES: usize = 24;
 
@@ -136,6 +141,11 @@ impl Spine {
         };
         if count == 0 && spine.columns.is_empty() && !has_cutoffs {
             return Ok(spine);
+        }
+        let is_reply = time == AS_OF && spine.column(AS_OF).is_none() && spine.column(EFFECTIVE_INSTANT).is_some();
+        let time = if is_reply { EFFECTIVE_INSTANT } else { time };
+        for column in spine.columns.iter_mut().filter(|column| is_reply && SERVED_RESULTS.contains(&&*column.name)) {
+            column.name.insert_str(0, "served_");
         }
         let as_of = spine.time_column(time)?;
         // Next to `as_of`, a column `Token` is a label.

@@ -62,6 +62,8 @@ struct ReadCounts {
     rows: usize,
     not_found: usize,
     before_first_applied: usize,
+    /// The rows that precede all that was applied from the topic, although it may have events before their time.
+    before_topic: usize,
     sample_key: Option<Vec<String>>,
 }
 
@@ -90,11 +92,22 @@ impl SummaryBuilder {
     ) {
         let counts = |(read, view): (usize, usize)| {
             let first_applied = first_applied(&plan.views[view], known, facts);
-            let is_early = |(_, cutoff): &(_, &VisibilityCutoff)| matches!(cutoff, VisibilityCutoff::At(at) if Some(*at) < first_applied);
-            let queries = spine.rows.iter().take_while(|_| first_applied.is_some()).filter_map(|row| row.query(read));
-            let before_first_applied = queries.filter(is_early).count();
+            let before_first_applied = first_applied.map_or(0, |first| rows_known_before(spine, read, first).count());
+            let unknown = unknown_topic(plan, view, known, facts);
+            let before_topic = unknown.map_or(0, |unknown| {
+                rows_known_before(spine, read, unknown.first_applied).filter(|as_of| *as_of > unknown.from).count()
+            });
             let sample_key = sample_key(plan, spine, read);
-            (read, ReadCounts { view: Some(view), before_first_applied, sample_key, ..ReadCounts::default() })
+            (
+                read,
+                ReadCounts {
+                    view: Some(view),
+                    before_first_applied,
+                    before_topic,
+                    sample_key,
+                    ..ReadCounts::default()
+                },
+            )
         };
         let own = spine.reads(plan).into_iter().filter(|(read, _)| reads.contains(read));
         self.add(Self { reads: own.map(counts).collect(), ..Self::default() });
@@ -130,11 +143,12 @@ impl SummaryBuilder {
             counts.rows += other.rows;
             counts.not_found += other.not_found;
             counts.before_first_applied += other.before_first_applied;
+            counts.before_topic += other.before_topic;
             counts.sample_key = counts.sample_key.take().or(other.sample_key);
         }
     }
 
-    /// Also returns a warning for each view that has no value in any row.
+    /// Also returns a warning for each view that has no value in any row, or whose rows precede its events' arrival.
     pub(super) fn finish(
         self,
         plan: &Plan,
@@ -175,6 +189,18 @@ impl SummaryBuilder {
                 let state = if view.missing == MissingPolicy::Empty { "has no events" } else { "is NOT_FOUND" };
                 warnings.push(format!("`{}` {state} in all {rows} rows: {cause}", own.name));
             }
+            let is_named = counts.rows == counts.not_found && own.before_first_applied >= counts.before_topic;
+            if let Some(unknown) =
+                unknown_topic(plan, at, known, facts).filter(|_| counts.before_topic > 0 && !is_named)
+            {
+                warnings.push(format!(
+                    "{} rows of `{}` precede the first `applied_at` of `{}`, {}, and so lack the events that arrived later; to count events from the time at which they happened, use `--known as-happened`",
+                    counts.before_topic,
+                    own.name,
+                    plan.source_of(view).name,
+                    unknown.first_applied
+                ));
+            }
             summary.views.push(own);
         }
         (summary, warnings)
@@ -183,6 +209,30 @@ impl SummaryBuilder {
 
 fn first_applied(view: &ViewPlan, known: TrainingMode, facts: &HistoryFacts) -> Option<Timestamp> {
     facts.first_applied_at(view.source).filter(|_| known == TrainingMode::AsKnown)
+}
+
+/// The evaluation times of the rows that know only what was applied before `time`.
+fn rows_known_before(spine: &Spine, read: usize, time: Timestamp) -> impl Iterator<Item = Timestamp> {
+    let queries = spine.rows.iter().filter_map(move |row| row.query(read));
+    queries.filter(move |(_, cutoff)| matches!(cutoff, VisibilityCutoff::At(at) if *at < time)).map(|(as_of, _)| as_of)
+}
+
+/// The time in which a topic may have events, while none of them is known.
+#[derive(Clone, Copy)]
+struct UnknownTopic {
+    /// Earlier events are imported, if there are any.
+    from: Timestamp,
+    first_applied: Timestamp,
+}
+
+fn unknown_topic(plan: &Plan, at: usize, known: TrainingMode, facts: &HistoryFacts) -> Option<UnknownTopic> {
+    let view = &plan.views[at];
+    if known != TrainingMode::AsKnown || view.table.is_some() {
+        return None;
+    }
+    let (oldest, _) = facts.views.get(at)?.times?;
+    let from = plan.source_of(view).past.import.as_ref().map_or(oldest, |import| oldest.max(import.until));
+    Some(UnknownTopic { from, first_applied: facts.first_applied_from_log(view.source)? })
 }
 
 /// The first key that the spine has for a read, unless it is that of a join.

@@ -10,8 +10,8 @@ use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::spine::Spine;
-use crate::history::HistoryReader;
 use crate::ingest::table_log::TableLog;
+use crate::past::HistoryReader;
 
 /// By source of the training set.
 pub(super) struct TableLoads(BTreeMap<SourceId, LoaderCursor>);

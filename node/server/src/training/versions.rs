@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, Offset, SourceId};
 use featuregrid_protocol::import::SourceImport;
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::{Plan, SourcePast};
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::events::{EventInput, histories, replaced_tables};
 use super::spine::Spine;
 use super::table_loads::TableLoads;
-use crate::history::HistoryReader;
+use crate::past::HistoryReader;
 
 const CONTROL_INDEX: &str = "control_index";
 
@@ -43,10 +43,18 @@ pub(super) fn rows_of_other_definitions(
     Ok(other)
 }
 
-/// What the cluster knows of the past of each source: its import, the newest event that its topic had deleted, and the
-/// end of the first load of a table. It is empty without an event history.
+/// What the cluster knows of the past of each source. It is empty without an event history.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub struct StoredPast(BTreeMap<SourceId, (Option<SourceImport>, Timestamp, Option<Offset>)>);
+pub struct StoredPast(BTreeMap<SourceId, StoredSourcePast>);
+
+/// The fields of [`SourcePast`] that a training set uses.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct StoredSourcePast {
+    import: Option<SourceImport>,
+    newest_deleted: Timestamp,
+    first_load_end: Option<Offset>,
+    backlog_ends: BTreeMap<u32, Offset>,
+}
 
 impl StoredPast {
     /// # Errors
@@ -55,9 +63,16 @@ impl StoredPast {
         let mut past = Self::default();
         for reader in histories(events) {
             let loads = TableLoads::read(plan, reader, &replaced_tables(plan, events))?;
+            let mut backlog = reader.first_backlog()?;
             for served in reader.served_plan()?.map(|served| served.sources).unwrap_or_default() {
                 let Some(id) = plan.source_id(&served.name) else { continue };
-                past.0.insert(id, (served.past.import, served.past.newest_deleted, loads.first_load_end(id)));
+                let stored = StoredSourcePast {
+                    import: served.past.import,
+                    newest_deleted: served.past.newest_deleted,
+                    first_load_end: loads.first_load_end(id),
+                    backlog_ends: backlog.sources.remove(&served.name).unwrap_or_default(),
+                };
+                past.0.insert(id, stored);
             }
         }
         Ok(past)
@@ -68,8 +83,9 @@ impl StoredPast {
     pub fn apply(&self, plan: &Plan) -> Plan {
         let mut plan = plan.clone();
         for (id, stored) in &self.0 {
+            let StoredSourcePast { import, newest_deleted, first_load_end, backlog_ends } = stored.clone();
             let past = &mut plan.sources[usize::from(id.0)].past;
-            (past.import, past.newest_deleted, past.first_load_end) = *stored;
+            *past = SourcePast { import, newest_deleted, first_load_end, backlog_ends, ..past.clone() };
         }
         if !self.0.is_empty() {
             plan.cover_from_start();

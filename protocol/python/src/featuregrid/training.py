@@ -53,6 +53,7 @@ class TrainingOptions(EvaluateOptions, total=False):
     threads: int | None
     wait: Duration | None
     incomplete: Literal["refuse", "allow"]
+    allow_gap: bool
 
 
 @overload
@@ -83,6 +84,7 @@ def training_set(
     threads: int | None = None,
     wait: Duration | None = None,
     incomplete: Literal["refuse", "allow"] = "refuse",
+    allow_gap: bool = False,
     progress: bool | None = None,
     decimal_mark: Literal["point", "comma"] | None = None,
     date_order: Literal["month-first", "day-first"] | None = None,
@@ -117,6 +119,7 @@ def training_set(
         threads: How many the program uses. Default: one for each core.
         wait: Seconds to wait for the event history. If `definitions` is a `Client`, its cluster writes it now.
         incomplete: "allow" computes newer rows from the events that are there, with a warning.
+        allow_gap: True continues without files of the event history that are gone, and flags the values.
         progress: Whether to show a bar. Default: in terminals and notebooks, after a second.
         decimal_mark: That of the numbers in CSV files. Default: what each column shows.
         date_order: That of dates such as 3/5/2026 in those files. Default: what each column shows.
@@ -128,7 +131,7 @@ def training_set(
     from ._offline.output import AddedColumns
     from ._offline.spine import FileSpine, FrameSpine, Spine, SpineOptions
 
-    options = program_flags(known, incomplete, memory=memory, threads=threads, progress="json")
+    options = program_flags(known, incomplete, allow_gap=allow_gap, memory=memory, threads=threads, progress="json")
     options += flags(decimal_mark=decimal_mark, date_order=date_order, zone=zone)
     added = AddedColumns(prefix, is_exact(decimals), status)
     table = None if isinstance(spine, str | os.PathLike) else InputTable(spine, "spine", zone)

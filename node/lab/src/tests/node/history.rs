@@ -2,7 +2,8 @@
 //! caused by retention.
 use featuregrid_object_store::settings::{StoreLocation, StoreSettings};
 use featuregrid_protocol::history::HistoryFileMetadata;
-use featuregrid_server::history::{HistoryReader, HistorySettings};
+use featuregrid_server::history::HistorySettings;
+use featuregrid_server::past::HistoryReader;
 
 use super::*;
 
@@ -37,7 +38,7 @@ impl Fixture {
         let read = move || {
             let library = HistoryReader::open(&settings).unwrap();
             let files = library.files("transactions").unwrap();
-            files.iter().map(|file| library.file(&file.name).unwrap().1).collect()
+            files.iter().map(|file| library.fetch(file).unwrap().footer).collect()
         };
         tokio::task::spawn_blocking(read).await.unwrap()
     }

@@ -7,6 +7,7 @@ use featuregrid_actors::decode::{DecodedField, InputReport};
 use featuregrid_actors::training::{ClockAdvance, DraftBatch, RowBuckets, TrainingHistory};
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::event_files::{FileRecord, InputPiece, RecordBlock, RecordVisitor, RowOfBlock, SharedSchemas};
@@ -26,6 +27,7 @@ pub(crate) struct EventSink<'a> {
     history: TrainingHistory,
     progress: &'a TrainingProgress,
     findings: EventFindings,
+    missing: Vec<(SourceId, Timestamp)>,
     take_advances: Box<TakeAdvances<'a>>,
 }
 
@@ -35,7 +37,13 @@ impl<'a> EventSink<'a> {
         progress: &'a TrainingProgress,
         take_advances: impl FnMut(PartitionId, Vec<ClockAdvance>) -> anyhow::Result<()> + 'a,
     ) -> Self {
-        Self { history, progress, findings: EventFindings::default(), take_advances: Box::new(take_advances) }
+        Self {
+            history,
+            progress,
+            findings: EventFindings::default(),
+            missing: Vec::new(),
+            take_advances: Box::new(take_advances),
+        }
     }
 
     /// `drafts` are those of the piece's records.
@@ -44,6 +52,7 @@ impl<'a> EventSink<'a> {
             InputPiece::Order(order) => self.history.set_order(order)?,
             InputPiece::Partition(partition, None) => self.history.register_partition(partition)?,
             InputPiece::Partition(partition, Some(start)) => self.history.start_partition(partition, start)?,
+            InputPiece::Missing(source, newest) => self.missing.push((source, newest)),
             InputPiece::Warning { path, text } => {
                 self.findings.files.entry(text).or_insert_with(|| path.display().to_string());
             }
@@ -65,7 +74,8 @@ impl<'a> EventSink<'a> {
     }
 
     pub(in crate::training) fn finish(self) -> anyhow::Result<(RowBuckets, EventTotals)> {
-        let (rows, facts) = self.history.finish()?;
+        let (rows, mut facts) = self.history.finish()?;
+        self.missing.into_iter().for_each(|(source, newest)| facts.add_missing(source, newest));
         Ok((rows, EventTotals { facts, findings: self.findings }))
     }
 }

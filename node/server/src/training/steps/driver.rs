@@ -98,7 +98,8 @@ pub(super) fn link(round: usize, mut inbox: StepInbox, outbox: &mut StepOutbox) 
                 starts.insert(partition, *end);
                 has_right_starts &= span.start.max == end.cursor.max && span.start.next >= end.cursor.next;
                 let before = all.facts.partitions.get(&partition).map_or(Timestamp::MIN, |it| it.last_applied_at);
-                if applied_at < before {
+                // Records from before the first start are known from the maximum event time, so that must be right.
+                if applied_at < before && is_linked && has_right_starts {
                     bail!(TrainingHistoryError::AppliedOutOfOrder { partition, offset, applied_at, before });
                 }
                 // A maximum that the group has not raised is only its assumption.

@@ -45,6 +45,7 @@ def training_set(
     threads: int = 1,
     wait: Duration | None = None,
     incomplete: Literal["refuse", "allow"] = "refuse",
+    allow_gap: bool = False,
     decimal_mark: Literal["point", "comma"] | None = None,
     date_order: Literal["month-first", "day-first"] | None = None,
     zone: str | None = None,
@@ -83,6 +84,7 @@ def training_set(
     options = program_flags(
         known,
         incomplete,
+        allow_gap=allow_gap,
         memory=memory,
         threads=threads,
         decimal_mark=decimal_mark,

@@ -1,0 +1,137 @@
+//! Finds the gaps among the history files of a partition, and tells lost files from those that were deleted on purpose.
+
+use featuregrid_protocol::history::{HistoryFileStart, HistoryLink, UtcDay};
+use featuregrid_protocol::ids::Offset;
+use featuregrid_protocol::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+/// What other objects than the files say about the history of a partition. Files may have been appended since.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HistoryExtent {
+    /// The oldest file that must exist.
+    pub start: Option<HistoryFileStart>,
+    pub bookmark: Option<HistoryLink>,
+    /// The first offset that the record of the coverage does not claim.
+    pub end: Offset,
+    /// The history of a table begins at offset 0, and is never trimmed (trace T15).
+    pub is_table: bool,
+}
+
+/// Records that no file has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HistoryGap {
+    /// None of their events is newer.
+    pub newest_missing: Timestamp,
+    /// The first file that should have them; `None` if the history began after them, or was trimmed.
+    pub lost: Option<LostHistoryFile>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LostHistoryFile {
+    pub from: Offset,
+    /// `None` if nothing has recorded it.
+    pub day: Option<UtcDay>,
+}
+
+impl From<HistoryFileStart> for LostHistoryFile {
+    fn from(HistoryFileStart { from, day }: HistoryFileStart) -> Self {
+        Self { from, day: Some(day) }
+    }
+}
+
+impl HistoryExtent {
+    /// The gap between the end of a file and the start of the next one. `before` is `None` for the oldest file, and
+    /// `after` for the newest; both are if there is no file. An empty file covers no offsets, so its loss is no gap.
+    #[must_use]
+    pub fn gap(&self, before: Option<&HistoryLink>, after: Option<&HistoryLink>) -> Option<HistoryGap> {
+        let marked = self.bookmark.map(|link| link.next);
+        let to = match (before, after) {
+            (_, Some(after)) => after.next,
+            (Some(before), None) => self.end.max(marked.unwrap_or(0)).max(before.next),
+            // The coverage also has partitions that have never had a record, and so no file.
+            (None, None) => marked.or(self.start.map(|_| self.end))?,
+        };
+        if before.is_some_and(|before| before.next == to) {
+            return None;
+        }
+        let is_overlap = before.is_some_and(|before| before.next > to);
+        let lost = self.file_after(before).filter(|file| file.from < to || is_overlap);
+        let newest_missing = match after.or(self.bookmark.as_ref().filter(|link| link.next >= to)) {
+            Some(link) => link.max,
+            None if lost.is_some() => Timestamp::MAX,
+            None => Timestamp::MIN,
+        };
+        (lost.is_some() || newest_missing > Timestamp::MIN).then_some(HistoryGap { newest_missing, lost })
+    }
+
+    /// The next file that must exist after a link, or else the oldest one, if that is known.
+    #[must_use]
+    pub fn file_after(&self, before: Option<&HistoryLink>) -> Option<LostHistoryFile> {
+        let start = self.start.filter(|start| !self.is_table || start.from == 0);
+        let known = before.map(HistoryLink::start).max(start).map(LostHistoryFile::from);
+        known.or(self.is_table.then_some(LostHistoryFile { from: 0, day: None }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const UNKNOWN: i64 = Timestamp::MAX.0;
+
+    /// The event at offset n has the time n.
+    fn link(next: Offset) -> HistoryLink {
+        let max = next.checked_sub(1).map_or(Timestamp::MIN, |last| Timestamp(last as i64));
+        HistoryLink { next, max, logged: max, applied: max }
+    }
+
+    fn extent(start: Option<Offset>, bookmark: Option<Offset>, end: Offset) -> HistoryExtent {
+        HistoryExtent { start: start.map(|it| link(it).start()), bookmark: bookmark.map(link), end, is_table: false }
+    }
+
+    /// The newest missing event, and the offset of the lost file.
+    fn gap(extent: HistoryExtent, before: Option<Offset>, after: Option<Offset>) -> Option<(i64, Option<Offset>)> {
+        let gap = extent.gap(before.map(link).as_ref(), after.map(link).as_ref())?;
+        Some((gap.newest_missing.0, gap.lost.map(|file| file.from)))
+    }
+
+    #[test]
+    fn whole_history_has_no_gap() {
+        let whole = extent(Some(0), Some(30), 20);
+        for (before, after) in [(None, Some(0)), (Some(10), Some(10)), (Some(30), None), (Some(40), None)] {
+            assert_eq!(gap(whole, before, after), None, "{before:?} to {after:?}");
+        }
+        assert_eq!(gap(extent(None, None, 40), None, None), None, "a partition without records");
+        assert_eq!(gap(extent(Some(0), Some(0), 5), None, None), None, "the first file is being written");
+    }
+
+    #[test]
+    fn lost_file_is_found_at_any_place() {
+        let recorded = extent(Some(0), Some(30), 30);
+        assert_eq!(gap(recorded, None, Some(10)), Some((9, Some(0))));
+        assert_eq!(gap(recorded, Some(10), Some(20)), Some((19, Some(10))));
+        assert_eq!(gap(recorded, Some(20), None), Some((29, Some(20))));
+        assert_eq!(gap(recorded, None, None), Some((29, Some(0))));
+        assert_eq!(gap(recorded, Some(20), Some(15)), Some((14, Some(20))), "files overlap");
+        assert_eq!(gap(extent(None, None, 30), Some(20), None), Some((UNKNOWN, Some(20))));
+        assert_eq!(gap(extent(Some(0), None, 30), None, None), Some((UNKNOWN, Some(0))));
+    }
+
+    #[test]
+    fn trimmed_or_late_beginning_is_no_loss() {
+        let trimmed = extent(Some(20), Some(30), 30);
+        assert_eq!(gap(trimmed, None, Some(20)), Some((19, None)));
+        assert_eq!(gap(trimmed, Some(10), Some(20)), Some((19, None)), "an older file is left");
+        assert_eq!(gap(trimmed, Some(10), Some(25)), Some((24, Some(20))));
+        assert_eq!(gap(extent(Some(30), Some(30), 30), None, None), Some((29, None)));
+        assert_eq!(gap(extent(None, Some(30), 30), None, Some(20)), Some((19, None)), "no start is recorded");
+    }
+
+    #[test]
+    fn table_begins_at_offset_zero() {
+        for start in [None, Some(10)] {
+            let table = HistoryExtent { is_table: true, ..extent(start, Some(30), 30) };
+            assert_eq!([gap(table, None, Some(0)), gap(table, None, Some(10))], [None, Some((9, Some(0)))]);
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Reads the past in a command that runs without a node. Everything here blocks.
+
+use std::sync::Arc;
+
+use anyhow::Context;
+use featuregrid_actors::ports::ObjectKey;
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::open::open;
+use featuregrid_object_store::settings::StoreSettings;
+use featuregrid_protocol::codec::StoredRecord;
+use featuregrid_protocol::control::{ActivationPoint, ControlDecision, ControlEntry};
+use featuregrid_protocol::definition;
+use featuregrid_protocol::history::{FirstBacklog, HistoryCoverage, HistoryFileMetadata};
+use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::plan::Plan;
+use tokio::runtime::{Builder, Runtime};
+
+use super::listing::record;
+use super::{CheckedHistoryFile, DamagedObject, HistoryListing, ListedHistoryFile, PastError};
+
+/// A reader of the event history and the imports in one store.
+#[derive(Debug)]
+pub struct HistoryReader {
+    store: Arc<dyn ObjectStore>,
+    runtime: Runtime,
+    /// Whether the reading continues without files that are gone.
+    pub allow_gap: bool,
+}
+
+impl HistoryReader {
+    /// Opens the configured store. Must not be called within a tokio runtime.
+    pub fn open(settings: &StoreSettings) -> anyhow::Result<Self> {
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().context("starting threads")?;
+        Ok(Self { store: runtime.block_on(open(settings))?, runtime, allow_gap: false })
+    }
+
+    /// The location of the store, for messages.
+    #[must_use]
+    pub fn place(&self) -> String {
+        self.store.location()
+    }
+
+    /// The store and the runtime that drives its requests.
+    #[must_use]
+    pub fn store(&self) -> (&Arc<dyn ObjectStore>, &Runtime) {
+        (&self.store, &self.runtime)
+    }
+
+    /// Lists the history for reading it, with all that shows a lost file.
+    pub(crate) fn listing(&self) -> anyhow::Result<HistoryListing> {
+        let listing = self.runtime.block_on(HistoryListing::read(&*self.store, self.served_plan()?.as_ref()))?;
+        listing.damaged.iter().try_for_each(|damaged| self.tolerate(damaged))?;
+        Ok(listing)
+    }
+
+    pub(crate) fn tolerate(&self, damaged: &DamagedObject) -> Result<(), DamagedObject> {
+        if self.allow_gap { Ok(()) } else { Err(damaged.clone()) }
+    }
+
+    /// The files of a source, partition by partition in order of offset.
+    pub fn files(&self, source: &str) -> Result<Vec<ListedHistoryFile>, PastError> {
+        let listing = self.runtime.block_on(HistoryListing::read(&*self.store, None))?;
+        Ok(listing.of_source(source).flat_map(|history| history.files.clone()).collect())
+    }
+
+    pub(crate) fn footer(&self, file: &ListedHistoryFile) -> Result<HistoryFileMetadata, PastError> {
+        self.runtime.block_on(file.footer(&*self.store))
+    }
+
+    pub fn fetch(&self, file: &ListedHistoryFile) -> Result<CheckedHistoryFile, PastError> {
+        self.runtime.block_on(file.fetch(&*self.store))
+    }
+
+    /// How far the history is complete; empty if no node has recorded that.
+    pub fn coverage(&self) -> Result<HistoryCoverage, PastError> {
+        Ok(self.record(ObjectKey::HistoryCoverage)?.unwrap_or_default())
+    }
+
+    /// Empty if the topics had no records before the first start, or if an earlier release began the cluster.
+    pub(crate) fn first_backlog(&self) -> Result<FirstBacklog, PastError> {
+        Ok(self.record(ObjectKey::FirstBacklog)?.unwrap_or_default())
+    }
+
+    /// An entry of the control log of the cluster that wrote the history.
+    pub fn control_entry(&self, index: ControlIndex) -> Result<Option<ControlEntry>, PastError> {
+        self.record(ObjectKey::Control(index))
+    }
+
+    /// The plan in force in that cluster; `None` if the store has no control log.
+    pub fn served_plan(&self) -> anyhow::Result<Option<Plan>> {
+        let mut plan = None;
+        for index in (0..).map(ControlIndex) {
+            let Some(entry) = self.control_entry(index)? else { break };
+            let activation = match plan {
+                None => Some((entry.change.level(), ActivationPoint::start(entry.change.start_offsets().clone()))),
+                Some(_) => self.record(ObjectKey::Decision(index))?.and_then(|it: ControlDecision| it.activation()),
+            };
+            if let Some((level, at)) = activation {
+                plan = Some(definition::next_plan(plan.as_ref(), &entry, level, &at)?);
+            }
+        }
+        Ok(plan)
+    }
+
+    fn record<T: StoredRecord>(&self, key: ObjectKey) -> Result<Option<T>, PastError> {
+        Ok(self.runtime.block_on(record(&*self.store, key))??)
+    }
+}

@@ -1,0 +1,71 @@
+//! Where the event history begins. Its files cannot show this, because `history.keep` deletes the oldest ones.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{HistoryFileName, UtcDay};
+use crate::ids::Offset;
+
+/// The place of a file among those of its partition. An empty file has the offset of the next one, and an earlier day.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct HistoryFileStart {
+    pub from: Offset,
+    pub day: UtcDay,
+}
+
+/// The oldest file that each partition must have, by the name of its source and its number.
+///
+/// One record for the cluster, from format level 4 on: earlier releases delete files without raising it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HistoryStarts {
+    pub sources: BTreeMap<String, BTreeMap<u32, HistoryFileStart>>,
+}
+
+impl HistoryStarts {
+    #[must_use]
+    pub fn get(&self, source: &str, partition: u32) -> Option<HistoryFileStart> {
+        self.sources.get(source)?.get(&partition).copied()
+    }
+
+    /// Lets a partition begin with this file, unless its start is known.
+    pub fn begin_with(&mut self, file: &HistoryFileName) -> &mut HistoryFileStart {
+        self.sources.entry(file.source.clone()).or_default().entry(file.partition).or_insert(file.start())
+    }
+
+    /// Gives up the files before this one.
+    pub fn raise_to(&mut self, file: &HistoryFileName) {
+        let start = self.begin_with(file);
+        *start = file.start().max(*start);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec;
+
+    fn file(day: u32, from: Offset) -> HistoryFileName {
+        HistoryFileName { source: "a".to_owned(), day: UtcDay(day), partition: 2, from }
+    }
+
+    #[test]
+    fn start_moves_only_when_it_is_raised() {
+        let mut starts = HistoryStarts::default();
+        starts.begin_with(&file(3, 10));
+        starts.begin_with(&file(4, 20));
+        starts.raise_to(&file(2, 5));
+        assert_eq!(starts.get("a", 2), Some(file(3, 10).start()));
+        starts.raise_to(&file(4, 10));
+        assert_eq!([starts.get("a", 2), starts.get("a", 3)], [Some(file(4, 10).start()), None]);
+    }
+
+    #[test]
+    fn stored_layout_is_fixed() {
+        let mut starts = HistoryStarts::default();
+        starts.begin_with(&file(3, 7));
+        let bytes = codec::encode(&starts).unwrap();
+        assert_eq!(bytes[4..8], [28, 0, 1, 0]);
+        assert_eq!(bytes[16..], [1, 1, b'a', 1, 2, 7, 3]);
+    }
+}

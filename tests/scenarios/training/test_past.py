@@ -1,0 +1,76 @@
+"""Training sets from a store with an import or with a backlog, and from the replies that it has served."""
+
+import json
+import time
+
+from kafka_topics import Topic
+from one_view import start_node
+from past_payments import iso
+from servers import WAIT, featuregrid, json_lines
+from stored_history import DAY, StoredHistory, event, row, text
+
+
+def import_events(history, events, until_age, *flags):
+    file = history.servers.write_lines("past.jsonl", events)
+    history.node.command("import", "s", file, "--until", iso(int(time.time()) - until_age), *flags)
+
+
+def test_backlog_of_the_first_start_is_known_from_its_own_time(servers, kafka):
+    topic = Topic(kafka, name="s")
+    topic.produce([json.dumps(event(amount, days * DAY)) for amount, days in ((1, 5), (300, 2), (20, 3))])
+    history = StoredHistory(servers, "--brokers", kafka.address, definitions=text(allowed_lateness="7d"))
+    topic.produce([json.dumps(event(4000, 3.5 * DAY))])
+    history.node.digest()
+    trained = history.train([row(days * DAY) for days in (4, 2.5, 1, 0)])
+    assert trained.values() == [1, 21, 321, 4321] and "warning" not in trained.messages
+
+
+def test_rows_before_the_first_arrival_are_counted_in_a_warning(servers):
+    history = StoredHistory(servers)
+    history.push(10, age=3 * DAY)
+    history.push(100, age=2 * DAY)
+    import_events(history, [event(1, 5 * DAY)], 4 * DAY)
+    spine = [row(4.5 * DAY), row(DAY), row()]
+    trained = history.train(spine)
+    assert trained.values() == [1, 1, 111]
+    assert "1 rows of `v` precede" in trained.messages and "--known as-happened" in trained.messages
+    trained = history.train(spine, "--known", "as-happened")
+    assert trained.values() == [1, 111, 111] and "warning" not in trained.messages
+
+
+def test_missing_history_names_the_flag(servers):
+    node = start_node(servers, text()).ready()
+    files = [servers.write("definitions.yaml", text()), "--spine", servers.write_lines("spine.jsonl", [row()])]
+    events = ["--events", f"file://{node.data}/objects"]
+    done = featuregrid("training-set", *files, *events, "-o", servers.path("set.csv"), check=False)
+    assert done.returncode == 1 and "--store" in done.stderr and "format level" not in done.stderr
+
+
+def test_replies_are_a_spine_and_the_folder_of_a_store_is_its_history(servers):
+    history = StoredHistory(servers)
+    replies = []
+    for amount in (1, 20):
+        history.push(amount)
+        replies += history.node.json("get", "v", "user=u1")
+    spine, output = servers.write_lines("replies.jsonl", replies), servers.path("set.jsonl")
+    files = [history.definitions, "--events", history.store, "--spine", spine, "--compare", spine]
+    featuregrid("training-set", *files, "-o", output, *WAIT)
+    rows = json_lines(output.read_text())
+    assert [(it["user"], it["features"]["spend"], it["served_features"]["spend"]) for it in rows] == [
+        ("u1", 1, 1),
+        ("u1", 21, 21),
+    ]
+
+
+def test_id_that_returns_counts_as_in_an_import(servers):
+    history = StoredHistory(servers, definitions=text(event_id="id"))
+    daily = [event(10**days, (days + 1) * DAY, id="a") for days in range(5)]
+    others = [event(0, (days + 1.5) * DAY, id=f"b{days}", user="u2") for days in range(4)]
+    # An id expires only when a later event arrives.
+    for events, spend in ((daily + others, 11_111), (daily, 10_101)):
+        import_events(history, events, 60)
+        file, output = servers.write("events.json", json.dumps(events)), servers.path("set.jsonl")
+        spine = servers.write_lines("spine.jsonl", [row()])
+        flags = ["--events", file, "--spine", spine, "--known", "as-happened", "-o", output]
+        featuregrid("training-set", history.definitions, *flags)
+        assert json_lines(output.read_text())[0]["features"]["spend"] == history.served() == spend

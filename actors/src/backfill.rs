@@ -5,12 +5,15 @@
 //!           import, event history, log -> backfill frames -> prepared views, until live frames take over
 //! entry m   the prepared ladders answer
 //! ```
-//! `start` finds where a partition is read from, `stretch` what a node reads next, and `progress` when all can switch.
+//! `seam` compares an import with the topic. `start` finds where a partition is read from, `stretch` what a node reads
+//! next, and `progress` when all can switch.
 
 mod progress;
+mod seam;
 mod start;
 mod stretch;
 
 pub use self::progress::{BackfillProgress, may_switch};
+pub use self::seam::{ImportProposal, ImportSeam, SeamPass};
 pub use self::start::{PartitionPast, RetainedLog, needed_from, views_before};
 pub use self::stretch::{BackfillDecoder, BackfillStretch, StretchOrigin};

@@ -10,8 +10,9 @@
 //! - `read`, `merge_cache`, `inspect`: window evaluation and diagnostics.
 //! - `canonical`, `cell`: the canonical encoding.
 //! - `versions`: the page of a table.
-//! - `remap`: conversion to a new plan.
+//! - `remap`, `absorb`: conversion to a new plan, and the union of two pages.
 
+mod absorb;
 mod append;
 mod canonical;
 mod cell;

@@ -160,7 +160,7 @@ impl EntityReplay {
         }
         let has_bit = |bits: u64| bits >> self.measure & 1 == 1;
         let outcome = match (of_view(OWN_VIEW), of_view(FILTERS_VIEW)) {
-            _ if plan.source_of(view).is_replaced(partition, head.ts) => EventOutcome::Replaced,
+            _ if plan.source_of(view).is_replaced(partition, head.place.offset(), head.ts) => EventOutcome::Replaced,
             (None, None) => EventOutcome::Filtered,
             (None, Some(_)) => EventOutcome::Rejected,
             _ if is_imported_again || self.shard.rows(view.id).duplicate > duplicates => EventOutcome::Duplicate,

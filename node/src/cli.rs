@@ -12,6 +12,7 @@ mod chaos;
 mod commands;
 mod completions;
 mod config;
+mod confirm;
 mod console;
 mod definitions;
 mod demo;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{Offset, PartitionId, SourceId};
-use crate::import::SourceImport;
+use crate::import::{ImportChange, SourceImport};
 use crate::position::{LogCursor, OffsetVector};
 use crate::time::Timestamp;
 
@@ -21,12 +21,9 @@ pub struct BackfillRequest {
     pub partitions: BTreeMap<PartitionId, PartitionBackfill>,
     /// Where the partitions of new sources ended. The switch waits until live ingest is there.
     pub ends: OffsetVector,
-}
-
-impl BackfillRequest {
-    pub fn imports(&self) -> impl Iterator<Item = (SourceId, SourceImport)> {
-        self.sources.iter().filter_map(|(id, source)| Some((*id, source.import?)))
-    }
+    /// Its stored form depends on the format level ([`ControlChange::backfill`](crate::control::ControlChange::backfill)).
+    #[serde(skip)]
+    pub import: Option<ImportChange>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,7 +32,7 @@ pub struct SourceBackfill {
     pub clock: Timestamp,
     /// The time of the newest event that the prepared views will lack; [`Timestamp::MIN`] if they lack none.
     pub newest_missing: Timestamp,
-    /// Replaces the source's import.
+    /// Only in an entry of format level 3: replaces the source's import.
     pub import: Option<SourceImport>,
 }
 

@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 pub use self::point::ActivationPoint;
-use crate::backfill::{BackfillEnd, BackfillRequest};
+use crate::backfill::{BackfillEnd, BackfillRequest, SourceBackfill};
 use crate::format_level::FormatLevel;
 use crate::ids::SourceId;
 use crate::ids::{ControlIndex, Incarnation, Nonce, Offset, PartitionId};
+use crate::import::ImportChange;
 use crate::position::OffsetVector;
 use crate::time::Timestamp;
 
@@ -61,6 +62,8 @@ pub enum ControlChange {
     EndBackfill { definitions: String, end: BackfillEnd },
     /// Splits all ranges, so that there are `ranges`, a power of two. The `definitions` in force stay.
     Split { definitions: String, ranges: u32 },
+    /// Like [`Self::Backfill`], for an import from format level 4 on.
+    Import { definitions: String, request: Box<BackfillRequest>, import: Box<ImportChange> },
 }
 
 impl ControlChange {
@@ -73,6 +76,46 @@ impl ControlChange {
         }
     }
 
+    /// The start of a backfill, in the form that `level` can store. Below level 4, an import must replace all others.
+    #[must_use]
+    pub fn backfill(
+        level: FormatLevel,
+        definitions: String,
+        start_offsets: OffsetVector,
+        mut request: BackfillRequest,
+    ) -> Self {
+        match request.import.take() {
+            Some(import) if level >= FormatLevel::FOUR => {
+                return Self::Import { definitions, request: Box::new(request), import: Box::new(import) };
+            }
+            Some(import) => {
+                let source = request.sources.entry(import.source).or_insert(SourceBackfill::at(Timestamp::MIN));
+                source.import = Some(import.at_level_three());
+            }
+            None => {}
+        }
+        Self::Backfill { definitions, start_offsets, request: Box::new(request) }
+    }
+
+    /// The request of the backfill that it starts, if any.
+    #[must_use]
+    pub fn backfill_request(&self) -> Option<BackfillRequest> {
+        let (request, import) = match self {
+            Self::Import { request, import, .. } => (request, Some(ImportChange::clone(import))),
+            Self::Backfill { request, .. } => {
+                let mut sources = request.sources.iter();
+                (request, sources.find_map(|(id, source)| Some(ImportChange::replacing_all(*id, source.import?))))
+            }
+            _ => return None,
+        };
+        Some(BackfillRequest { import, ..BackfillRequest::clone(request) })
+    }
+
+    #[must_use]
+    pub fn starts_backfill(&self) -> bool {
+        matches!(self, Self::Backfill { .. } | Self::Import { .. })
+    }
+
     /// The lowest level that can store the change. A cluster begins at that of its genesis.
     #[must_use]
     pub fn level(&self) -> FormatLevel {
@@ -80,6 +123,7 @@ impl ControlChange {
             Self::Genesis { .. } | Self::Definitions { .. } => FormatLevel::ONE,
             Self::GenesisAt { level, .. } | Self::TruncatedGenesis { level, .. } => *level,
             Self::Backfill { .. } | Self::EndBackfill { .. } | Self::Split { .. } => FormatLevel::THREE,
+            Self::Import { .. } => FormatLevel::FOUR,
         }
     }
 
@@ -92,7 +136,8 @@ impl ControlChange {
         | Self::Definitions { definitions, .. }
         | Self::Backfill { definitions, .. }
         | Self::EndBackfill { definitions, .. }
-        | Self::Split { definitions, .. }) = self;
+        | Self::Split { definitions, .. }
+        | Self::Import { definitions, .. }) = self;
         definitions
     }
 
@@ -103,7 +148,7 @@ impl ControlChange {
         match self {
             Self::Genesis { v0, .. } | Self::GenesisAt { v0, .. } | Self::TruncatedGenesis { v0, .. } => v0,
             Self::Definitions { start_offsets, .. } | Self::Backfill { start_offsets, .. } => start_offsets,
-            Self::EndBackfill { .. } | Self::Split { .. } => &NONE,
+            Self::EndBackfill { .. } | Self::Split { .. } | Self::Import { .. } => &NONE,
         }
     }
 }

@@ -17,19 +17,19 @@ mod warnings;
 mod written;
 
 pub use self::activation::next_plan;
-pub use self::change::{ChangeEffect, ChangeKind, PlanChange, changes, lost_coverage};
+pub use self::change::{ChangeEffect, ChangeKind, LostCoverage, PlanChange, changes, lost_coverage};
 pub use self::running::{ChangeRefusal, compile_change};
 pub use self::shape::RESERVED;
 pub use self::side_effects::side_effects;
 pub use self::warnings::{may_accept_more, warnings};
 pub use self::written::WrittenDefinitions;
 use crate::backfill::BackfillRequest;
-use crate::backfill::SourceBackfill;
 use crate::diagnostics::errors::{DefinitionErrors, ErrorCollector};
 use crate::diagnostics::location::{SourceText, TextLocation};
 use crate::format_level::FormatLevel;
 use crate::ids::ControlIndex;
 use crate::ids::SourceId;
+use crate::import::ImportScope;
 use crate::limits;
 use crate::plan::Plan;
 use crate::plan::{CoverageStart, SourcePlan};
@@ -73,15 +73,18 @@ pub fn compile_backfill(
     served: &Plan,
     index: ControlIndex,
 ) -> Result<Plan, DefinitionErrors> {
-    let mut plan = compile_entry(&request.definitions, file, Some(served), index, FormatLevel::NEWEST, Some(request))?;
+    let is_addition = request.import.as_ref().is_some_and(|import| import.scope == ImportScope::Addition);
+    let mut plan = match is_addition {
+        true => Plan { index, backfills: served.backfills.after_end(false), ..served.clone() },
+        false => compile_entry(&request.definitions, file, Some(served), index, FormatLevel::NEWEST, Some(request))?,
+    };
     for (source, SourcePlan { past, .. }) in (0..).map(SourceId).zip(&mut plan.sources) {
-        let SourceBackfill { newest_missing, import, .. } =
-            request.sources.get(&source).copied().unwrap_or(SourceBackfill::at(Timestamp::MIN));
+        let newest_missing = request.sources.get(&source).map_or(Timestamp::MIN, |source| source.newest_missing);
         if served.source(source).is_none() {
             past.newest_deleted = newest_missing;
         }
-        if let Some(import) = import {
-            past.import = Some(import);
+        if let Some(import) = request.import.as_ref().filter(|import| import.source == source) {
+            past.import = Some(import.apply(past.import.as_ref()));
             past.clock_floor = past.clock_floor.max(import.newest);
         }
         plan.coverage.push(CoverageStart { since: index, source, newest_missing });

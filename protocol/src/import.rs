@@ -1,13 +1,17 @@
 //! Stored formats of an import: events from files that replace a source's log before a time.
 //!
 //! The rows are sorted by event time and numbered from 0, so they read like a partition. They are stored in files of
-//! consecutive rows, which an index lists. The hash of the index names the import.
+//! consecutive rows, which an index lists. The hash of the index names the import. `intervals` combines the imports of a
+//! source.
+
+mod intervals;
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
+pub use self::intervals::{ImportChange, ImportInterval, ImportScope, ImportedPast, LogCutover};
 use crate::ids::Offset;
 use crate::time::Timestamp;
 
@@ -28,7 +32,7 @@ impl fmt::Display for ImportId {
     }
 }
 
-/// What the control log says about an import.
+/// What the control log says about an import at format level 3.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceImport {
     pub id: ImportId,
@@ -37,7 +41,7 @@ pub struct SourceImport {
     pub rows: u64,
     /// The time of its newest event.
     pub newest: Timestamp,
-    /// The newest event of the log that it replaces and lacks; [`Timestamp::MIN`] unless a gap was accepted.
+    /// The newest event before `until` that it lacks; [`Timestamp::MIN`] if it lacks none.
     pub newest_missing: Timestamp,
 }
 

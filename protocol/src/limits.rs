@@ -333,9 +333,6 @@ pub const SINK_RECORD_BYTES_MAX: usize = 1 << 20;
 /// A frame ends when the fields of its trigger rows have this size, and cannot exceed twice as much.
 pub const TRIGGER_BYTES_MAX: usize = 256 << 10;
 
-/// Backfills that a cluster can run in all: their number shares 64 bits with an offset.
-pub const BACKFILLS_MAX: u64 = 4095;
-
 /// Distance in offsets from which a range keeps the live rows that its backfill has yet to reach. A backfill closes it
 /// in a fraction of a second, and the rows take a few megabytes per partition and view.
 pub const BACKFILL_TAIL_OFFSETS_MAX: u64 = 1 << 16;

@@ -267,6 +267,12 @@ impl SourcePlan {
         self.explode.as_ref().zip(self.event_id.as_ref()).is_some_and(|(list, id)| !id.path.starts_with(list))
     }
 
+    /// Whether the rows of an exploded record can have different event times.
+    #[must_use]
+    pub fn rows_have_own_times(&self) -> bool {
+        self.explode.as_ref().is_some_and(|list| self.event_timestamp.path.starts_with(list))
+    }
+
     /// How far behind T rows stay raw: never further than a read may look.
     #[must_use]
     pub fn slack_exact(&self) -> Span {

@@ -46,6 +46,10 @@ impl RecordDecoder {
                 let allowed = source.allowed_lateness;
                 format!("event_timestamp: {time} is behind {what}, {clock}; allowed_lateness is {allowed}")
             }
+            RecordOutcome::Dead(DeadReason::BeforeImport) => format!(
+                "event_timestamp: {time} lies before {}, up to which an import has the events",
+                self.plan().imported_until(self.partition().source())
+            ),
             RecordOutcome::Dead(DeadReason::Undated) => {
                 "the record has no timestamp; let the producer set one, or write `undated: accept`".to_owned()
             }

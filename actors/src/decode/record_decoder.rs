@@ -130,11 +130,13 @@ pub enum DeadReason {
     Future,
     /// Every view that matches it rejects it: a null key or a field of the wrong type.
     Rejected,
+    /// It has arrived after an import, and is dated before the import's end.
+    BeforeImport,
 }
 
 impl DeadReason {
     /// Every reason, in order of declaration.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Undated,
         Self::TooLarge,
         Self::UnknownSchema,
@@ -142,6 +144,7 @@ impl DeadReason {
         Self::NoTimestamp,
         Self::Future,
         Self::Rejected,
+        Self::BeforeImport,
     ];
 
     /// The name in dead letters, metrics and the command line.
@@ -155,6 +158,7 @@ impl DeadReason {
             Self::NoTimestamp => "no_timestamp",
             Self::Future => "future",
             Self::Rejected => "rejected",
+            Self::BeforeImport => "before_import",
         }
     }
 }
@@ -173,6 +177,8 @@ pub struct RecordDecoder {
     last_event_time: Timestamp,
     reads_log: bool,
     is_table: bool,
+    /// [`Plan::imported_until`], which spares other records the search for their interval.
+    imported_until: Timestamp,
     triggers: Option<Box<TriggerProjector>>,
     /// The chunk that had to end before the last record.
     ended: Option<DecodedChunk>,
@@ -214,6 +220,7 @@ impl RecordDecoder {
         let open = OpenChunk::at(&start, projectors.len());
         let unseen = (0..source_of(&plan, partition).slots().count()).collect();
         let is_table = plan.is_table(partition.source());
+        let imported_until = plan.imported_until(partition.source());
         let faults = FieldFaults::default();
         Self {
             partition,
@@ -227,6 +234,7 @@ impl RecordDecoder {
             last_event_time: Timestamp::MIN,
             reads_log: false,
             is_table,
+            imported_until,
             triggers: None,
             ended: None,
             prepared: None,
@@ -448,6 +456,12 @@ impl RecordDecoder {
             self.last_event_time = newest;
             return Err(RecordOutcome::Dead(DeadReason::Future));
         }
+        if oldest < self.imported_until
+            && !event.admit
+            && self.plan.arrives_after_import(self.partition, event.offset, oldest)
+        {
+            return Err(RecordOutcome::Dead(DeadReason::BeforeImport));
+        }
         let clock = match source.lateness_clock {
             LatenessClock::EventTime => self.position.max,
             LatenessClock::AppendTime => event.log_timestamp,
@@ -508,7 +522,7 @@ impl RecordDecoder {
             }
         }
         if let Some(triggers) = &mut self.triggers
-            && !source.is_replaced(self.partition, ts)
+            && !source.is_replaced(self.partition, event.place.offset(), ts)
         {
             triggers.project(event, &self.projectors, &self.open.rows.heads()[self.open.rows.len() - taken..]);
         }
@@ -573,6 +587,7 @@ impl RecordDecoder {
         let before = self.cut();
         (self.extractor, self.projectors) = compile(&plan, self.partition);
         self.open = OpenChunk::at(&self.position, self.projectors.len());
+        self.imported_until = plan.imported_until(self.partition.source());
         self.plan = plan;
         self.prepared = None;
         self.faults.rounding = RoundingTally::default();

@@ -150,7 +150,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
     }
 
     /// Index of the tile of `level` at `start`. Rows are tiled in order, so it is usually the newest.
-    fn find_or_insert(&mut self, level: usize, start: Timestamp) -> usize {
+    pub(super) fn find_or_insert(&mut self, level: usize, start: Timestamp) -> usize {
         let first = self.level_start(level);
         let len = self.level_len(level);
         let mut low = first;

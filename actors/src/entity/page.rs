@@ -42,6 +42,14 @@ pub(crate) struct StandalonePage {
     pub(crate) heap: PageHeap,
 }
 
+impl StandalonePage {
+    /// Moves a page out of its memory, which must be freed afterwards.
+    pub(crate) fn take(memory: &mut impl PageMemory) -> Self {
+        let heap = if memory.heap().bytes() > 0 { std::mem::take(memory.heap_mut()) } else { PageHeap::default() };
+        Self { words: memory.words().to_vec(), heap }
+    }
+}
+
 impl PageMemory for StandalonePage {
     fn words(&self) -> &[u64] {
         &self.words

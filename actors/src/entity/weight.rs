@@ -48,6 +48,12 @@ impl<M: PageMemory> EntityPage<'_, M> {
         self.set_word(END, self.word(END) & END_BITS | other.word(END) & !END_BITS);
     }
 
+    /// Accounts for the rows of another page.
+    pub(super) fn add_weight_of<N: PageMemory>(&mut self, other: &EntityPage<'_, N>) {
+        self.set_word(WEIGHT, self.word(WEIGHT).saturating_add(other.word(WEIGHT)));
+        self.set_word(END, self.word(END).max(self.word(END) & END_BITS | other.word(END) & !END_BITS));
+    }
+
     /// Whether narrow cells are guaranteed to fit.
     pub(super) fn fits_narrow(&self) -> bool {
         fits(self.word(WEIGHT), self.word(END) as u32)

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::frame::Frame;
-use featuregrid_protocol::ids::PartitionId;
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::ids::{PartitionId, ViewId};
+use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::position::PartitionPositions;
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::row::Row;
@@ -16,6 +16,7 @@ use super::router::RangeLookupTable;
 use super::slab::PageSlab;
 use super::translate::{TranslatedValues, translations};
 use super::{ScratchBuffers, Shard};
+use crate::dedup::KnownIds;
 use crate::entity::IncomingRow;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -142,6 +143,24 @@ fn is_deferred(state: &mut RangeState, partition: PartitionId, row: &Row<'_>, po
     is_deferred
 }
 
+/// Notes the event id of a row in the list of `view`, and returns whether the row counts.
+#[inline(always)]
+pub(super) fn admit(
+    ids: &mut KnownIds,
+    plan: &Plan,
+    source: &SourcePlan,
+    view: ViewId,
+    partition: PartitionId,
+    row: &Row<'_>,
+) -> bool {
+    let is_replaced = source.is_replaced(partition, row.head.place.offset(), row.head.ts);
+    // The import of the next interval may have the same record, in which this row counts.
+    if is_replaced && partition.is_import() {
+        return false;
+    }
+    (row.id.is_none() || ids.admit(partition, view, row, id_rules(plan, partition))) && !is_replaced
+}
+
 /// `scratch` must have the bounds of the range. Rows of prepared views are not counted.
 #[inline(always)]
 pub(super) fn apply_row(
@@ -158,8 +177,7 @@ pub(super) fn apply_row(
         return false;
     };
     let is_served = view < plan.views.len();
-    let is_first = row.id.is_none() || state.ids.admit(partition, layout.ids, row, id_rules(plan, partition));
-    if !is_first || source.is_replaced(partition, row.head.ts) {
+    if !admit(&mut state.ids, plan, source, layout.ids, partition, row) {
         if is_served {
             state.count_duplicate(view, partition, row.head.place);
         }
@@ -193,8 +211,7 @@ fn apply_older(
         scratch.translations = translations(plan, &state.layout.plan);
         scratch.translated = Some(key);
     }
-    let is_new = state.ids.admit(frame.partition, old.ids(), row, id_rules(plan, frame.partition))
-        && !source.is_replaced(frame.partition, row.head.ts);
+    let is_new = admit(&mut state.ids, plan, source, old.ids(), frame.partition, row);
     let Some((view, ladders)) = &scratch.translations[usize::from(row.head.view)] else {
         if is_served {
             let rows = state.retired.entry(old.id).or_default();

@@ -16,7 +16,7 @@ use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::row::{Row, RowBatch};
 
 use super::Shard;
-use super::apply::apply_row;
+use super::apply::{admit, apply_row};
 use super::range::RangeState;
 
 /// The rows of prepared views in the live frames of one partition, from an offset up to the range's position.
@@ -125,6 +125,13 @@ impl Shard {
         }
         let state = &mut self.ranges[at];
         state.changed = state.generation;
+        let plan = &state.layout.plan;
+        if plan.backfill().is_some_and(|backfill| row.head.place.offset() < backfill.first_counted()) {
+            if let Some((view, source)) = plan.view_of_rows(row.head.view.into()) {
+                admit(&mut state.ids, plan, source, view.ids(), partition, row);
+            }
+            return 0;
+        }
         usize::from(apply_row(state, &mut self.slab, &mut self.scratch, partition, row, None))
     }
 

@@ -203,7 +203,7 @@ impl BoundedShard {
         Ok(true)
     }
 
-    /// Like [`Shard::switch`]. Ranges whose pages change are fully reloaded, one at a time.
+    /// Like [`Shard::switch`]. The entities whose pages change are reloaded, one range at a time.
     ///
     /// # Errors
     /// As [`BoundedShard::enforce_limit`].
@@ -212,9 +212,11 @@ impl BoundedShard {
         let is_older = |range: &RangeId| self.shard.index(*range).is_some_and(|index| index < plan.index);
         let ranges: Vec<RangeId> = self.shard.ranges().filter(is_older).collect();
         for range in ranges {
-            if !self.shard.keeps_pages(range, plan) {
-                self.with_range(range)?;
-            }
+            let changing = match self.shard.keeps_pages(range, plan) {
+                true => self.shard.prepared_records_in(range),
+                false => self.shard.evicted_records_in(range),
+            };
+            self.reload(&changing)?;
             self.shard.switch_range(range, Arc::clone(plan));
             self.enforce_limit()?;
         }

@@ -31,7 +31,9 @@ struct EvictedEntity {
     /// The mark of its most recently changed page.
     mark: PageMark,
     /// Its keys, counted once for each view.
-    keys: u32,
+    keys: u16,
+    /// Whether it has a page of a prepared view.
+    is_prepared: bool,
 }
 
 /// The evicted entities of one range.
@@ -89,8 +91,11 @@ impl EvictedIndex {
 
     /// The records of the entities that changed in or after `generation`, ascending, as they lie on the disk.
     pub(super) fn changed_since(&self, generation: u32) -> Vec<u64> {
-        let changed = self.entities.iter().filter(|evicted| evicted.mark.generation() >= generation);
-        let mut numbers: Vec<u64> = changed.map(|evicted| evicted.number).collect();
+        self.records_where(|evicted| evicted.mark.generation() >= generation)
+    }
+
+    fn records_where(&self, is_wanted: impl Fn(&EvictedEntity) -> bool) -> Vec<u64> {
+        let mut numbers: Vec<u64> = self.entities.iter().filter(|it| is_wanted(it)).map(|it| it.number).collect();
         numbers.sort_unstable();
         numbers
     }
@@ -168,6 +173,7 @@ impl Shard {
             expires_at: Timestamp::MIN,
             mark: PageMark::restored(state.generation),
             keys: 0,
+            is_prepared: false,
         };
         let mut pages: Vec<SnapshotPage> = Vec::new();
         for (ladder, shape) in layout.shapes.iter().enumerate() {
@@ -183,7 +189,8 @@ impl Shard {
                     evicted.expires_at = evicted.expires_at.max(shape.expires_at(newest));
                     evicted.mark = evicted.mark.later(entry.mark);
                     let is_known = |other: &SnapshotPage| (other.view, &other.key) == (page.view, &page.key);
-                    evicted.keys += u32::from(!pages.iter().any(is_known));
+                    evicted.keys += u16::from(!pages.iter().any(is_known));
+                    evicted.is_prepared |= layout.plan.backfill().is_some_and(|it| it.prepares(page.view));
                     pages.push(page);
                 }
                 self.slab.free(entry.slot);
@@ -219,6 +226,12 @@ impl Shard {
     #[must_use]
     pub fn evicted_records_in(&self, range: RangeId) -> Vec<u64> {
         self.find_range(range).map(|at| self.ranges[at].evicted.changed_since(0)).unwrap_or_default()
+    }
+
+    /// Those of [`Self::evicted_records_in`] that have a page of a prepared view.
+    pub(super) fn prepared_records_in(&self, range: RangeId) -> Vec<u64> {
+        let prepared = |at: usize| self.ranges[at].evicted.records_where(|evicted| evicted.is_prepared);
+        self.find_range(range).map(prepared).unwrap_or_default()
     }
 
     #[must_use]

@@ -23,6 +23,7 @@ use super::scan::FIRST_GENERATION;
 use super::switch::{LadderMove, ladder_moves};
 use super::{InstallError, Shard};
 use crate::entity::{EntityPage, StandalonePage, remap, tail_words};
+use crate::window::LadderBounds;
 
 #[derive(Debug)]
 struct DecodedPage {
@@ -66,11 +67,43 @@ impl RestoreSlice {
 }
 
 #[derive(Debug)]
+struct RestoreStage {
+    layout: Arc<PlanLayout>,
+    /// The way from the stage before, if its layout differs.
+    moves: Option<Vec<LadderMove>>,
+    /// Those of the layout at the range's positions.
+    bounds: Vec<LadderBounds>,
+}
+
+impl RestoreStage {
+    /// Converts the pages of an entity from the layout of the stage before.
+    fn convert(&self, before: &PlanLayout, entity: &mut Vec<DecodedPage>) {
+        let Some(moves) = &self.moves else { return };
+        for mut decoded in std::mem::take(entity) {
+            let Some(LadderMove { from, to, columns }) = moves.iter().find(|it| it.from == decoded.ladder) else {
+                continue;
+            };
+            let [old, new] = [&before.shapes[*from], &self.layout.shapes[*to]];
+            if !columns.is_identity(old, new) {
+                decoded.page = remap(&EntityPage::open(old, &mut decoded.page), new, columns);
+            }
+            match entity.iter_mut().find(|other| other.ladder == *to && other.key == decoded.key) {
+                Some(other) => {
+                    let added = &mut EntityPage::open(new, &mut decoded.page);
+                    EntityPage::open(new, &mut other.page).absorb(added, &self.bounds[*to], &mut Vec::new());
+                }
+                None => entity.push(DecodedPage { ladder: *to, ..decoded }),
+            }
+        }
+    }
+}
+
+#[derive(Debug)]
 pub struct RangeAssembler {
     range: RangeId,
     start: Option<Box<RangeStart>>,
-    /// The layout of each part, then those of later plans; each with the way from the one before, if that differs.
-    stages: Vec<(Arc<PlanLayout>, Option<Vec<LadderMove>>)>,
+    /// One for each part, then one for each later plan.
+    stages: Vec<RestoreStage>,
     entity: Vec<DecodedPage>,
     pages: Vec<DecodedPage>,
     words: usize,
@@ -82,16 +115,20 @@ impl RangeAssembler {
     /// `shard` has only the range, without pages. `plans` are those of the parts, then those to which it was switched.
     #[must_use]
     pub fn new(mut shard: Shard, plans: Vec<Arc<Plan>>) -> Option<Self> {
-        let mut stages: Vec<(Arc<PlanLayout>, _)> = Vec::new();
+        let clocks = shard.frontiers.clocks(shard.ranges.last()?.frontier);
+        let mut stages: Vec<RestoreStage> = Vec::new();
         for plan in plans {
-            stages.push(match stages.last() {
-                Some((before, _)) if plan.index <= before.plan.index => (Arc::clone(before), None),
+            let (layout, moves) = match stages.last().map(|stage| &stage.layout) {
+                Some(before) if plan.index <= before.plan.index => (Arc::clone(before), None),
                 before => {
                     let layout = shard.layout_of(plan);
-                    let moves = before.map(|(before, _)| ladder_moves(before, &layout));
+                    let moves = before.map(|before| ladder_moves(before, &layout));
                     (layout, moves)
                 }
-            });
+            };
+            let mut bounds = Vec::new();
+            layout.bounds(clocks, &mut bounds);
+            stages.push(RestoreStage { layout, moves, bounds });
         }
         let state = shard.ranges.pop()?;
         let range = state.range;
@@ -110,24 +147,12 @@ impl RangeAssembler {
         versions: impl Iterator<Item = (usize, SnapshotPage)>,
     ) -> Result<(), InstallError> {
         let mut versions = versions.peekable();
-        for (number, (layout, moves)) in self.stages.iter().enumerate() {
-            if let Some(moves) = moves {
-                let before = &self.stages[number - 1].0;
-                self.entity.retain_mut(|DecodedPage { ladder, page, .. }| {
-                    let Some(LadderMove { from, to, columns }) = moves.iter().find(|it| it.from == *ladder) else {
-                        return false;
-                    };
-                    let [old, new] = [&before.shapes[*from], &layout.shapes[*to]];
-                    if !columns.is_identity(old, new) {
-                        let converted = remap(&EntityPage::open(old, page), new, columns);
-                        *page = converted;
-                    }
-                    *ladder = *to;
-                    true
-                });
+        for (number, stage) in self.stages.iter().enumerate() {
+            if let Some(before) = number.checked_sub(1) {
+                stage.convert(&self.stages[before].layout, &mut self.entity);
             }
             while let Some((_, stored)) = versions.next_if(|(part, _)| *part == number) {
-                let (ladder, page) = decode_page(self.range, layout, &stored)?;
+                let (ladder, page) = decode_page(self.range, &stage.layout, &stored)?;
                 self.entity.retain(|older| (older.ladder, &older.key) != (ladder, &stored.key));
                 self.entity.push(DecodedPage { ladder, hash, key: stored.key, page });
             }

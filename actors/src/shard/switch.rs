@@ -4,9 +4,11 @@
 //! its measure and `since` are. All others start empty, which replies report as partial coverage. Event ids are always
 //! retained, because they apply to all ladders. A plan never raises the slack of a retained ladder, since folding is
 //! irreversible. At the end of a backfill, the ladders of a prepared view move to the view that answers.
+//! After an addition, that view has these ladders too, and its pages absorb the prepared ones.
 
 use std::sync::Arc;
 
+use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::plan::{LadderPlan, Plan, ViewPlan};
@@ -18,9 +20,10 @@ use featuregrid_protocol::snapshot::RowCounts;
 use super::Shard;
 use super::hot_keys::HotKeyTracker;
 use super::layout::PlanLayout;
-use super::range::{PageEntry, PageTable, RangeState, spread};
+use super::range::{PageEntry, PageTable, RangeState, find, spread};
 use super::slab::PageSlab;
-use crate::entity::{ColumnRemap, EntityPage, remap, tail_words};
+use crate::entity::{ColumnRemap, EntityPage, StandalonePage, key_in, remap, tail_words};
+use crate::window::{LadderBounds, LadderShape};
 
 impl Shard {
     /// Activates `plan` at `at` for all ranges with an older index, and for ranges added later.
@@ -52,12 +55,12 @@ impl Shard {
         past
     }
 
-    /// Whether every page of a range is the same under `plan`.
+    /// Whether the pages of the served views of a range are the same under `plan`, but for what they absorb.
     pub(super) fn keeps_pages(&self, range: RangeId, plan: &Arc<Plan>) -> bool {
         let Some(at) = self.find_range(range) else { return true };
         let old = &self.ranges[at].layout;
         let new = self.layout_of(Arc::clone(plan));
-        old.plan.all_views().zip(&old.views).all(|(before, places)| {
+        old.plan.views.iter().zip(&old.views).all(|(before, places)| {
             let Some(at) = new.view(places.id) else { return false };
             let Some((after, _)) = new.plan.view_of_rows(at) else { return false };
             let first = new.views[at].ladders.start;
@@ -99,7 +102,9 @@ impl Shard {
         let state = &mut self.ranges[at];
         if state.layout.plan.index < layout.plan.index {
             let has_backfills = !layout.plan.backfills.ended.0.is_empty();
-            switch_state(state, &mut self.slab, layout);
+            let mut bounds = Vec::new();
+            layout.bounds(self.frontiers.clocks(state.frontier), &mut bounds);
+            switch_state(state, &mut self.slab, layout, &bounds);
             if has_backfills {
                 let positions = self.frontiers.positions(state.frontier).clone();
                 self.advance_to(range, &positions);
@@ -108,8 +113,8 @@ impl Shard {
     }
 }
 
-/// Changes the state in place, so that whatever does not depend on the layout stays.
-fn switch_state(state: &mut RangeState, slab: &mut PageSlab, new: Arc<PlanLayout>) {
+/// Changes the state in place, so that whatever does not depend on the layout stays. `bounds` are those of `new`.
+fn switch_state(state: &mut RangeState, slab: &mut PageSlab, new: Arc<PlanLayout>, bounds: &[LadderBounds]) {
     let rows = state.rows_by_view();
     let old = std::mem::replace(&mut state.layout, Arc::clone(&new));
     state.rows = vec![RowCounts::default(); new.views.len()];
@@ -125,7 +130,11 @@ fn switch_state(state: &mut RangeState, slab: &mut PageSlab, new: Arc<PlanLayout
     let mut tables: Vec<_> = new.shapes.iter().map(|_| PageTable::new()).collect();
     for LadderMove { from, to, columns } in ladder_moves(&old, &new) {
         let pages = std::mem::take(&mut state.tables[from]);
-        tables[to] = move_pages(pages, slab, (&old, from), (&new, to), &columns);
+        let pages = move_pages(pages, slab, (&old, from), (&new, to), &columns);
+        match tables[to].is_empty() {
+            true => tables[to] = pages,
+            false => add_pages(&mut tables[to], pages, slab, &new.shapes[to], &bounds[to]),
+        }
     }
     state.free_pages(slab);
     state.tables = tables;
@@ -139,12 +148,15 @@ pub(super) struct LadderMove {
     pub(super) columns: ColumnRemap,
 }
 
-/// The pages of all other ladders are dropped.
+/// The pages of all other ladders are dropped. Two ladders have the same target after an addition, the served one first.
 pub(super) fn ladder_moves(old: &PlanLayout, new: &PlanLayout) -> Vec<LadderMove> {
-    let backfill = old.plan.backfill();
     let mut moves = Vec::new();
     for (at, (before, places)) in old.plan.all_views().zip(&old.views).enumerate() {
-        let id = backfill.filter(|it| at >= it.first_view).map_or(before.id, |it| it.served_id(before));
+        let id = match old.plan.backfill().filter(|backfill| at >= backfill.first_view) {
+            Some(backfill) if new.plan.backfills.switched.contains(&backfill.index) => backfill.served_id(before),
+            Some(_) => continue,
+            None => before.id,
+        };
         let Some((view, layout)) = new.plan.views.iter().zip(&new.views).find(|(view, _)| view.id == id) else {
             continue;
         };
@@ -197,4 +209,22 @@ fn move_pages(
         moved.insert_unique(spread(entry.hash), PageEntry { slot, ..entry }, |entry| spread(entry.hash));
     }
     moved
+}
+
+/// Adds pages to those of the same keys.
+fn add_pages(table: &mut PageTable, pages: PageTable, slab: &mut PageSlab, shape: &LadderShape, bounds: &LadderBounds) {
+    let mut leaving = Vec::new();
+    for mut added in pages {
+        let key = key_in(shape, slab.words(added.slot));
+        let found = find(table, shape, slab, KeyHash(added.hash), &key);
+        let Some(entry) = found.and_then(|bucket| table.get_bucket_mut(bucket)) else {
+            table.insert_unique(spread(added.hash), added, |entry| spread(entry.hash));
+            continue;
+        };
+        // The slab lends one page at a time.
+        let mut page = StandalonePage::take(&mut slab.lend(&mut added.slot));
+        slab.free(added.slot);
+        let other = &mut EntityPage::open(shape, &mut page);
+        EntityPage::open(shape, &mut slab.lend(&mut entry.slot)).absorb(other, bounds, &mut leaving);
+    }
 }

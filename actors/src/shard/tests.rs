@@ -1,6 +1,7 @@
 //! Shard tests: against a naive evaluation of the same events, and between shards that reach the same offsets
 //! differently.
 
+mod absorb;
 mod activation;
 mod canonical;
 mod examples;

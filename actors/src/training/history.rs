@@ -199,9 +199,9 @@ impl RowRetention {
         if self.filter.as_ref().is_some_and(|filter| !filter.contains(KeyFilter::hash(row.head.view, row.head.hash))) {
             return;
         }
-        let is_replaced = source.is_replaced(partition, row.head.ts);
+        let is_replaced = source.is_replaced(partition, row.head.place.offset(), row.head.ts);
         let rule = match self.order {
-            _ if is_repeated => DuplicateRule::Always,
+            _ if is_repeated || is_replaced && partition.is_import() => DuplicateRule::Always,
             EventOrder::Arrival if is_replaced => DuplicateRule::AlwaysWithId,
             EventOrder::Arrival => DuplicateRule::FirstToArrive,
             EventOrder::Time if is_replaced => DuplicateRule::Always,

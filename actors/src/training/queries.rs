@@ -285,7 +285,8 @@ impl TrainingQueries {
                     let token = &self.tokens[token as usize];
                     let source = self.view_of(query).source;
                     let logs = token.0.keys().copied().filter(|partition| partition.source() == source);
-                    for partition in logs.chain(self.source_of(query).past.import.map(|_| PartitionId::import(source)))
+                    for partition in
+                        logs.chain(self.source_of(query).past.import.as_ref().map(|_| PartitionId::import(source)))
                     {
                         clocks.push(number, partition, token_cutoff(token, query.as_of, partition));
                     }

@@ -1,11 +1,13 @@
 //! Computes new features from past events (PROTOCOLS G). `featuregrid_actors::backfill` has the decisions.
 //!
 //! Before a backfill, `planner` turns a request into a control entry, with what `past` finds in the event history and
-//! the log; `seam` first compares an import with their `event_times`. While it runs, each node has a `reader`, which
-//! passes records through a `sender` to the shards, and a `supervisor`, which reports the progress and proposes the end.
+//! the log. An `import` becomes such a request after `seam` has compared it with their `event_times`. While a backfill
+//! runs, each node has a `reader`, which passes records through a `sender` to the shards, and a `supervisor`, which
+//! reports the progress and proposes the end.
 
 mod context;
 mod event_times;
+mod import;
 mod past;
 mod planner;
 mod reader;
@@ -20,9 +22,8 @@ use featuregrid_actors::backfill::BackfillProgress;
 use tokio::task::JoinHandle;
 
 pub use self::context::{BackfillContext, ChangeError};
-pub use self::event_times::{TopicEvent, TopicEventVisitor};
+pub use self::import::PlannedImport;
 pub use self::planner::{ChangeRequest, NewImport, PlannedChange, truncation_warning};
-pub use self::seam::ImportSeam;
 
 /// How long a control entry may take to become active, unless a caller has a deadline.
 pub const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(30);

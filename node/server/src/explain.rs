@@ -40,7 +40,7 @@ impl ScanBounds {
     /// Records of the log may be skipped while all their events lie before this time. By then, their ids have expired.
     fn skip_before(&self) -> Timestamp {
         let source = self.source();
-        source.past.import.map_or(self.from, |import| self.from.max(import.until)) - source.id_retention()
+        source.log_needed_from(self.from) - source.id_retention()
     }
 
     /// After a partition has reached this event time, all events that could count are late.

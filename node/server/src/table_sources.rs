@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use featuregrid_actors::tables::LoadError;
 use featuregrid_base::log::{EventLog, LogError, OpenLog};
-use featuregrid_kafka::{KafkaCluster, KafkaLog, SourceTopics};
+use featuregrid_kafka::{KafkaCluster, KafkaLog, SourceTopics, missing_topics};
 use featuregrid_object_store::settings::S3Options;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::{Plan, ViewPlan};
@@ -51,13 +51,26 @@ impl TableSources {
     }
 
     /// Fails if the topic, the files or the connection of a table are missing.
-    pub(crate) fn check(&self, plan: &Plan, table: &ViewPlan) -> Result<(), LoadError> {
-        match plan.source_of(table).table.as_ref().and_then(|table| table.files.as_ref()) {
-            Some(files) => FileSource::open(self, files)?.list().map(drop),
-            None if self.kafka.is_none() => Ok(()),
-            None => TopicSource::open(self, plan, table.source)?.state().map(drop),
+    pub(crate) fn check(&self, plan: &Plan, table: &ViewPlan) -> Result<(), TableCheckError> {
+        let source = plan.source_of(table);
+        if let Some(files) = source.table.as_ref().and_then(|table| table.files.as_ref()) {
+            return FileSource::open(self, files).map_err(|error| TableCheckError::Missing(error.to_string()))?.check();
         }
+        let Some(cluster) = &self.kafka else { return Ok(()) };
+        let state = TopicSource::open(self, plan, table.source).and_then(|mut topic| topic.state());
+        state.map(drop).map_err(|error| match missing_topics(cluster, std::slice::from_ref(&source.topic)) {
+            Ok(missing) if !missing.is_empty() => TableCheckError::Missing(error.to_string()),
+            _ => TableCheckError::Unavailable(error.to_string()),
+        })
     }
+}
+
+/// Why a table cannot be added.
+#[derive(Debug)]
+pub(crate) enum TableCheckError {
+    Missing(String),
+    /// Its bucket or its brokers do not answer.
+    Unavailable(String),
 }
 
 pub(crate) fn waiting(error: impl std::fmt::Display) -> LoadError {

@@ -7,14 +7,17 @@ use std::time::Duration;
 use anyhow::bail;
 use featuregrid_base::say;
 use featuregrid_base::terminal::escaped;
+use featuregrid_protocol::client::AuthorizedChannel;
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::wire::v1::{ApplyRequest, GetDefinitionsRequest};
+use featuregrid_protocol::wire::v1::admin_client::AdminClient;
+use featuregrid_protocol::wire::v1::{ApplyRequest, GetBackfillRequest, GetDefinitionsRequest};
 use featuregrid_server::backfill::ACTIVATION_TIMEOUT;
 use featuregrid_server::{client, files};
 use serde_json::json;
 
 use super::backfill::is_refusal;
 use super::backfill::{ChangeArguments, WaitArguments, message, offsets_json, show_changes};
+use super::confirm::ConfirmArguments;
 use super::output::OutputFormat;
 use super::output::print_warnings;
 
@@ -34,6 +37,8 @@ pub(super) struct ApplyArguments {
     change: ChangeArguments,
     #[command(flatten)]
     waiting: WaitArguments,
+    #[command(flatten)]
+    confirm: ConfirmArguments,
     /// End the running backfill or import; the definitions stay as they are.
     #[arg(long, conflicts_with_all = ["definitions", "from_now", "rebuild", "allow_gap", "detach"])]
     cancel: bool,
@@ -61,7 +66,8 @@ pub(super) struct DefinitionsArguments {
 
 /// The exit code is 0 only if the definitions became active, or if the command was to detach.
 pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
-    let ApplyArguments { definitions, address, change, waiting, cancel, detailed_exit_code, output } = arguments;
+    let ApplyArguments { definitions, address, change, waiting, confirm, cancel, detailed_exit_code, output } =
+        arguments;
     let is_detailed =
         detailed_exit_code || std::env::var("FEATUREGRID_DETAILED_EXIT_CODE").is_ok_and(|it| it == "true");
     let failed = |status: tonic::Status| {
@@ -83,7 +89,9 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
             .map(|()| ApplyRequest { cancel, ..ApplyRequest::default() })?,
     };
     let mut backfills = false;
-    let is_planned = request.backfill;
+    // Only a node that reports imports has a dry run for `--from-now`.
+    let is_planned = request.backfill || !cancel && confirm.would_ask() && is_importing(&mut client).await;
+    let mut shown = Vec::new();
     if is_planned {
         let planned = match client.apply(ApplyRequest { dry_run: true, ..request.clone() }).await {
             Ok(reply) => reply.into_inner(),
@@ -91,8 +99,14 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
         };
         if output == OutputFormat::Table && (planned.backfills || !planned.changes.is_empty()) {
             show_changes(&planned);
+        } else if planned.needs_confirmation {
+            print_warnings(&planned.warnings);
+        }
+        if planned.needs_confirmation {
+            confirm.ask()?;
         }
         backfills = planned.backfills;
+        shown = planned.warnings;
     }
     let mut request = tonic::Request::new(request);
     // With a backfill, --wait counts from its beginning.
@@ -103,13 +117,18 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
         Ok(reply) => reply.into_inner(),
         Err(status) => return failed(status),
     };
-    if !is_planned && output == OutputFormat::Table {
-        print_warnings(&begun.warnings);
+    if output == OutputFormat::Table || begun.needs_confirmation {
+        print_warnings(&begun.warnings.iter().filter(|it| !shown.contains(it)).cloned().collect::<Vec<_>>());
     }
     if cancel && output == OutputFormat::Table {
         say!("the backfill is cancelled");
     }
     waiting.finish(&mut client, begun, output, json!({})).await
+}
+
+async fn is_importing(client: &mut AdminClient<AuthorizedChannel>) -> bool {
+    let latest = client.get_backfill(GetBackfillRequest::default()).await.map(tonic::Response::into_inner);
+    latest.is_ok_and(|backfill| backfill.state == "running" && !backfill.imported_source.is_empty())
 }
 
 pub(super) async fn definitions(arguments: DefinitionsArguments) -> anyhow::Result<ExitCode> {

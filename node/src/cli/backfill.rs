@@ -123,7 +123,10 @@ impl WaitArguments {
             say!("backfill {control_index} continues; `featuregrid status` shows its progress");
         } else {
             backfill.iter().filter_map(summary).for_each(|line| say!("{line}"));
-            say!("definitions {control_index} are active; ingest was paused for {paused_ms} ms");
+            // Only the call that began a change knows its pause.
+            let pause =
+                if paused_micros > 0 { format!("; ingest was paused for {paused_ms} ms") } else { String::new() };
+            say!("definitions {control_index} are active{pause}");
             let row = |at: &ActivationOffset| vec![at.source.clone(), at.partition.to_string(), at.offset.to_string()];
             table(&["source", "partition", "from offset"], &at.iter().map(row).collect::<Vec<_>>());
         }
@@ -235,6 +238,9 @@ pub(super) fn show_status(status: &BackfillStatus) {
             escaped(&node.waiting_for),
         ]
     };
+    if !status.imported_source.is_empty() {
+        say!("an import of `{}` is running", status.imported_source);
+    }
     let heading = [&*format!("backfill {}", status.control_index), "records done", "left", "time left", "waiting for"];
     table(&heading, &status.nodes.iter().map(row).collect::<Vec<_>>());
 }
@@ -247,7 +253,10 @@ pub(super) fn status_json(status: &BackfillStatus) -> Value {
         })
     };
     let nodes: Value = status.nodes.iter().map(node).collect();
-    json!({ "control_index": status.control_index, "state": status.state, "failure": status.failure, "nodes": nodes })
+    json!({
+        "control_index": status.control_index, "state": status.state, "failure": status.failure, "nodes": nodes,
+        "imported_source": (!status.imported_source.is_empty()).then_some(&status.imported_source),
+    })
 }
 
 pub(super) fn offsets_json(at: &[ActivationOffset]) -> Value {
@@ -269,6 +278,7 @@ pub(super) fn changes_json(changes: &[DefinitionsChange]) -> Value {
 pub(super) fn show_changes(planned: &ApplyResponse) {
     let row = |it: &DefinitionsChange| vec![it.change.clone(), it.subject.clone(), it.description.clone()];
     match planned.changes.is_empty() {
+        true if planned.backfills => say!("no feature is computed again"),
         true => say!("no changes"),
         false => table(&["change", "what", "effect"], &planned.changes.iter().map(row).collect::<Vec<_>>()),
     }

@@ -13,7 +13,7 @@ use featuregrid_server::client;
 use featuregrid_server::ingest::dead_letters::topic::explain;
 use serde_json::json;
 
-use super::output::{OutputFormat, table};
+use super::output::{OutputFormat, print_warnings, table};
 use super::sinks;
 
 /// Maximum number of records in table output.
@@ -50,7 +50,8 @@ pub(super) struct DlqArguments {
     /// Their reasons are skipped, model, refused, too_large and redefined. A replay sends them to the sink again.
     #[arg(long, conflicts_with = "source")]
     sink: Option<String>,
-    /// Only records with this reason: late, future, undecodable, unknown_schema, no_timestamp, rejected or too_large.
+    /// Only records with this reason: late, future, undecodable, unknown_schema, no_timestamp, rejected, too_large or
+    /// before_import.
     #[arg(long)]
     reason: Option<String>,
     /// Only records of this partition.
@@ -175,6 +176,7 @@ async fn replay(arguments: &DlqArguments, dry_run: bool) -> anyhow::Result<ExitC
             Ok(reply) => reply.into_inner(),
             Err(status) => bail!("{}: {}", arguments.address, status.message()),
         };
+        print_warnings(&reply.warnings);
         (reply.matched, reply.replayed)
     };
     match (arguments.output, dry_run) {

@@ -10,8 +10,8 @@ use featuregrid_base::{clock, say};
 use featuregrid_protocol::client::AuthorizedChannel;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::import::ImportId;
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::import::{ImportId, ImportedPast};
+use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::{ImportRequest, ImportResponse, PutImportFileRequest};
 use featuregrid_server::client;
@@ -21,6 +21,7 @@ use serde_json::{Value, json};
 
 use super::backfill::{ProgressLine, WaitArguments, changes_json, message, show_changes};
 use super::bucket_files::BucketFiles;
+use super::confirm::ConfirmArguments;
 use super::event_files::FileFormatArguments;
 use super::output::OutputFormat;
 use super::output::print_warnings;
@@ -39,6 +40,15 @@ pub(super) struct ImportArguments {
     /// Time before which the files count, and from which the topic does, for example 2026-12-26T00:00:00Z.
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
+    /// Add the time from the --until of the last import to this one, and keep the earlier imports.
+    #[arg(long, conflicts_with = "from")]
+    append: bool,
+    /// Replace only the time from here to --until, and keep the rest of the earlier imports.
+    #[arg(long, value_name = "TIME", requires = "until")]
+    from: Option<String>,
+    /// State that the source had no event before its imports, so that no window lacks any.
+    #[arg(long)]
+    complete: bool,
     /// Check the files, and print the times that are safe as --until.
     #[arg(long)]
     dry_run: bool,
@@ -57,6 +67,8 @@ pub(super) struct ImportArguments {
     memory: Option<usize>,
     #[command(flatten)]
     waiting: WaitArguments,
+    #[command(flatten)]
+    confirm: ConfirmArguments,
     /// Address of any node of the cluster.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
@@ -68,7 +80,7 @@ pub(super) struct ImportArguments {
 /// The exit code is 0 only if reads include the events, or a dry run found nothing against that.
 pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> {
     let ImportArguments { source, dry_run, allow_gap, output, .. } = &arguments;
-    let prepared = prepare(&arguments).await?;
+    let PreparedFiles { prepared, from, allowed_lateness } = prepare(&arguments).await?;
     print_warnings(&prepared.warnings);
     let request = ImportRequest {
         source: source.clone(),
@@ -76,20 +88,39 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
         newest_row_micros: prepared.counts.times.map_or(0, |(_, newest)| newest.0),
         allow_gap: *allow_gap,
         dry_run: true,
+        oldest_micros: prepared.counts.oldest.map(|time| time.0),
+        oldest_row_micros: prepared.counts.times.map(|(oldest, _)| oldest.0),
+        complete: arguments.complete,
+        from_micros: (from > Timestamp::MIN).then_some(from.0),
+        append: arguments.append,
     };
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
     let checked = client.import(request.clone()).await.map_err(message)?.into_inner();
     let has_until = arguments.until.is_some();
+    let warnings = checked.change.as_ref().filter(|_| has_until).map_or(&[][..], |change| &change.warnings);
     let mut report = report(&prepared.counts, &checked);
     if *output == OutputFormat::Table {
-        show(&prepared.counts, &checked, has_until, *dry_run);
-    } else if *dry_run {
-        report["changes"] = changes_json(checked.change.as_ref().map_or(&[], |change| &change.changes));
-        say!("{report}");
+        show_rows(&prepared.counts, &request, &checked);
+        if *dry_run && !checked.is_in_force && request.from_micros.is_none() {
+            show_safe_times(&prepared.counts, &checked, allowed_lateness);
+        }
+        if has_until && !checked.is_in_force {
+            show_effects(&prepared.counts, &checked);
+        }
+    } else {
+        print_warnings(warnings);
+        if *dry_run {
+            report["changes"] = changes_json(checked.change.as_ref().map_or(&[], |change| &change.changes));
+            report["warnings"] = warnings.into();
+            say!("{report}");
+        }
     }
     ensure!(checked.refusal.is_empty() || !has_until, checked.refusal);
     if *dry_run {
         return Ok(ExitCode::SUCCESS);
+    }
+    if checked.change.as_ref().is_some_and(|change| change.needs_confirmation) {
+        arguments.confirm.ask()?;
     }
     upload(&mut client, &request, &prepared, &checked.stored_files).await?;
     let begun = client.import(ImportRequest { dry_run: false, ..request }).await.map_err(message)?.into_inner();
@@ -100,8 +131,15 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
     arguments.waiting.finish(&mut client, begun.change.unwrap_or_default(), *output, report).await
 }
 
+struct PreparedFiles {
+    prepared: PreparedImport,
+    /// Where their interval begins.
+    from: Timestamp,
+    allowed_lateness: Span,
+}
+
 /// Reads and sorts the files, after the checks that need none.
-async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedImport> {
+async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedFiles> {
     let now = clock::wall();
     let until = match &arguments.until {
         Some(text) => Timestamp::parse(text).context("--until")?,
@@ -121,7 +159,19 @@ async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedImport> 
     let source = plan
         .source_id(name)
         .with_context(|| format!("there is no source `{name}`; available: {}", plan.source_names()))?;
+    if arguments.append || arguments.from.is_some() {
+        level.require(FormatLevel::FOUR, "an import with --append or --from")?;
+    }
+    let declared = &plan.sources[usize::from(source.0)];
+    let allowed_lateness = declared.allowed_lateness;
+    let from = match (&arguments.from, &declared.past.import) {
+        (Some(text), _) => Timestamp::parse(text).context("--from")?,
+        (None, Some(earlier)) if arguments.append => start_of_append(earlier, until)?,
+        (None, _) => Timestamp::MIN,
+    };
+    ensure!(from < until, "--from {from} is not before --until {until}");
     let options = ImportOptions {
+        from,
         until,
         skip_invalid: arguments.skip_invalid,
         memory: memory_budget(arguments.memory),
@@ -138,7 +188,19 @@ async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedImport> 
     let read = tokio::task::block_in_place(|| PreparedImport::read(&Arc::new(plan), source, paths, &options, progress));
     let mut prepared = read.map_err(|error| downloads.error_with_urls(error))?;
     prepared.warnings.iter_mut().for_each(|warning| *warning = downloads.with_urls(warning));
-    Ok(prepared)
+    Ok(PreparedFiles { prepared, from, allowed_lateness })
+}
+
+/// A scheduler may repeat an append that has succeeded. That one begins where it did, so that the node recognizes it.
+fn start_of_append(earlier: &ImportedPast, until: Timestamp) -> anyhow::Result<Timestamp> {
+    let end = earlier.until();
+    match earlier.interval_at(until - Span::TICK) {
+        None => Ok(end),
+        Some(interval) if interval.until == until => Ok(interval.from),
+        Some(_) => bail!(
+            "the import reaches {end} already; set a later --until, or replace a time with --from instead of --append"
+        ),
+    }
 }
 
 async fn upload(
@@ -168,6 +230,7 @@ fn report(counts: &ImportCounts, checked: &ImportResponse) -> Value {
     let time = |micros: Option<i64>| micros.map(|micros| Timestamp(micros).to_string());
     json!({
         "rows": counts.rows, "imported": counts.imported, "after_until": counts.after_until, "invalid": counts.invalid,
+        "before_from": counts.before_from, "replaced": checked.replaced_rows,
         "oldest_row": time(counts.times.map(|(oldest, _)| oldest.0)), "newest_row": time(counts.times.map(|(_, newest)| newest.0)),
         "safe_after": time(checked.safe_after_micros), "safe_until": time(checked.safe_until_micros),
         "last_hour": { "files": counts.last_hour, "topic": checked.last_hour_events },
@@ -175,28 +238,37 @@ fn report(counts: &ImportCounts, checked: &ImportResponse) -> Value {
     })
 }
 
-fn show(counts: &ImportCounts, checked: &ImportResponse, has_until: bool, dry_run: bool) {
-    let ImportCounts { rows, imported, after_until, invalid, last_hour, times } = *counts;
-    say!("rows {rows} = imported {imported} + after_until {after_until} + invalid {invalid}");
+fn show_rows(counts: &ImportCounts, request: &ImportRequest, checked: &ImportResponse) {
+    let ImportCounts { rows, imported, before_from, after_until, invalid, times, .. } = *counts;
+    let before = request.from_micros.map(|_| format!(" + before_from {before_from}")).unwrap_or_default();
+    say!("rows {rows} = imported {imported}{before} + after_until {after_until} + invalid {invalid}");
     let Some((oldest, newest)) = times.filter(|_| !checked.is_in_force) else { return };
     say!("the files have events from {oldest} to {newest}");
-    if dry_run {
-        let after = checked.safe_after_micros.map_or(oldest, Timestamp);
-        let until = checked.safe_until_micros.map_or(newest, Timestamp).max(newest);
-        match after < until {
-            true => say!("--until is safe after {after}, and up to {until}"),
-            false => say!(
-                "no --until is safe, because the topic may lack events up to {after}; export files that reach further"
-            ),
-        }
+    if let Some(from) = request.from_micros.map(Timestamp) {
+        say!("they count from {from} on, and replace {} imported rows", checked.replaced_rows);
     }
-    if let Some(change) = checked.change.as_ref().filter(|_| has_until) {
-        // Very different counts reveal a wrong time zone.
-        say!(
-            "in the hour before --until, the files have {last_hour} events and the topic has {}",
-            checked.last_hour_events
+}
+
+/// Delayed events from the last `lateness` of the files may have arrived after the export.
+fn show_safe_times(counts: &ImportCounts, checked: &ImportResponse, lateness: Span) {
+    let Some((oldest, newest)) = counts.times else { return };
+    let after = checked.safe_after_micros.map_or(oldest, Timestamp);
+    let latest = checked.safe_until_micros.map_or(newest, Timestamp).max(newest);
+    if after < newest - lateness {
+        say!("--until is safe after {after}, and up to {}", newest - lateness);
+    } else if checked.safe_after_micros.is_some() && after >= latest {
+        return say!(
+            "no --until is safe, because the topic may lack events up to {after}; export files that reach further"
         );
-        say!("");
-        show_changes(change);
     }
+    say!("--until is safe up to {latest} if the files have all delayed events (allowed_lateness is {lateness})");
+}
+
+fn show_effects(counts: &ImportCounts, checked: &ImportResponse) {
+    let Some(change) = &checked.change else { return };
+    // Very different counts reveal a wrong time zone.
+    let (files, topic) = (counts.last_hour, checked.last_hour_events);
+    say!("in the hour before --until, the files have {files} events and the topic has {topic}");
+    say!("");
+    show_changes(change);
 }

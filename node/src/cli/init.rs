@@ -147,7 +147,12 @@ fn next_commands(
     if view.is_table {
         return vec![training];
     }
-    vec![training, format!("{serve} &"), format!("import {source} {input}{notation} --until $(date -u +%FT%TZ)"), get]
+    vec![
+        training,
+        format!("{serve} &"),
+        format!("import {source} {input}{notation} --complete --until $(date -u +%FT%TZ)"),
+        get,
+    ]
 }
 
 fn shell_word(text: &str) -> String {

@@ -1,6 +1,7 @@
 //! `featuregrid status`: prints the ingest progress, state size and accounting of a running node.
 
 mod definitions;
+mod imports;
 mod memory;
 
 use std::process::ExitCode;
@@ -72,7 +73,7 @@ fn as_json(state: &GetStatusResponse) -> serde_json::Value {
         "held_ranges": state.held_ranges, "input_problems": state.input_problems, "format_level": definitions::format_level(state),
         "partial_features": backfill::partial_as_json(&state.partial_features),
         "backfill": state.backfill.as_ref().map(backfill::status_json),
-        "truncated_sources": state.truncated_sources,
+        "truncated_sources": state.truncated_sources, "imports": imports::as_json(&state.imports),
         "schema_conflicts": state.schema_conflicts,
         "obstacles": state.obstacles.iter().map(obstacle_as_json).collect::<Vec<_>>(),
         "keys": state.keys, "state_bytes": state.state_bytes, "memory_budget_bytes": state.memory_budget_bytes,
@@ -284,6 +285,7 @@ fn show(state: &GetStatusResponse) {
         &["view", "rows", "applied", "duplicate", "rejected"],
         &state.views.iter().map(row).collect::<Vec<Vec<String>>>(),
     );
+    imports::show(&state.imports);
     backfill::show_partial(&state.partial_features);
     state.truncated_sources.iter().for_each(|source| say!("{}", truncation_warning(source)));
     state.backfill.iter().for_each(backfill::show_status);

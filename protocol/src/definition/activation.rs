@@ -9,7 +9,10 @@ use crate::control::{ActivationPoint, ControlChange, ControlEntry};
 use crate::diagnostics::errors::DefinitionErrors;
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, Offset, PartitionId, SourceId};
-use crate::plan::{BackfillPlan, EarlierTimeRules, FeaturePlan, Plan, SourcePast, SourcePlan, ViewBackfill, ViewPlan};
+use crate::import::{ImportScope, ImportedPast, LogCutover};
+use crate::plan::{
+    BackfillPlan, EarlierTimeRules, FeaturePlan, LadderPlan, Plan, SourcePast, SourcePlan, ViewBackfill, ViewPlan,
+};
 
 const FILE: &str = "definitions of the cluster";
 
@@ -25,7 +28,9 @@ pub fn next_plan(
 ) -> Result<Plan, DefinitionErrors> {
     let index = entry.index;
     let mut plan = match (&entry.change, previous) {
-        (ControlChange::Backfill { request, .. }, Some(served)) => begin(served, request, index, level, at)?,
+        (change, Some(served)) if let Some(request) = change.backfill_request() => {
+            begin(served, request, index, level, at)?
+        }
         (ControlChange::EndBackfill { end, .. }, Some(served)) => match served.backfill() {
             Some(backfill) if *end == BackfillEnd::Switched => switch(served, backfill, index, at),
             _ => Plan { index, backfills: served.backfills.after_end(false), ..served.clone() },
@@ -52,21 +57,35 @@ pub fn next_plan(
 /// The served plan with prepared views, and with the new sources that they need.
 fn begin(
     served: &Plan,
-    request: &BackfillRequest,
+    request: BackfillRequest,
     index: ControlIndex,
     level: FormatLevel,
     at: &ActivationPoint,
 ) -> Result<Plan, DefinitionErrors> {
-    let mut target = super::compile_backfill(request, FILE, served, index)?;
+    let mut target = super::compile_backfill(&request, FILE, served, index)?;
     target.sources.iter_mut().for_each(|source| source.level = level);
-    let is_read = |partition: &PartitionId| {
-        target.views.iter().any(|view| view.source == partition.source() && view.is_backfilled_at(index))
+    if let Some(import) = request.import.as_ref().filter(|_| level >= FormatLevel::FOUR) {
+        let past = &mut target.sources[usize::from(import.source.0)].past;
+        past.import = past.import.as_ref().map(|it| it.cut_over(&LogCutover::new(import.source, at, &import.log_ends)));
+    }
+    let mut partitions = request.partitions.clone();
+    let views = match request.import.as_ref().filter(|import| import.scope == ImportScope::Addition) {
+        Some(import) => {
+            let own = target.views.iter().filter(|view| view.source == import.source);
+            own.map(|view| prepared(view, 0, index, &partitions)).collect()
+        }
+        None => {
+            let views = || target.views.iter().filter(|view| view.is_backfilled_at(index));
+            for partition in at.offsets.0.keys() {
+                partitions.entry(*partition).or_insert(PartitionBackfill::from_offset(0));
+            }
+            partitions.retain(|partition, _| views().any(|view| view.source == partition.source()));
+            // New ladders follow the existing ones.
+            let is_existing = |ladder: &&LadderPlan| ladder.columns.iter().any(|column| column.since < index);
+            let existing = |view: &ViewPlan| view.ladders.iter().take_while(is_existing).count();
+            views().map(|view| prepared(view, existing(view), index, &partitions)).collect()
+        }
     };
-    let unlisted = at.offsets.0.keys().map(|partition| (*partition, PartitionBackfill::from_offset(0)));
-    let mut partitions: BTreeMap<_, _> = unlisted.chain(request.partitions.clone()).collect();
-    partitions.retain(|partition, _| is_read(partition));
-    let views = target.views.iter().filter(|view| view.is_backfilled_at(index));
-    let views = views.map(|view| prepared(view, index, &partitions)).collect();
     partitions.retain(|partition, it| partition.is_import() || it.start.next < at.offsets.get(*partition));
 
     let mut plan = Plan { index, backfills: served.backfills.after_end(false), ..served.clone() };
@@ -75,12 +94,14 @@ fn begin(
         ..source.clone()
     };
     plan.sources.extend(target.sources.iter().skip(served.sources.len()).map(pending));
-    plan.backfills.count += 1;
+    let imported = target.sources.iter().filter_map(|source| source.past.import.as_ref()).map(ImportedPast::rows);
+    let longest = at.offsets.0.values().copied().chain(imported).max().unwrap_or(0);
+    let offsets = plan.backfills.begin(level, longest);
     plan.backfills.running = Some(Arc::new(BackfillPlan {
         index,
-        number: plan.backfills.count,
+        offsets,
         at: at.clone(),
-        request: request.clone(),
+        request,
         target,
         views,
         first_view: plan.views.len(),
@@ -89,11 +110,14 @@ fn begin(
     Ok(plan)
 }
 
-/// The hidden view for the ladders of `view` that begin at entry `index`.
-fn prepared(view: &ViewPlan, index: ControlIndex, partitions: &BTreeMap<PartitionId, PartitionBackfill>) -> ViewPlan {
+/// The hidden view in which entry `index` prepares all but the first `existing` ladders of `view`.
+fn prepared(
+    view: &ViewPlan,
+    existing: usize,
+    index: ControlIndex,
+    partitions: &BTreeMap<PartitionId, PartitionBackfill>,
+) -> ViewPlan {
     let id = prepared_id(view.id, index);
-    // New ladders follow the existing ones.
-    let existing = view.ladders.iter().take_while(|ladder| ladder.columns.iter().any(|it| it.since < index)).count();
     let moved =
         |feature: &FeaturePlan| Some(FeaturePlan { ladder: feature.ladder.checked_sub(existing)?, ..feature.clone() });
     let own = partitions.iter().filter(|(partition, _)| partition.source() == view.source);
@@ -115,7 +139,7 @@ fn switch(served: &Plan, backfill: &BackfillPlan, index: ControlIndex, at: &Acti
     for sink in plan.sinks.iter_mut().filter(|sink| sink.since == backfill.index) {
         Arc::make_mut(sink).since = index;
     }
-    for view in &mut plan.views {
+    for view in plan.views.iter_mut().filter(|view| view.is_backfilled_at(backfill.index)) {
         let prepared = backfill.views.iter().find(|prepared| prepared.name == view.name);
         let (Some(own), Some(read)) = (&mut view.backfilled, prepared.and_then(|it| it.backfilled.as_ref())) else {
             continue;

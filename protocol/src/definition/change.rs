@@ -116,21 +116,34 @@ pub fn changes(old: &Plan, new: &Plan) -> Vec<PlanChange> {
     found.0
 }
 
+/// A feature that is whole, and would have partial coverage after a change that does not concern it.
+#[derive(Clone, Copy, Debug)]
+pub struct LostCoverage<'p> {
+    pub view: &'p ViewPlan,
+    pub feature: &'p FeaturePlan,
+    /// The name that its view had, if that was another one.
+    pub renamed_from: Option<&'p str>,
+}
+
 /// The features that do not change, are whole at the time that `clock` has for their view, and would not be under `new`.
 #[must_use]
 pub fn lost_coverage<'p>(
-    old: &Plan,
+    old: &'p Plan,
     new: &'p Plan,
     clock: impl Fn(&ViewPlan) -> Timestamp,
-) -> Vec<(&'p ViewPlan, &'p FeaturePlan)> {
+) -> Vec<LostCoverage<'p>> {
+    let rows = |view: &ViewPlan| (view.source, view.measures.first().map(|measure| measure.id));
     let mut lost = Vec::new();
-    for (before, now) in new.views.iter().filter_map(|view| Some((old.view(&view.name)?, view))) {
+    for view in &new.views {
+        let was_renamed = |before: &&ViewPlan| new.view(&before.name).is_none() && rows(before) == rows(view);
+        let Some(before) = old.view(&view.name).or_else(|| old.views.iter().find(was_renamed)) else { continue };
+        let renamed_from = Some(before.name.as_str()).filter(|name| *name != view.name);
         let known = signatures(before);
-        for (feature, signature) in now.features.iter().zip(signatures(now)) {
+        for (feature, signature) in view.features.iter().zip(signatures(view)) {
             let same = known.iter().position(|it| *it == signature).and_then(|at| before.features.get(at));
-            let was_whole = same.is_some_and(|same| old.whole_from(before, same) <= clock(now));
-            if was_whole && new.whole_from(now, feature) > clock(now) {
-                lost.push((now, feature));
+            let was_whole = same.is_some_and(|same| old.whole_from(before, same) <= clock(view));
+            if was_whole && new.whole_from(view, feature) > clock(view) {
+                lost.push(LostCoverage { view, feature, renamed_from });
             }
         }
     }

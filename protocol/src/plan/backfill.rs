@@ -1,20 +1,27 @@
 //! The part of a plan that concerns backfills (PROTOCOLS G): the prepared views, and the positions of their partitions.
 //!
-//! In backfill number n, offset o of a partition is `n << 51 | o` in its [backfill partition](PartitionId::backfill).
-//! The last offset of n means that the range has no more to read. So these offsets never fall.
+//! Each backfill has its own interval of offsets, after those of all earlier ones. Offset o of a partition is the one at
+//! distance o from its start in the [backfill partition](PartitionId::backfill). The last offset of the interval means
+//! that the range has no more to read. So these offsets never fall.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 use super::{Plan, SourcePlan, ViewPlan};
 use crate::backfill::{BackfillRequest, PartitionBackfill};
 use crate::control::ActivationPoint;
+use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, Offset, PartitionId, SourceId, ViewId};
+use crate::import::ImportScope;
 use crate::position::{LogCursor, OffsetVector, PartitionPosition, PartitionPositions};
 
-const OFFSET_BITS: u32 = 51;
-const LAST_OFFSET: Offset = (1 << OFFSET_BITS) - 1;
+/// The offsets of each backfill at format level 3, which allow 4,095 of them.
+const FIXED_OFFSETS: Offset = 1 << 51;
+/// From level 4 on, the offsets beyond the longest partition: more records than a partition gets during any backfill.
+/// They allow eight million backfills.
+const SPARE_OFFSETS: Offset = 1 << 40;
+const OFFSETS_END: Offset = 1 << 63;
 
 /// The backfills up to a control entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,6 +29,8 @@ pub struct BackfillLog {
     pub running: Option<Arc<BackfillPlan>>,
     /// How many have begun.
     pub count: u64,
+    /// Where the offsets of the latest one end.
+    next_offset: Offset,
     /// The entries that began those that were switched to.
     pub switched: BTreeSet<ControlIndex>,
     /// A range that has not reached these offsets lacks rows of those backfills.
@@ -31,12 +40,27 @@ pub struct BackfillLog {
 }
 
 impl BackfillLog {
+    /// Whether there are offsets for another one.
+    #[must_use]
+    pub fn has_room(&self) -> bool {
+        self.next_offset < OFFSETS_END
+    }
+
+    /// Counts a backfill, and returns its offsets. No partition that it reads is longer than `longest` yet.
+    pub(crate) fn begin(&mut self, level: FormatLevel, longest: Offset) -> RangeInclusive<Offset> {
+        let first = self.next_offset.max(FIXED_OFFSETS);
+        let offsets = if level >= FormatLevel::FOUR { longest + SPARE_OFFSETS } else { FIXED_OFFSETS };
+        self.count += 1;
+        self.next_offset = first + offsets;
+        first..=self.next_offset - 1
+    }
+
     /// The log after the running backfill has ended.
     #[must_use]
     pub fn after_end(&self, has_switched: bool) -> Self {
         let mut log = self.clone();
         let Some(backfill) = log.running.take() else { return log };
-        let last = backfill.partitions.keys().map(|partition| (partition.backfill(), backfill.offset(LAST_OFFSET)));
+        let last = backfill.partitions.keys().map(|partition| (partition.backfill(), *backfill.offsets.end()));
         let last = OffsetVector(last.collect());
         log.ended.raise(&last);
         if has_switched {
@@ -61,13 +85,15 @@ impl BackfillLog {
 pub struct BackfillPlan {
     /// The entry that began it.
     pub index: ControlIndex,
-    pub number: u64,
+    /// Its offsets in the backfill partitions.
+    pub offsets: RangeInclusive<Offset>,
     /// The activation of that entry. From here on, live frames have rows of the prepared views.
     pub at: ActivationPoint,
     pub request: BackfillRequest,
     /// The plan after the switch. Its new ladders have `since` = `index`.
     pub target: Plan,
-    /// The prepared views: those of `target` with only their new ladders, and with other ids.
+    /// The prepared views: those of `target` with only their new ladders, and with other ids. For an addition, they
+    /// have all ladders, whose pages are added to the served ones at the switch.
     pub views: Vec<ViewPlan>,
     /// The view index of the rows of the first one.
     pub first_view: usize,
@@ -76,24 +102,33 @@ pub struct BackfillPlan {
 }
 
 impl BackfillPlan {
-    fn offset(&self, offset: Offset) -> Offset {
-        self.number << OFFSET_BITS | offset
+    /// Whether it only adds imported rows to the served views (PROTOCOLS G R7).
+    #[must_use]
+    pub fn is_addition(&self) -> bool {
+        self.request.import.as_ref().is_some_and(|import| import.scope == ImportScope::Addition)
+    }
+
+    /// The first offset whose rows count. An addition reads some rows that the served views have, for their event ids.
+    #[must_use]
+    pub fn first_counted(&self) -> Offset {
+        let import = self.request.import.as_ref().filter(|_| self.is_addition());
+        import.and_then(|it| Some(self.target.source(it.source)?.past.import.as_ref()?.rows() - it.rows)).unwrap_or(0)
     }
 
     /// The position in a backfill partition for a range that is at `cursor`, or has no more to read.
     #[must_use]
     pub fn position(&self, cursor: Option<LogCursor>) -> PartitionPosition {
-        let cursor = cursor.unwrap_or(LogCursor::start(LAST_OFFSET));
-        LogCursor { next: self.offset(cursor.next), ..cursor }.into()
+        let shifted = cursor.map(|cursor| LogCursor { next: self.offsets.start() + cursor.next, ..cursor });
+        shifted.unwrap_or(LogCursor::start(*self.offsets.end())).into()
     }
 
     /// Where a range continues to read `partition`; `None` if live frames feed its prepared views.
     #[must_use]
     pub fn cursor(&self, partition: PartitionId, positions: &PartitionPositions) -> Option<LogCursor> {
         let start = self.partitions.get(&partition)?.start;
-        match positions.get(&partition.backfill()).filter(|position| position.next >= self.offset(0)) {
-            Some(position) if position.next >= self.offset(LAST_OFFSET) => None,
-            Some(position) => Some(LogCursor { next: position.next & LAST_OFFSET, max: position.max }),
+        match positions.get(&partition.backfill()).filter(|position| position.next >= *self.offsets.start()) {
+            Some(position) if position.next >= *self.offsets.end() => None,
+            Some(position) => Some(LogCursor { next: position.next - self.offsets.start(), max: position.max }),
             None => Some(start),
         }
     }
@@ -110,7 +145,7 @@ impl BackfillPlan {
     #[must_use]
     pub fn end(&self, partition: PartitionId, positions: &PartitionPositions) -> Option<Offset> {
         if partition.is_import() {
-            return Some(self.target.source(partition.source())?.past.import?.rows);
+            return Some(self.target.source(partition.source())?.past.import.as_ref()?.rows());
         }
         Some(positions.get(&partition)?.next).filter(|next| *next >= self.at.offsets.get(partition))
     }
@@ -228,5 +263,32 @@ impl Plan {
     #[must_use]
     pub fn first_trigger(&self) -> usize {
         self.views.len() + self.backfill().map_or(0, |backfill| backfill.views.len())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn level_three_has_the_released_offsets_and_their_limit() {
+        let mut log = BackfillLog::default();
+        for number in 1..=4095 {
+            assert!(log.has_room());
+            assert_eq!(log.begin(FormatLevel::THREE, 7), number << 51..=((number + 1) << 51) - 1);
+        }
+        assert!(!log.has_room());
+    }
+
+    #[test]
+    fn hourly_appends_of_a_century_fit_after_thousands_of_earlier_backfills() {
+        let mut log = BackfillLog::default();
+        let mut last = (0..3_600).map(|_| *log.begin(FormatLevel::THREE, 0).end()).max().unwrap();
+        for hour in 0..100 * 365 * 24 {
+            let offsets = log.begin(FormatLevel::FOUR, hour * 100_000);
+            assert!(*offsets.start() > last && offsets.end() - offsets.start() > hour * 100_000);
+            last = *offsets.end();
+        }
+        assert!(log.has_room());
     }
 }

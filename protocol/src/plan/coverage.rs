@@ -10,7 +10,9 @@ use super::{Operator, SourcePlan};
 use crate::control::ActivationPoint;
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, SourceId};
+use crate::import::LogCutover;
 use crate::limits::EVALUATION_TIME_STEP;
+use crate::position::OffsetVector;
 use crate::time::Timestamp;
 
 /// What the columns of one source lack that began at one activation.
@@ -28,6 +30,13 @@ impl Plan {
     #[must_use]
     pub fn activated_at(mut self, level: FormatLevel, at: &ActivationPoint) -> Self {
         self.sources.iter_mut().for_each(|source| source.level = level);
+        if level >= FormatLevel::FOUR {
+            // The imports of level 3 are cut over at the upgrade.
+            for (id, SourcePlan { past, .. }) in (0..).map(SourceId).zip(&mut self.sources) {
+                let cutover = || LogCutover::new(id, at, &OffsetVector::default());
+                past.import = past.import.as_ref().map(|import| import.cut_over(&cutover()));
+            }
+        }
         if level >= FormatLevel::TWO && self.index > ControlIndex(0) {
             let since = self.index;
             let start = |(source, plan): (SourceId, &SourcePlan)| {
@@ -66,14 +75,24 @@ impl Plan {
         }
     }
 
-    /// The sources that have partial coverage at `now` because their topic had deleted records before they began.
+    /// The sources that have partial coverage at `now` because neither their topic nor their import has all events.
     pub fn truncated_sources(&self, now: Timestamp) -> impl Iterator<Item = &SourcePlan> {
         let is_truncated = move |(id, source): &(SourceId, &SourcePlan)| {
-            let missing = source.newest_missing(Timestamp::MIN);
-            let mut features = self.views.iter().filter(|view| view.source == *id).flat_map(|view| &view.features);
-            features.any(|it| first_whole_time(missing, it.operator, it.window, it.shift) > now)
+            self.features_reaching(*id, source.newest_missing(Timestamp::MIN), now).next().is_some()
         };
         (0..).map(SourceId).zip(&self.sources).filter(is_truncated).map(|(_, source)| source)
+    }
+
+    /// The features whose values at `now` depend on the events of a source up to `time`.
+    pub fn features_reaching(
+        &self,
+        source: SourceId,
+        time: Timestamp,
+        now: Timestamp,
+    ) -> impl Iterator<Item = (&ViewPlan, &FeaturePlan)> {
+        let views = self.views.iter().filter(move |view| view.source == source);
+        let features = views.flat_map(|view| view.features.iter().map(move |feature| (view, feature)));
+        features.filter(move |(_, it)| first_whole_time(time, it.operator, it.window, it.shift) > now)
     }
 
     /// Records what the columns of the first entry lack, by the past of their sources.

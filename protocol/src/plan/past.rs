@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{LatenessClock, SourcePlan};
+use super::{LatenessClock, Plan, SourcePlan};
 use crate::format_level::FormatLevel;
-use crate::ids::{Offset, PartitionId};
-use crate::import::SourceImport;
+use crate::ids::{Offset, PartitionId, SourceId};
+use crate::import::ImportedPast;
 use crate::mutations::{Mutation, enabled};
 
 use crate::time::{Span, Timestamp};
@@ -14,7 +14,7 @@ use crate::time::{Span, Timestamp};
 pub struct SourcePast {
     /// One for each change of `allowed_lateness` or `dedup_window`, oldest first.
     pub earlier_rules: Vec<EarlierTimeRules>,
-    pub import: Option<SourceImport>,
+    pub import: Option<ImportedPast>,
     /// T is at least this: the time of the newest event that was ever imported.
     pub clock_floor: Timestamp,
     /// No event that the topic had deleted before the source began is newer.
@@ -120,10 +120,28 @@ impl SourcePlan {
         edges.fold(Timestamp::MIN, Timestamp::max)
     }
 
-    /// Whether an event lies on the other side of the import's `until`, and so counts as a duplicate (trace G13).
+    /// Whether an event counts as a duplicate, because the other side of the import's seam has its time (trace G13).
+    #[inline]
     #[must_use]
-    pub fn is_replaced(&self, partition: PartitionId, ts: Timestamp) -> bool {
-        self.past.import.as_ref().is_some_and(|import| (ts < import.until) != partition.is_import())
+    pub fn is_replaced(&self, partition: PartitionId, offset: Offset, ts: Timestamp) -> bool {
+        match &self.past.import {
+            None => false,
+            Some(import) if partition.is_import() => !import.counts(offset, ts),
+            Some(import) => ts < import.until() && !self.arrives_after_import(partition, offset, ts),
+        }
+    }
+
+    /// Whether a record of the log was appended after the import of its event time had begun, so that the files may lack it.
+    #[must_use]
+    pub fn arrives_after_import(&self, partition: PartitionId, offset: Offset, ts: Timestamp) -> bool {
+        let interval = self.past.import.as_ref().and_then(|import| import.interval_at(ts));
+        interval.is_some_and(|interval| interval.precedes(partition, offset))
+    }
+
+    /// A maximum event time before which the log has no record that counts from `from` on.
+    #[must_use]
+    pub fn log_needed_from(&self, from: Timestamp) -> Timestamp {
+        self.past.import.as_ref().map_or(from, |import| import.log_needed_from(from))
     }
 
     /// The time of the newest event that is missing in the end, if the records that are read lack `newest_missing`.
@@ -131,8 +149,34 @@ impl SourcePlan {
     pub fn newest_missing(&self, newest_missing: Timestamp) -> Timestamp {
         let missing = newest_missing.max(self.past.newest_deleted);
         match &self.past.import {
-            Some(import) if missing < import.until => import.newest_missing,
+            Some(import) if missing < import.until() => import.newest_missing(),
             _ => missing,
         }
+    }
+}
+
+impl Plan {
+    /// The source with the import that is in force, and with one that is running.
+    fn import_stages(&self, source: SourceId) -> impl Iterator<Item = &SourcePlan> {
+        self.source(source).into_iter().chain(self.backfill().and_then(|backfill| backfill.target.source(source)))
+    }
+
+    /// The source whose import is running.
+    #[must_use]
+    pub fn running_import(&self) -> Option<&SourcePlan> {
+        self.source(self.backfill()?.request.import.as_ref()?.source)
+    }
+
+    /// No import that is in force or running has events of the source from this time on.
+    #[must_use]
+    pub fn imported_until(&self, source: SourceId) -> Timestamp {
+        let imports = self.import_stages(source).filter_map(|source| source.past.import.as_ref());
+        imports.map(ImportedPast::until).fold(Timestamp::MIN, Timestamp::max)
+    }
+
+    /// Like [`SourcePlan::arrives_after_import`], also for an import that is running.
+    #[must_use]
+    pub fn arrives_after_import(&self, partition: PartitionId, offset: Offset, ts: Timestamp) -> bool {
+        self.import_stages(partition.source()).any(|source| source.arrives_after_import(partition, offset, ts))
     }
 }

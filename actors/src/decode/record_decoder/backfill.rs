@@ -28,7 +28,8 @@ impl RecordDecoder {
     /// Adds the rows of the prepared views to the chunks, up to the next [`Self::switch`].
     pub(crate) fn enable_backfill(&mut self, backfill: &BackfillPlan) {
         let decoder = || Self::of_prepared_views(backfill, &self.plan, self.partition, PartitionPosition::start(0));
-        self.prepared = backfill.reads(self.partition.source()).then(|| Box::new(decoder()));
+        let takes_rows = backfill.reads(self.partition.source()) && !backfill.is_addition();
+        self.prepared = takes_rows.then(|| Box::new(decoder()));
     }
 
     /// Lets another decoder make the rows of the records that this one accepts.

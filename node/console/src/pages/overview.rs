@@ -57,6 +57,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
             (input_problems(calls, query, &nodes))
             .columns { (views(query, name, &status)) (node_table(query, &nodes)) }
             @if let Some(tables) = tables.as_ref().ok().filter(|it| !it.is_empty()) { (table_states(query, tables)) }
+            @if !status.imports.is_empty() { (imports(query, &status)) }
             @if !status.partial_features.is_empty() { (partial_coverage(query, &status)) }
         }
     };
@@ -197,6 +198,16 @@ fn table_states(query: &PageQuery, tables: &[TableSummary]) -> Markup {
         ]
     });
     card("Tables", "", rows)
+}
+
+fn imports(query: &PageQuery, status: &GetStatusResponse) -> Markup {
+    let columns = [Left("Source"), Left("Interval"), Right("Rows"), Left("Newest event")];
+    let latest_first: Vec<_> = status.imports.iter().rev().collect();
+    let rows = table(query, "imports", columns, &latest_first, |it| {
+        let interval = html! { (format::interval(it.from_micros, it.until_micros)) @if it.has_gap { ", with a gap" } };
+        [text(&it.source), interval, count(it.rows), or_dash(it.newest_micros.map(format::time))]
+    });
+    card("Imports", "The events of these times come from files.", rows)
 }
 
 fn partial_coverage(query: &PageQuery, status: &GetStatusResponse) -> Markup {

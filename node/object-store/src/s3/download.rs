@@ -28,6 +28,8 @@ pub enum DownloadError {
     Open(#[from] OpenStoreError),
     #[error("{0}: {1}; check the address, and the rights s3:ListBucket and s3:GetObject")]
     Request(String, String),
+    #[error("{0}: {1}; check the server, then try again")]
+    Unavailable(String, String),
     #[error("{0}: there is no such file or folder")]
     Absent(String),
     #[error("{0}: cannot save it ({1}); set TMPDIR to a folder with space for the files")]
@@ -93,7 +95,10 @@ impl UserBucket {
         loop {
             let list = || self.0.page(key, token.clone(), 1000);
             let listed = retry::until(Instant::now() + REQUEST_TIMEOUT, list).await;
-            let (page, _) = listed.map_err(|failure| DownloadError::Request(self.url(key), failure.to_string()))?;
+            let (page, _) = listed.map_err(|failure| match failure.is_transient() {
+                true => DownloadError::Unavailable(self.url(key), failure.to_string()),
+                false => DownloadError::Request(self.url(key), failure.to_string()),
+            })?;
             let all = page.contents().iter().map(|object| BucketFile {
                 name: object.key().unwrap_or_default().to_owned(),
                 bytes: object.size().unwrap_or_default().unsigned_abs(),

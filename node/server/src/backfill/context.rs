@@ -58,6 +58,9 @@ pub enum ChangeError {
     Invalid(#[from] DefinitionErrors),
     #[error("{0}")]
     Refused(String),
+    /// Something that the change needs does not answer. The same request may succeed later.
+    #[error("{0}")]
+    Unavailable(String),
     #[error(transparent)]
     Log(#[from] LogError),
     #[error(transparent)]
@@ -66,12 +69,6 @@ pub enum ChangeError {
     NoReplica,
     #[error(transparent)]
     Activation(#[from] ApplyError),
-}
-
-impl From<anyhow::Error> for ChangeError {
-    fn from(error: anyhow::Error) -> Self {
-        error.downcast().map_or_else(|error| Self::Refused(format!("{error:#}")), Self::Store)
-    }
 }
 
 impl BackfillContext {

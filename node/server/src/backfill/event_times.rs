@@ -18,15 +18,15 @@ use crate::schemas::OfflineSchemas;
 
 /// An event of the topic that has passed the time checks. It may be a duplicate, or replaced by an import.
 #[derive(Clone, Copy, Debug)]
-pub struct TopicEvent {
-    pub partition: PartitionId,
-    pub offset: Offset,
-    pub time: Timestamp,
+pub(super) struct TopicEvent {
+    pub(super) partition: PartitionId,
+    pub(super) offset: Offset,
+    pub(super) time: Timestamp,
     /// The partition's maximum event time after its record.
-    pub max: Timestamp,
+    pub(super) max: Timestamp,
 }
 
-pub trait TopicEventVisitor: Send + 'static {
+pub(super) trait TopicEventVisitor: Send + 'static {
     /// Gets the events of a partition in order of offset. A break skips the rest of that partition.
     fn visit(&mut self, event: TopicEvent) -> ControlFlow<()>;
 }
@@ -37,7 +37,7 @@ impl BackfillContext {
     ///
     /// # Errors
     /// The store or the log does not answer. Or a file is damaged or gone; with `allow_gap`, the scan begins after it.
-    pub async fn scan_event_times<V: TopicEventVisitor>(
+    pub(super) async fn scan_event_times<V: TopicEventVisitor>(
         &self,
         served: &Plan,
         source: SourceId,

@@ -9,11 +9,10 @@ use featuregrid_base::log::backoff::OutagePolicy;
 use featuregrid_kafka::missing_topics;
 use featuregrid_protocol::backfill::{BackfillRequest, PartitionBackfill, SourceBackfill};
 use featuregrid_protocol::control::ControlChange;
-use featuregrid_protocol::definition::{self, compile_backfill, lost_coverage};
+use featuregrid_protocol::definition::{self, LostCoverage, compile_backfill, lost_coverage};
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
-use featuregrid_protocol::import::{ImportIndex, SourceImport};
-use featuregrid_protocol::limits::BACKFILLS_MAX;
+use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId, SourceId};
+use featuregrid_protocol::import::{ImportChange, ImportIndex, ImportScope};
 use featuregrid_protocol::plan::LadderPlan;
 use featuregrid_protocol::plan::ViewPlan;
 use featuregrid_protocol::plan::sink::SinkDestination;
@@ -26,6 +25,8 @@ use super::past::PastEvents;
 use crate::event_files::ImportReader;
 use crate::import::StoredImport;
 use crate::ingest::log_start::{newest_deleted, partitions_of};
+use crate::past::PastError;
+use crate::table_sources::TableCheckError;
 
 #[derive(Clone, Debug, Default)]
 pub struct ChangeRequest {
@@ -41,8 +42,7 @@ pub struct ChangeRequest {
 
 #[derive(Clone, Debug)]
 pub struct NewImport {
-    pub source: SourceId,
-    pub import: SourceImport,
+    pub change: ImportChange,
     pub index: ImportIndex,
 }
 
@@ -54,6 +54,15 @@ pub struct PlannedChange {
     pub target: Plan,
     pub change: ControlChange,
     pub warnings: Vec<String>,
+    /// Warnings about what is lost, which a person should confirm.
+    pub losses: Vec<String>,
+}
+
+impl PlannedChange {
+    #[must_use]
+    pub fn new(served: Arc<Plan>, target: Plan, change: ControlChange) -> Self {
+        Self { served, target, change, warnings: Vec::new(), losses: Vec::new() }
+    }
 }
 
 /// A request on its way to a backfill.
@@ -63,6 +72,9 @@ struct BackfillDraft<'a> {
     change: &'a ChangeRequest,
     request: BackfillRequest,
     warnings: Vec<String>,
+    losses: Vec<String>,
+    /// Whether it needs events that neither the event history nor the topic has.
+    lacks_records: bool,
 }
 
 impl BackfillContext {
@@ -92,9 +104,13 @@ impl BackfillContext {
         };
         for table in target.tables().filter(|table| !is_known(table)) {
             let inputs = (Arc::clone(&self.table_sources), target.clone(), table.clone());
-            let checked =
-                background::run(move || inputs.0.check(&inputs.1, &inputs.2)).await.map_err(anyhow::Error::from)?;
-            checked.map_err(|why| ChangeError::Refused(format!("table `{}`: {why}", table.name)))?;
+            let checked = background::run(move || inputs.0.check(&inputs.1, &inputs.2)).await;
+            let about = |why| format!("table `{}`: {why}", table.name);
+            match checked.unwrap_or_else(|panic| Err(TableCheckError::Unavailable(panic.to_string()))) {
+                Ok(()) => {}
+                Err(TableCheckError::Missing(why)) => return Err(ChangeError::Refused(about(why))),
+                Err(TableCheckError::Unavailable(why)) => return Err(ChangeError::Unavailable(about(why))),
+            }
         }
         Ok(())
     }
@@ -105,14 +121,23 @@ impl BackfillContext {
         served: Arc<Plan>,
         change: &ChangeRequest,
     ) -> Result<(PlannedChange, BTreeSet<String>), ChangeError> {
-        let level = self.ingest.plans.format_level().require(FormatLevel::THREE, "a backfill");
-        level.map_err(|too_low| ChangeError::Refused(too_low.to_string()))?;
+        let level = self.ingest.plans.format_level();
+        level.require(FormatLevel::THREE, "a backfill").map_err(|too_low| ChangeError::Refused(too_low.to_string()))?;
         let request = BackfillRequest {
             definitions: change.text.clone(),
             rebuild: change.rebuild.clone(),
+            import: change.import.as_ref().map(|new| new.change.clone()),
             ..BackfillRequest::default()
         };
-        let mut draft = BackfillDraft { context: self, served: &served, change, request, warnings: Vec::new() };
+        let mut draft = BackfillDraft {
+            context: self,
+            served: &served,
+            change,
+            request,
+            warnings: Vec::new(),
+            losses: Vec::new(),
+            lacks_records: false,
+        };
         let target = draft.compile()?;
         if let Some(name) = change.rebuild.iter().find(|name| target.view(name).is_none()) {
             let views: Vec<&str> = target.views.iter().map(|view| view.name.as_str()).collect();
@@ -131,24 +156,25 @@ impl BackfillContext {
             if is_needed(&target) {
                 let start_offsets = draft.add_new_sources(&target).await?;
                 draft.add_partitions(&target, &past).await?;
+                draft.add_addition(&target).await?;
                 let target = draft.compile()?;
                 draft.check(&target)?;
-                let BackfillDraft { request, warnings, .. } = draft;
+                let BackfillDraft { request, warnings, losses, .. } = draft;
                 let definitions = self.ingest.plans.text(served.index).to_string();
-                let change = ControlChange::Backfill { definitions, start_offsets, request: Box::new(request) };
+                let change = ControlChange::backfill(level, definitions, start_offsets, request);
                 let corrected = target.views.iter().filter(|view| {
                     let is_new = |ladder: &LadderPlan| ladder.columns.iter().all(|column| column.since == target.index);
                     let is_mixed = view.is_backfilled_at(target.index) && !view.ladders.iter().all(is_new);
                     is_mixed && past.rejecting.contains(&view.id) && definition::may_accept_more(&served, &target, view)
                 });
                 let corrected = corrected.map(|view| view.name.clone()).collect();
-                return Ok((PlannedChange { served, target, change, warnings }, corrected));
+                return Ok((PlannedChange { served, target, change, warnings, losses }, corrected));
             }
         }
         let target = definition::compile(&change.text, &change.file, Some(&served), target.index)?;
         let change =
             ControlChange::Definitions { definitions: change.text.clone(), start_offsets: OffsetVector::default() };
-        Ok((PlannedChange { served, target, change, warnings: Vec::new() }, BTreeSet::new()))
+        Ok((PlannedChange::new(served, target, change), BTreeSet::new()))
     }
 }
 
@@ -169,12 +195,14 @@ impl BackfillDraft<'_> {
     fn set_clocks(&mut self, past: &PastEvents<'_>) {
         for (id, source) in with_ids(&self.served.sources) {
             self.source(id).clock = past.clock(id, source);
-            let Some(NewImport { import, .. }) = self.change.import.as_ref().filter(|new| new.source == id) else {
-                continue;
-            };
+            let Some(import) = self.request.import.clone().filter(|import| import.source == id) else { continue };
             let clock = self.source(id).clock.max(import.newest);
-            *self.source(id) = SourceBackfill { import: Some(*import), ..SourceBackfill::at(clock) };
-            let until = source.past.import.map_or(import.until, |earlier| earlier.until.max(import.until));
+            self.source(id).clock = clock;
+            let until = match (&import.scope, &source.past.import) {
+                (ImportScope::Addition, _) => continue,
+                (ImportScope::Interval { .. }, _) | (_, None) => import.until,
+                (ImportScope::All, Some(earlier)) => earlier.until().max(import.until),
+            };
             self.request.rebuild.extend(views_before(self.served, id, clock, until).map(|view| view.name.clone()));
         }
     }
@@ -215,7 +243,9 @@ impl BackfillDraft<'_> {
         };
         let (deleted, earliest, ends) = OutagePolicy::Fail.spawn_request(inspect).await?;
         if let Some(cluster) = &self.context.kafka {
-            featuregrid_kafka::check_topics(cluster, target).await.map_err(anyhow::Error::from)?;
+            featuregrid_kafka::check_topics(cluster, target)
+                .await
+                .map_err(|error| ChangeError::Refused(error.to_string()))?;
         }
         self.request.ends.raise(&ends);
         for (id, newest) in deleted {
@@ -235,7 +265,7 @@ impl BackfillDraft<'_> {
             let ladders = views().flat_map(|view| &view.ladders);
             let new = ladders.filter(|ladder| ladder.columns.iter().all(|column| column.since == target.index));
             let from = needed_from(source, new, self.source(id).clock);
-            let in_log_from = source.past.import.map_or(from, |import| from.max(import.until));
+            let in_log_from = source.log_needed_from(from);
             let mut missing = Timestamp::MIN;
             for (partition, found) in past.find((id, source), in_log_from, self.change.allow_gap).await? {
                 self.request.partitions.insert(partition, found.read);
@@ -248,6 +278,7 @@ impl BackfillDraft<'_> {
                     source.name
                 )));
             }
+            self.lacks_records |= missing >= from.max(target.imported_until(id));
             let skipped = self.add_import(target, id, from - source.id_retention()).await?;
             self.source(id).newest_missing = source.newest_missing(missing).max(skipped);
         }
@@ -262,41 +293,52 @@ impl BackfillDraft<'_> {
         skip_before: Timestamp,
     ) -> Result<Timestamp, ChangeError> {
         let source = &target.sources[usize::from(id.0)];
-        let index = match (self.change.import.as_ref().filter(|new| new.source == id), source.past.import) {
-            (Some(new), _) => new.index.clone(),
-            (None, Some(import)) => StoredImport::open(&*self.context.objects, &source.name, import.id).await?.index,
-            (None, None) => return Ok(Timestamp::MIN),
-        };
+        let Some(import) = &source.past.import else { return Ok(Timestamp::MIN) };
+        let (older, needed): (Vec<_>, _) = import.intervals().partition(|interval| interval.newest < skip_before);
+        let unstored = self.change.import.as_ref().map(|new| (new.change.id, &new.index));
+        let index = StoredImport::open_intervals(&*self.context.objects, &source.name, needed, unstored)
+            .await
+            .map_err(PastError::of)?
+            .index;
         let (skipped, read) = index.split_at(skip_before);
         if let Some(first) = read.first() {
-            self.request.partitions.insert(PartitionId::import(id), PartitionBackfill::from_offset(first.first_row));
-            let reader = ImportReader::new(target, id, &index.tables);
-            let warning = |column| {
-                format!("the import of `{}` has no column `{column}`, so it is null in those events", source.name)
-            };
-            self.warnings.extend(reader.missing_columns().map(warning).collect::<BTreeSet<_>>());
+            self.read_import(target, id, first.first_row, &index);
         }
-        Ok(skipped.last().map_or(Timestamp::MIN, |file| file.newest))
+        let skipped = skipped.iter().map(|file| file.newest).chain(older.iter().map(|interval| interval.newest));
+        Ok(skipped.fold(Timestamp::MIN, Timestamp::max))
+    }
+
+    /// Adds the rows of an addition, after those whose event ids they may repeat.
+    async fn add_addition(&mut self, target: &Plan) -> Result<(), ChangeError> {
+        let new = self.change.import.as_ref().filter(|new| new.change.scope == ImportScope::Addition);
+        let Some(NewImport { change, index }) = new else { return Ok(()) };
+        let source = &self.served.sources[usize::from(change.source.0)];
+        let from = change.from(source.past.import.as_ref());
+        let ids_from = if source.event_id.is_some() { from - source.id_retention() } else { from };
+        let cut = StoredImport::cut(&*self.context.objects, self.served, change.source, ids_from)
+            .await
+            .map_err(PastError::of)?;
+        self.read_import(target, change.source, cut.row, index);
+        Ok(())
+    }
+
+    fn read_import(&mut self, target: &Plan, id: SourceId, first_row: Offset, index: &ImportIndex) {
+        self.request.partitions.insert(PartitionId::import(id), PartitionBackfill::from_offset(first_row));
+        let name = &target.sources[usize::from(id.0)].name;
+        let reader = ImportReader::new(target, id, &index.tables);
+        let warning =
+            |column| format!("the import of `{name}` has no column `{column}`, so it is null in those events");
+        self.warnings.extend(reader.missing_columns().map(warning).collect::<BTreeSet<_>>());
     }
 
     fn check(&mut self, target: &Plan) -> Result<(), ChangeError> {
-        if self.served.backfills.count >= BACKFILLS_MAX {
-            let advice = "use --from-now, or start a new cluster";
+        if !self.served.backfills.has_room() {
+            let count = self.served.backfills.count;
             return Err(ChangeError::Refused(format!(
-                "the cluster has run {BACKFILLS_MAX} backfills, the limit; {advice}"
+                "the cluster has run {count} backfills, the limit; use --from-now, or start a new cluster"
             )));
         }
-        let clock = |source| self.request.sources.get(&source).map_or(Timestamp::MIN, |source| source.clock);
-        let lost = lost_coverage(self.served, target, |view| clock(view.source));
-        if let Some((view, feature)) = lost.first().filter(|_| !self.change.allow_gap) {
-            return Err(ChangeError::Refused(format!(
-                "`{}:{}` is whole, and would become partial: the events of `{}` from the beginning to {} are not all in the event history or the topic; import them, or add --allow-gap",
-                view.name,
-                feature.name,
-                target.source_of(view).name,
-                target.newest_missing(view.source, target.index)
-            )));
-        }
+        self.check_coverage(target)?;
         let is_backfilled =
             |source| target.views.iter().any(|it| it.source == source && it.is_backfilled_at(target.index));
         for sink in target
@@ -311,12 +353,39 @@ impl BackfillDraft<'_> {
         }
         Ok(())
     }
+
+    /// Guards the features that are whole. The warnings of an import name those that its own files make partial.
+    fn check_coverage(&mut self, target: &Plan) -> Result<(), ChangeError> {
+        if self.change.allow_gap || self.change.import.is_some() && !self.lacks_records {
+            return Ok(());
+        }
+        let clock = |source| self.request.sources.get(&source).map_or(Timestamp::MIN, |source| source.clock);
+        let mut lost = lost_coverage(self.served, target, |view| clock(view.source));
+        lost.dedup_by_key(|lost| lost.view.id);
+        for LostCoverage { view, feature, renamed_from } in lost {
+            let why = format!(
+                "the events of `{}` from the beginning to {} are not all in the event history or the topic",
+                target.source_of(view).name,
+                target.newest_missing(view.source, target.index)
+            );
+            let (view, feature) = (&view.name, &feature.name);
+            let Some(before) = renamed_from else {
+                return Err(ChangeError::Refused(format!(
+                    "`{view}:{feature}` is whole, and would become partial: {why}; import them, or add --allow-gap"
+                )));
+            };
+            self.losses.push(format!(
+                "`{before}:{feature}` is whole, and becomes partial as `{view}:{feature}`, because a renamed view is computed again: {why}; keep the name, or import them first"
+            ));
+        }
+        Ok(())
+    }
 }
 
 /// What to tell the user about a source whose topic had deleted records before it was first read.
 #[must_use]
 pub fn truncation_warning(source: &str) -> String {
     format!(
-        "the topic of `{source}` had already deleted records, so long windows have partial coverage; `featuregrid import {source} FILES --until TIME` adds their events"
+        "the topic of `{source}` had already deleted records, or its import begins later than its events, so long windows have partial coverage; `featuregrid import {source} FILES --until TIME` adds their events"
     )
 }

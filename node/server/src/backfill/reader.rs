@@ -22,9 +22,7 @@ use super::context::BackfillContext;
 use super::sender::{FrameSender, ReaderState};
 use crate::event_files::SharedSchemas;
 use crate::import::StoredImport;
-use crate::past::{
-    HistoryListing, ListedHistoryFile, PartitionHistory, PastError, PastReader, PastRecord, open_import,
-};
+use crate::past::{HistoryListing, ListedHistoryFile, PartitionHistory, PastError, PastReader, PastRecord};
 
 /// The files of the event history that are fetched at a time, and the size after which no further one is.
 const FETCH_FILES_MAX: usize = 16;
@@ -176,7 +174,11 @@ impl BackfillReader<'_> {
         let import = match self.imports.entry(id) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(unknown) => {
-                unknown.insert(ingest.runtime.block_on(open_import(&**objects, source))?.ok_or_else(lacks_rows)?)
+                let start = self.backfill.partitions.get(&stretch.partition).map_or(0, |read| read.start.next);
+                let intervals = source.past.import.as_ref().ok_or_else(lacks_rows)?.intervals();
+                let needed = intervals.filter(|interval| interval.first_row + interval.rows() > start).collect();
+                let opened = StoredImport::open_intervals(&**objects, &source.name, needed, None);
+                unknown.insert(ingest.runtime.block_on(opened).map_err(PastError::of)?)
             }
         };
         let first = stretch.first_offset();

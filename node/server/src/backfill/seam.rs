@@ -1,90 +1,85 @@
-//! Compares the end of an import with the events of the topic, so that none falls between the two.
+//! Reads the events of the topic with which an import is compared. [`ImportSeam`] has the decisions.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 
+use featuregrid_actors::backfill::{ImportProposal, ImportSeam, SeamPass};
 use featuregrid_protocol::ids::SourceId;
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::{BackfillPlan, Plan};
+use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::context::{BackfillContext, ChangeError};
 use super::event_times::{TopicEvent, TopicEventVisitor};
 use super::past::PastEvents;
 
-const HOUR: Span = Span::seconds(3600);
-
-#[derive(Clone, Copy, Debug)]
-pub struct ImportSeam {
-    pub until: Timestamp,
-    /// The time of the newest row in the files, also from `until` on.
-    pub newest_row: Timestamp,
-    /// No event that the topic and the event history lack is newer.
-    pub newest_missing: Timestamp,
-    /// Whether the topic has an event after the newest row and before `until`.
-    pub files_end_early: bool,
-    /// Events of the topic in the hour before `until`. Incomplete if the files end early.
-    pub last_hour_events: u64,
-}
-
-impl ImportSeam {
-    /// The latest `until` that is certain to be safe, if there is such a bound.
-    #[must_use]
-    pub fn safe_until(&self) -> Option<Timestamp> {
-        self.files_end_early.then(|| self.newest_row + Span::TICK)
-    }
-
-    /// The interval in which events would be missing, and what to do.
-    #[must_use]
-    pub fn refusal(&self) -> Option<String> {
-        let Self { until, newest_row, newest_missing, .. } = *self;
-        let advice = "or add --allow-gap";
-        match self.safe_until() {
-            _ if until <= newest_missing => Some(format!(
-                "events from {until} to {newest_missing} may be missing, because the topic has deleted them; export files that reach further, and set --until after {newest_missing}, {advice}"
-            )),
-            Some(safe) if safe > newest_missing => Some(format!(
-                "events from {newest_row} to {until} would be missing, because the files end there and the topic has more; set --until to {safe}, {advice}"
-            )),
-            Some(_) => Some(format!(
-                "events from {newest_row} to {until} would be missing, because the files end there and the topic has more; export files that reach beyond {newest_missing}, {advice}"
-            )),
-            None => None,
-        }
-    }
-}
-
 impl BackfillContext {
-    /// Reads the events of a source from shortly before the end of the files until none can be before `until`.
-    pub async fn examine_seam(
+    pub(super) async fn examine_seam(
         &self,
         served: &Plan,
+        past: &PastEvents<'_>,
         id: SourceId,
-        until: Timestamp,
-        newest_row: Timestamp,
+        proposal: ImportProposal,
         allow_gap: bool,
     ) -> Result<ImportSeam, ChangeError> {
         let source = &served.sources[usize::from(id.0)];
-        let past = PastEvents::list(self, served).await?;
-        let all = past.find((id, source), Timestamp::MIN, true).await?;
-        let newest_missing = all.values().map(|it| it.newest_missing).fold(source.past.newest_deleted, Timestamp::max);
-        let seam = ImportSeam { until, newest_row, newest_missing, files_end_early: false, last_hour_events: 0 };
-        let scan = SeamScan { seam, lateness_horizon: source.lateness_horizon() };
-        Ok(self.scan_event_times(served, id, newest_row.min(until - HOUR), allow_gap, scan).await?.seam)
+        let found = past.find((id, source), proposal.from, true).await?;
+        let missing = found.values().map(|it| it.newest_missing).fold(source.past.newest_deleted, Timestamp::max);
+        let mut seam = ImportSeam::new(proposal, source.past.import.as_ref(), missing);
+        for pass in [SeamPass::Beginning, SeamPass::End] {
+            let newest = past.reached.max_event_time(id).unwrap_or(Timestamp::MAX);
+            let Some(from) = seam.start_of(pass).filter(|from| *from <= newest) else { continue };
+            let scan = SeamScan { seam, pass, lateness: source.lateness_horizon() };
+            seam = self.scan_event_times(served, id, from, allow_gap, scan).await?.seam;
+        }
+        Ok(seam)
+    }
+
+    /// Refuses the switch of an addition if the topic got an event of its interval between its check and its entry
+    /// (trace G16).
+    pub(super) async fn check_addition(&self, served: &Plan, backfill: &BackfillPlan) -> Result<(), ChangeError> {
+        let Some(import) = backfill.request.import.as_ref().filter(|_| backfill.is_addition()) else { return Ok(()) };
+        let from = served.sources[usize::from(import.source.0)].past.import.as_ref().map(|earlier| earlier.until());
+        let from = from.unwrap_or(Timestamp::MIN);
+        if backfill.at.max_event_time(import.source).is_some_and(|newest| newest < from) {
+            return Ok(());
+        }
+        // The scan ends where the replicas are.
+        self.router.positions(&self.router.replicas().view().fed(), &backfill.at.offsets).await;
+        let search = IntervalSearch { times: from..import.until, before: backfill.at.offsets.clone(), found: None };
+        match self.scan_event_times(served, import.source, from, false, search).await?.found {
+            None => Ok(()),
+            Some(time) => Err(ChangeError::Refused(format!(
+                "the topic got an event of {time} while the import of that time began; repeat the import"
+            ))),
+        }
     }
 }
 
 struct SeamScan {
     seam: ImportSeam,
-    lateness_horizon: Span,
+    pass: SeamPass,
+    lateness: Span,
 }
 
 impl TopicEventVisitor for SeamScan {
-    fn visit(&mut self, TopicEvent { time, max, .. }: TopicEvent) -> ControlFlow<()> {
-        let seam = &mut self.seam;
-        if time < seam.until {
-            seam.files_end_early |= time > seam.newest_row;
-            seam.last_hour_events += u64::from(time >= seam.until - HOUR);
+    fn visit(&mut self, event: TopicEvent) -> ControlFlow<()> {
+        self.seam.observe(self.pass, event.time, event.max - self.lateness)
+    }
+}
+
+/// Looks for an event of some times before some offsets.
+struct IntervalSearch {
+    times: Range<Timestamp>,
+    before: OffsetVector,
+    found: Option<Timestamp>,
+}
+
+impl TopicEventVisitor for IntervalSearch {
+    fn visit(&mut self, event: TopicEvent) -> ControlFlow<()> {
+        if self.found.is_some() || event.offset >= self.before.get(event.partition) {
+            return ControlFlow::Break(());
         }
-        let is_decided = seam.files_end_early || max - self.lateness_horizon >= seam.until;
-        if is_decided { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        self.found = self.times.contains(&event.time).then_some(event.time);
+        ControlFlow::Continue(())
     }
 }

@@ -15,11 +15,11 @@ use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::plan::BackfillPlan;
 use featuregrid_protocol::plan::ViewPlan;
 
-use super::context::BackfillContext;
-use super::context::RETRY_INTERVAL;
+use super::context::{BackfillContext, ChangeError, RETRY_INTERVAL};
 use super::reader;
 use super::sender::{PAUSE, ReaderState};
 use crate::import::ImportCleaner;
+use crate::past::partition_name;
 
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(3600);
 
@@ -88,7 +88,14 @@ async fn supervise(context: &Arc<BackfillContext>, history: &Arc<ActivationHisto
                 let members: Vec<_> = context.progress_of_all().await.into_iter().map(|(_, it)| it).collect();
                 if may_switch(backfill.index, &members, context.router.ranges() as usize) {
                     crash::at(CrashPoint::BeforeSwitch);
-                    context.propose_end(backfill, BackfillEnd::Switched).await;
+                    match context.check_addition(&history.latest().plan, backfill).await {
+                        Ok(()) => context.propose_end(backfill, BackfillEnd::Switched).await,
+                        Err(ChangeError::Refused(why)) => context.fail(backfill, why).await,
+                        Err(error) => {
+                            tracing::warn!(%error, "cannot compare the import with the topic; trying again");
+                            tokio::time::sleep(RETRY_INTERVAL).await;
+                        }
+                    }
                 }
             }
         }
@@ -124,7 +131,7 @@ async fn publish_progress(context: &BackfillContext, backfill: &BackfillPlan, st
             ingest.partitions().into_iter().find(|it| backfill.reads(it.source()) && ingest.halted(*it).is_some());
         progress.is_complete &= halted.is_none() && context.router.replicas().view().has_started;
         progress.waiting_for = match halted {
-            Some(partition) => format!("{partition}, which is halted"),
+            Some(partition) => format!("{}, which is halted", partition_name(&served, partition)),
             None if let Some(table) = loading => {
                 format!("the first load of `{}`; see `featuregrid tables`", table.name)
             }

@@ -141,8 +141,20 @@ impl<'p> ImportBlock<'p> {
         Ok(Self { reader, path, first_row, frames, rows })
     }
 
+    /// Only these of its rows, the first of which then has the number of the block's first row.
+    pub(crate) fn slice(mut self, rows: Range<usize>) -> Self {
+        self.rows.truncate(rows.end);
+        self.rows.drain(..rows.start.min(self.rows.len()));
+        self
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.rows.len()
+    }
+
+    /// The time of each row.
+    pub(crate) fn times(&self) -> impl Iterator<Item = Timestamp> {
+        self.rows.iter().map(|(time, _)| *time)
     }
 
     pub(crate) fn read(&self, rows: Range<usize>, visitor: &mut impl RecordVisitor) -> anyhow::Result<()> {

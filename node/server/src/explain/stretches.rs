@@ -87,7 +87,7 @@ pub(super) async fn select(
 async fn of_import(context: &BackfillContext, bounds: &ScanBounds) -> Result<Vec<ScanStretch>, PastError> {
     let source = bounds.source();
     let from = bounds.from - source.id_retention();
-    if source.past.import.as_ref().is_none_or(|import| import.newest < from) {
+    if source.past.import.as_ref().is_none_or(|import| import.newest() < from) {
         return Ok(Vec::new());
     }
     let Some(stored) = open_import(&*context.objects, source).await?.map(Arc::new) else { return Ok(Vec::new()) };

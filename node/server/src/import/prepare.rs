@@ -1,6 +1,6 @@
 //! Turns files of events into the files of an import, on the local disk.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
@@ -16,9 +16,10 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::holes::HoleFinder;
 use super::rows::{ImportCounts, ImportOptions, NO_SPACE, RowChecker};
 use crate::event_files::{EventFeed, EventFile, InputPiece, SharedSchemas, write_frame};
-use crate::input::list_files;
+use crate::input::{InputFile, list_files};
 use crate::schemas::OfflineSchemas;
 
 #[derive(Debug)]
@@ -34,10 +35,10 @@ pub struct PreparedImport {
 }
 
 impl PreparedImport {
-    /// Reads files and folders in the order of their names. `progress` gets the number of rows so far.
+    /// Reads files and folders in the order of their names, and each file once. `progress` gets the number of rows so far.
     ///
     /// # Errors
-    /// A file cannot be read, a row is invalid (the error names file and line), or no row is before `until`.
+    /// A file cannot be read, a row is invalid (the error names file and line), or no row lies in the interval.
     pub fn read(
         plan: &Arc<Plan>,
         source: SourceId,
@@ -67,16 +68,18 @@ impl PreparedImport {
             send,
         };
         paths.sort();
-        paths.dedup();
+        let mut seen = BTreeSet::new();
         for path in paths {
-            list_files(&path)?.into_iter().try_for_each(|file| EventFile::new(plan, source, file).read(feed))?;
+            // A pipe has no canonical path.
+            let is_new = |file: &InputFile| seen.insert(file.path.canonicalize().unwrap_or_else(|_| file.path.clone()));
+            let mut files = list_files(&path)?.into_iter().filter(is_new);
+            files.try_for_each(|file| EventFile::new(plan, source, file).read(feed))?;
         }
         let mut warnings: Vec<String> =
             about_files.iter().map(|(text, path)| format!("{}: {text}", path.display())).collect();
         warnings.extend(checker.report().lines());
         warnings.extend(checker.take_rounding());
-        if let Some(failure) = checker.report().failure().or_else(|| nothing_to_import(&checker.counts, options.until))
-        {
+        if let Some(failure) = checker.report().failure().or_else(|| nothing_to_import(&checker.counts, options)) {
             warnings.push(failure);
             bail!(warnings.join("\n"));
         }
@@ -85,7 +88,13 @@ impl PreparedImport {
         let mut import = Self { index, counts: checker.counts, warnings, content, bounds: vec![0] };
         let mut frames = Vec::new();
         let mut rows = 0;
+        let mut holes = HoleFinder::default();
+        let is_interval = options.from > Timestamp::MIN;
+        if is_interval {
+            holes.add(options.from);
+        }
         let pack = |time, row: &[u8]| {
+            holes.add(time);
             write_frame(&mut frames, time, row)?;
             rows += 1;
             if frames.len() >= IMPORT_FILE_BYTES || rows == import.counts.imported {
@@ -94,6 +103,11 @@ impl PreparedImport {
             Ok(())
         };
         checker.sorter.finish(pack).context(NO_SPACE)?;
+        if is_interval {
+            holes.add(options.until);
+            import.warnings.extend(left_out(&import.counts, options));
+        }
+        import.warnings.extend(holes.warning());
         Ok(import)
     }
 
@@ -113,9 +127,27 @@ impl PreparedImport {
     }
 }
 
-fn nothing_to_import(counts: &ImportCounts, until: Timestamp) -> Option<String> {
-    (counts.imported == 0).then(|| match counts.times {
-        Some((oldest, _)) => format!("no row is before {until}, because the oldest is at {oldest}; correct --until"),
-        None => "the files have no rows with events; check the export".to_owned(),
+fn nothing_to_import(counts: &ImportCounts, options: &ImportOptions) -> Option<String> {
+    let ImportOptions { from, until, .. } = *options;
+    (counts.imported == 0).then(|| match (counts.times, from) {
+        (Some((oldest, _)), Timestamp::MIN) => {
+            format!("no row is before {until}, because the oldest is at {oldest}; correct --until")
+        }
+        (Some((oldest, newest)), _) => format!(
+            "no row lies from {from} to {until}, because the files have events from {oldest} to {newest}; correct the files or the times"
+        ),
+        (None, Timestamp::MIN) => "the files have no rows with events; check the export".to_owned(),
+        (None, _) => {
+            "the files have no rows with events; check the export, or let the next --append cover this time".to_owned()
+        }
     })
+}
+
+/// No topic need have the rows of a daily file that belong to another day.
+fn left_out(counts: &ImportCounts, options: &ImportOptions) -> Option<String> {
+    let ImportOptions { from, until, .. } = *options;
+    let rows = counts.before_from + counts.after_until;
+    (rows > 0).then(|| format!(
+        "{rows} rows do not lie from {from} to {until}, and are not imported; unless another import or the topic has them, import their time with all its files"
+    ))
 }

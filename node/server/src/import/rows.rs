@@ -25,6 +25,8 @@ const RECENT_IDS_MAX: usize = 1 << 16;
 
 #[derive(Clone, Debug)]
 pub struct ImportOptions {
+    /// [`Timestamp::MIN`] if the import replaces all earlier ones.
+    pub from: Timestamp,
     pub until: Timestamp,
     pub skip_invalid: bool,
     /// The approximate limit in bytes for the sort.
@@ -33,16 +35,19 @@ pub struct ImportOptions {
     pub notation: TableNotation,
 }
 
-/// Invariant: `rows = imported + after_until + invalid`.
+/// Invariant: `rows = imported + before_from + after_until + invalid`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ImportCounts {
     pub rows: u64,
     pub imported: u64,
+    pub before_from: u64,
     pub after_until: u64,
     pub invalid: u64,
     /// Imported rows in the hour before `until`.
     pub last_hour: u64,
-    /// The times of the oldest and the newest valid row, on either side of `until`.
+    /// The time of the oldest imported event.
+    pub oldest: Option<Timestamp>,
+    /// The times of the oldest and the newest valid row, also outside of the interval.
     pub times: Option<(Timestamp, Timestamp)>,
 }
 
@@ -119,7 +124,7 @@ impl<'p> RowChecker<'p> {
     }
 
     fn add(&mut self, imported: &ImportedRow<'_>, row: RowOfBlock<'_>) -> anyhow::Result<()> {
-        let Self { trial, counts, options: ImportOptions { until, skip_invalid, .. }, .. } = self;
+        let Self { trial, counts, options: ImportOptions { from, until, skip_invalid, .. }, .. } = self;
         let encoded = imported.encode()?;
         trial.times.clear();
         self.reader.read(&encoded, (counts.rows, Timestamp::MIN), row, trial)?;
@@ -138,10 +143,15 @@ impl<'p> RowChecker<'p> {
         for time in &trial.times {
             counts.times = Some(counts.times.map_or((*time, *time), |(old, new)| (old.min(*time), new.max(*time))));
         }
-        let Some(time) = trial.times.iter().copied().filter(|time| time < until).max() else {
-            counts.after_until += 1;
+        let inside = trial.times.iter().copied().filter(|time| (*from..*until).contains(time));
+        let Some(time) = inside.clone().max() else {
+            match trial.times[0] < *from {
+                true => counts.before_from += 1,
+                false => counts.after_until += 1,
+            }
             return Ok(());
         };
+        counts.oldest = inside.chain(counts.oldest).min();
         counts.imported += 1;
         counts.last_hour += u64::from(time >= *until - Span::seconds(3600));
         self.sorter.push(time, &encoded).context(NO_SPACE)

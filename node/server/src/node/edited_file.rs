@@ -1,11 +1,10 @@
-//! Applies a definitions file that was edited while the node was stopped, and that needs past events or had to wait
-//! for the brokers.
+//! Applies a definitions file that was edited while the node was stopped, and that needs past events or has to wait:
+//! for the brokers, for the object store, or for an import.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::ids::ControlIndex;
 use tokio::task::JoinHandle;
 
@@ -25,9 +24,10 @@ impl EditedFileTask {
         let has_log = context.ingest.progress.rebuild.has_begun();
         let mut task = Self(tokio::spawn(async move {
             context.ingest.progress.rebuild.begun().await;
-            let backfill = begin(&context, &request).await;
+            // Without a lease, the next start must take the file as edited again.
+            let Ok(backfill) = begin(&context, &request).await else { return };
             let plans = &context.ingest.plans;
-            LastStart::record_or_warn(&record, &request.text, &plans.text(plans.latest().index));
+            LastStart::record_start(&record, &request.text, plans);
             if let Some(index) = backfill {
                 plans.wait_for(ControlIndex(index.0 + 1)).await;
             }
@@ -45,26 +45,36 @@ impl Drop for EditedFileTask {
     }
 }
 
-/// Returns the entry that began its backfill.
-async fn begin(context: &BackfillContext, request: &ChangeRequest) -> Option<ControlIndex> {
+/// Returns the entry that began its backfill. Only a refusal or another change ends the attempts, or the end of the lease.
+async fn begin(context: &BackfillContext, request: &ChangeRequest) -> Result<Option<ControlIndex>, ApplyError> {
     let plans = &context.ingest.plans;
-    let served = plans.latest();
+    let mut served = plans.latest();
+    if served.running_import().is_some() {
+        tracing::info!(file = request.file, "the changed definitions wait for the running import");
+        served = Arc::clone(&plans.wait_for(ControlIndex(served.index.0 + 1)).await.latest().plan);
+    }
+    let first = served.index;
+    let earlier = plans.text(first);
     tracing::info!(file = request.file, "activating changed definitions");
     let error = loop {
         let attempt = async {
             let planned = context.plan(Arc::clone(&served), request).await?;
             let applied = context.activate(&planned.change, served.index, Instant::now() + ACTIVATION_TIMEOUT).await?;
-            planned.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-            Ok(matches!(planned.change, ControlChange::Backfill { .. }).then_some(applied.index))
+            planned.warnings.iter().chain(&planned.losses).for_each(|warning| tracing::warn!("{warning}"));
+            Ok(planned.change.starts_backfill().then_some(applied.index))
         };
         match attempt.await {
-            Ok(backfill) => return backfill,
-            Err(
-                error
-                @ (ChangeError::Invalid(_) | ChangeError::Refused(_) | ChangeError::Activation(ApplyError::Ended)),
-            ) => break error,
-            Err(error) if plans.latest().index > served.index => break error,
-            Err(error) => tracing::info!(%error, "the definitions file is not active yet; trying again"),
+            Ok(backfill) => return Ok(backfill),
+            Err(ChangeError::Activation(ended @ ApplyError::Ended)) => return Err(ended),
+            Err(error @ (ChangeError::Invalid(_) | ChangeError::Refused(_))) => break error,
+            Err(error) => {
+                // A split or an upgrade is no other change of the definitions.
+                served = plans.latest();
+                if served.backfill().is_some_and(|it| it.index > first) || plans.text(served.index) != earlier {
+                    break error;
+                }
+                tracing::warn!(file = request.file, %error, "the definitions file is not active yet; trying again");
+            }
         }
         tokio::time::sleep(RETRY_DELAY).await;
     };
@@ -80,5 +90,5 @@ async fn begin(context: &BackfillContext, request: &ChangeRequest) -> Option<Con
             "the cluster has other definitions than this file; this node uses those of the cluster"
         );
     }
-    backfill.map(|backfill| backfill.index)
+    Ok(backfill.map(|backfill| backfill.index))
 }

@@ -271,8 +271,7 @@ async fn acquire_lease(
     let (started, ownership_task) = ownership::start(Arc::clone(objects), arguments).await?;
     // Only now, so that a start that crashes before it has applied an edited file is repeated.
     if !started.must_backfill_file {
-        let active = started.plans.text(started.plans.latest().index);
-        LastStart::record_or_warn(&settings.data.definitions_hash(), &settings.definitions, &active);
+        LastStart::record_start(&settings.data.definitions_hash(), &settings.definitions, &started.plans);
     }
     Ok((started, ownership_task))
 }

@@ -1,5 +1,7 @@
 //! Collects a node's status: its state, its ingest progress, and whether its record accounting balances.
 
+use std::collections::BTreeMap;
+
 use featuregrid_base::clock;
 use featuregrid_object_store::meter::StoreUsage;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
@@ -139,13 +141,21 @@ pub async fn status(node: &Node) -> NodeStatus {
     let held = shards.iter().map(|shard| shard.ranges.len() as u32).sum();
     // The children of a split cannot tell which of their parent's rows were theirs (PROTOCOLS H3).
     let mut together = held == node.router.ranges() && !node.plans.has_split();
+    let plan = node.router.plan();
+    let mut first_loads = BTreeMap::new();
     for partition in node.partitions() {
         // A newly discovered partition is at its start offset until its first frame.
         let start = node.progress.start_position(partition);
         let ranges = || shards.iter().flat_map(|shard| shard.ranges.values());
         let positions = || ranges().map(|at| at.get(&partition).unwrap_or(&start));
-        let position = positions().min_by_key(|position| position.next).unwrap_or(&start).clone();
+        let mut position = positions().min_by_key(|position| position.next).unwrap_or(&start).clone();
         together &= positions().all(|other| *other == position);
+        if plan.is_table(partition.source()) {
+            // No view answers while a backfill loads a new table, but the prepared one takes every row.
+            let rows = std::mem::take(&mut position.counters.unmatched);
+            position.counters.routed += rows;
+            first_loads.insert(partition.source(), rows);
+        }
         totals += &position.counters;
         partitions.push(PartitionStatus {
             partition,
@@ -154,17 +164,17 @@ pub async fn status(node: &Node) -> NodeStatus {
             halted: node.progress.halted(partition),
         });
     }
-    let plan = node.router.plan();
     let views: Vec<ViewStatus> = plan
         .views
         .iter()
         .map(|view| {
             let counters = totals.views.get(&view.id).copied().unwrap_or_default();
             let of_shards = || shards.iter().filter_map(|shard| shard.rows.get(&view.id));
+            let first_load = first_loads.get(&view.source).copied().unwrap_or(0);
             ViewStatus {
                 name: view.name.clone(),
-                rows: counters.rows,
-                applied: of_shards().map(|rows| rows.applied).sum(),
+                rows: counters.rows + first_load,
+                applied: of_shards().map(|rows| rows.applied).sum::<u64>() + first_load,
                 duplicate: of_shards().map(|rows| rows.duplicate).sum(),
                 rejected: counters.rejected,
             }

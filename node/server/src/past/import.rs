@@ -15,7 +15,7 @@ pub(crate) async fn open_import(
     source: &SourcePlan,
 ) -> Result<Option<StoredImport>, PastError> {
     let Some(import) = &source.past.import else { return Ok(None) };
-    StoredImport::open(store, &source.name, import.id).await.map(Some).map_err(PastError::of)
+    StoredImport::open(store, &source.name, import).await.map(Some).map_err(PastError::of)
 }
 
 pub(crate) async fn fetch_import_file<'p>(

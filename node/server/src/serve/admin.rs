@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use featuregrid_access::{AccessRole, CallerIdentity};
+use featuregrid_actors::decode::DeadReason;
 use featuregrid_base::log::LogError;
 use featuregrid_base::log::backoff::OutagePolicy;
 use featuregrid_base::{clock, obstacles};
@@ -13,6 +14,7 @@ use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1;
 use featuregrid_protocol::wire::v1::admin_server::Admin;
 use tokio::sync::Semaphore;
@@ -181,6 +183,7 @@ impl Admin for AdminService {
             partial_features: apply::partial_features(&plan),
             backfill: backfill::notable(&self.node).await,
             truncated_sources: plan.truncated_sources(clock::wall()).map(|source| source.name.clone()).collect(),
+            imports: import::intervals(&plan),
             partitions: partitions.collect(),
             views: views.collect(),
             ranges: state.ranges,
@@ -420,6 +423,7 @@ fn replay(
 ) -> Result<v1::ReplayDeadLettersResponse, DeadLetterError> {
     let mut matched = 0;
     let mut replayed = 0;
+    let mut before_import = 0;
     let mut batch = Vec::new();
     let mut failed = None;
     let level = node.plans.format_level();
@@ -441,6 +445,10 @@ fn replay(
                 return Ok(());
             }
             matched += 1;
+            // One that was late may be just as old.
+            let has_import = node.plans.latest().imported_until(dead_letter.partition.source()) > Timestamp::MIN;
+            before_import +=
+                u64::from(has_import && [DeadReason::BeforeImport.name(), "late"].contains(&&*dead_letter.reason));
             if !dry_run {
                 batch.push(dead_letter);
                 if batch.len() >= REPLAY_RECORDS {
@@ -458,7 +466,10 @@ fn replay(
     if !batch.is_empty() {
         flush(&mut batch)?;
     }
-    Ok(v1::ReplayDeadLettersResponse { matched, replayed })
+    let warning = (before_import > 0).then(|| format!(
+        "{before_import} of the records may lie in the time of an import; if its files have them too, they count twice, even with an `event_id`; to avoid that, import their time again instead"
+    ));
+    Ok(v1::ReplayDeadLettersResponse { matched, replayed, warnings: warning.into_iter().collect() })
 }
 
 fn source_name(node: &Node, partition: PartitionId) -> String {

@@ -1,5 +1,6 @@
 //! The `Apply` and `GetDefinitions` calls. New definitions are validated here and activated by the ownership task.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::ownership::control::PlanActivation;
@@ -35,11 +36,11 @@ pub(super) async fn apply(
     if cancel {
         served.backfill().ok_or_else(|| Status::failed_precondition("no backfill is running"))?;
         let change = ControlChange::EndBackfill { definitions: served_text.to_string(), end: BackfillEnd::Cancelled };
-        let planned = PlannedChange { target: Plan::clone(&served), served, change, warnings: Vec::new() };
+        let planned = PlannedChange::new(Arc::clone(&served), Plan::clone(&served), change);
         return carry_out(node, planned, false, deadline).await;
     }
-    if !backfill && (dry_run || allow_gap || !rebuild.is_empty()) {
-        return Err(Status::invalid_argument("`dry_run`, `rebuild` and `allow_gap` need `backfill`"));
+    if !backfill && (allow_gap || !rebuild.is_empty()) {
+        return Err(Status::invalid_argument("`rebuild` and `allow_gap` need `backfill`"));
     }
     let request = ChangeRequest { text, file, rebuild: rebuild.into_iter().collect(), allow_gap, import: None };
     let is_served = *served_text == *request.text && request.rebuild.is_empty();
@@ -65,19 +66,27 @@ pub(super) async fn apply(
         Err(refusal) => return Err(Status::failed_precondition(refusal.to_string())),
     };
     let change = ControlChange::Definitions { definitions: request.text, start_offsets: OffsetVector::default() };
-    carry_out(node, PlannedChange { served, target, change, warnings: Vec::new() }, false, deadline).await
+    carry_out(node, PlannedChange::new(served, target, change), dry_run, deadline).await
 }
 
 /// Activates a change, unless this is a dry run, and describes it.
 pub(super) async fn carry_out(
     node: &Node,
-    PlannedChange { served, target, change, mut warnings }: PlannedChange,
+    PlannedChange { served, target, change, mut warnings, mut losses }: PlannedChange,
     dry_run: bool,
     deadline: Option<Instant>,
 ) -> Result<v1::ApplyResponse, Status> {
-    let backfills = matches!(change, ControlChange::Backfill { .. });
+    let backfills = change.starts_backfill();
+    if let Some(source) = served.running_import().filter(|_| !matches!(change, ControlChange::EndBackfill { .. })) {
+        losses.push(format!(
+            "this change cancels the running import of `{}`, so its events do not count; wait until it has ended (`featuregrid status`), or repeat the import afterwards",
+            source.name
+        ));
+    }
+    let needs_confirmation = !losses.is_empty();
     warnings.extend(definition::side_effects(&served, &target));
-    let response = v1::ApplyResponse { backfills, warnings, ..in_force(node, &served, &target) };
+    warnings.extend(losses);
+    let response = v1::ApplyResponse { backfills, warnings, needs_confirmation, ..in_force(node, &served, &target) };
     if dry_run {
         return Ok(response);
     }
@@ -155,7 +164,9 @@ pub(super) fn change_status(error: ChangeError) -> Status {
     match error {
         ChangeError::Invalid(_) => Status::invalid_argument(error.to_string()),
         ChangeError::Refused(why) => Status::failed_precondition(why),
-        ChangeError::Log(_) | ChangeError::Store(_) | ChangeError::NoReplica => Status::unavailable(error.to_string()),
+        ChangeError::Unavailable(_) | ChangeError::Log(_) | ChangeError::Store(_) | ChangeError::NoReplica => {
+            Status::unavailable(error.to_string())
+        }
         ChangeError::Activation(error) => to_status(error),
     }
 }

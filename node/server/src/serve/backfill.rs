@@ -41,6 +41,7 @@ pub(super) async fn status(node: &Node, index: Option<ControlIndex>) -> Option<v
         control_index: began.index.0,
         state: state.to_owned(),
         failure: failure.to_owned(),
+        imported_source: began.plan.running_import().map(|source| source.name.clone()).unwrap_or_default(),
         end_index: ended.map_or(0, |ended| ended.index.0),
         at: ended.map(|ended| offsets(node, &ended.at)).unwrap_or_default(),
         nodes: node.backfills.context.progress_of_all().await.into_iter().filter_map(of_node).collect(),
@@ -50,9 +51,9 @@ pub(super) async fn status(node: &Node, index: Option<ControlIndex>) -> Option<v
 /// The backfill that is running, or whose failure was the last change.
 pub(super) async fn notable(node: &Node) -> Option<v1::BackfillStatus> {
     match node.plans.entry(node.plans.latest().index)?.entry.change {
-        ControlChange::Backfill { .. } | ControlChange::EndBackfill { end: BackfillEnd::Failed(_), .. } => {
-            status(node, None).await
-        }
+        ControlChange::Backfill { .. }
+        | ControlChange::Import { .. }
+        | ControlChange::EndBackfill { end: BackfillEnd::Failed(_), .. } => status(node, None).await,
         _ => None,
     }
 }

@@ -3,20 +3,21 @@
 
 use std::sync::Arc;
 
+use featuregrid_actors::backfill::ImportProposal;
 use featuregrid_actors::ports::ObjectKey;
 use featuregrid_base::clock;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::SourceId;
-use featuregrid_protocol::import::{ImportId, ImportIndex, SourceImport};
-use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::import::{ImportId, ImportIndex, ImportInterval, ImportedPast};
+use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
 use super::apply::{carry_out, change_status, in_force};
 use super::service::event_micros;
-use crate::backfill::{ChangeError, ChangeRequest, NewImport};
+use crate::backfill::{ChangeError, PlannedImport};
 use crate::import::{put_file, stored_rows};
 use crate::node::Node;
 
@@ -42,17 +43,16 @@ pub(super) async fn put(node: &Node, request: v1::PutImportFileRequest) -> Resul
 pub(super) async fn import(node: &Node, request: v1::ImportRequest) -> Result<v1::ImportResponse, Status> {
     let served = node.plans.latest();
     let source = find_source(node, &served, &request.source)?;
-    let id = ImportId::of(&request.index);
     let index: ImportIndex =
         codec::decode(&request.index).map_err(|error| Status::invalid_argument(error.to_string()))?;
-    if index.rows() == 0 {
-        return Err(Status::invalid_argument("the import has no rows"));
-    }
-    if index.until > clock::wall() {
-        return Err(Status::invalid_argument(format!(
-            "--until {} is in the future; set it to the end of the files",
-            index.until
-        )));
+    let proposal = proposal(node, &request, &index)?;
+    let id = proposal.id;
+    let earlier = served.sources[usize::from(source.0)].past.import.as_ref();
+    // A plain import would drop the other intervals.
+    let is_all_of = |past: &ImportedPast| request.append || !proposal.replaces_all() || past.intervals().len() == 1;
+    let has_it = |past: Option<&ImportedPast>| past.is_some_and(|past| proposal.is_part_of(past) && is_all_of(past));
+    if !has_it(earlier) && served.backfill().is_none() {
+        check_interval(&request, &proposal, earlier)?;
     }
     let stored = stored_rows(&*node.objects, &request.source, id)
         .await
@@ -63,12 +63,14 @@ pub(super) async fn import(node: &Node, request: v1::ImportRequest) -> Result<v1
     if let Some(row) = absent.filter(|_| !request.dry_run) {
         return Err(Status::failed_precondition(format!("the file with row {row} is not stored; repeat the import")));
     }
-    let key = ObjectKey::Import(request.source, id, None);
     if !request.dry_run {
-        put_file(&*node.objects, key, request.index).await.map_err(|error| Status::unavailable(error.to_string()))?;
+        let key = ObjectKey::Import(request.source.clone(), id, None);
+        let stored = put_file(&*node.objects, key, request.index.clone()).await;
+        stored.map_err(|error| Status::unavailable(error.to_string()))?;
     }
     if let Some(running) = served.backfill() {
-        if !running.request.imports().any(|(of, import)| of == source && import.id == id) {
+        let is_same = running.request.import.as_ref().is_some_and(|it| (it.source, it.id) == (source, id));
+        if !is_same || !has_it(running.target.sources[usize::from(source.0)].past.import.as_ref()) {
             return Err(Status::failed_precondition(
                 "a backfill is running; wait for it (`featuregrid status`), or end it with `featuregrid apply --cancel`",
             ));
@@ -76,37 +78,83 @@ pub(super) async fn import(node: &Node, request: v1::ImportRequest) -> Result<v1
         response.change = Some(v1::ApplyResponse { backfills: true, ..in_force(node, &served, &running.target) });
         return Ok(response);
     }
-    if served.source(source).and_then(|source| source.past.import).is_some_and(|import| import.id == id) {
-        return Ok(v1::ImportResponse {
-            is_in_force: true,
-            change: Some(in_force(node, &served, &served)),
-            ..response
-        });
+    if has_it(earlier) {
+        let change = Some(in_force(node, &served, &served));
+        return Ok(v1::ImportResponse { is_in_force: true, change, ..response });
     }
-    let context = &node.backfills.context;
-    let newest_row = Timestamp(request.newest_row_micros);
-    let seam = context.examine_seam(&served, source, index.until, newest_row, request.allow_gap).await;
-    let seam = seam.map_err(change_status)?;
-    response.safe_after_micros = event_micros(seam.newest_missing);
+    let planned = node.backfills.context.plan_import(Arc::clone(&served), source, proposal, index, request.allow_gap);
+    let PlannedImport { seam, replaced_rows, change } = planned.await.map_err(change_status)?;
+    response.safe_after_micros = event_micros(seam.newest_missing).filter(|_| proposal.replaces_all());
     response.safe_until_micros = seam.safe_until().map(|time| time.0);
     response.last_hour_events = seam.last_hour_events;
-    let newest_missing = if seam.files_end_early { index.until - Span::TICK } else { Timestamp::MIN };
-    let import = SourceImport { id, until: index.until, rows: index.rows(), newest: index.newest(), newest_missing };
-    let change = ChangeRequest {
-        text: node.plans.text(served.index).to_string(),
-        allow_gap: request.allow_gap,
-        import: Some(NewImport { source, import, index }),
-        ..ChangeRequest::default()
-    };
-    let planned = match seam.refusal().filter(|_| !request.allow_gap) {
-        Some(why) => Err(ChangeError::Refused(why)),
-        None => context.plan(Arc::clone(&served), &change).await,
-    };
-    match planned {
+    response.replaced_rows = replaced_rows;
+    match change {
         Err(ChangeError::Refused(why)) if request.dry_run => response.refusal = why,
-        planned => {
-            response.change = Some(carry_out(node, planned.map_err(change_status)?, request.dry_run, None).await?)
-        }
+        change => response.change = Some(carry_out(node, change.map_err(change_status)?, request.dry_run, None).await?),
     }
     Ok(response)
+}
+
+fn proposal(node: &Node, request: &v1::ImportRequest, index: &ImportIndex) -> Result<ImportProposal, Status> {
+    if request.append || request.from_micros.is_some() {
+        let level = node.plans.format_level().require(FormatLevel::FOUR, "an import with --append or --from");
+        level.map_err(|too_low| Status::failed_precondition(too_low.to_string()))?;
+    }
+    let time = |micros: Option<i64>| micros.map_or(Timestamp::MIN, Timestamp);
+    let proposal = ImportProposal {
+        id: ImportId::of(&request.index),
+        from: time(request.from_micros),
+        until: index.until,
+        rows: index.rows(),
+        oldest: time(request.oldest_micros),
+        newest: index.newest(),
+        oldest_in_files: time(request.oldest_row_micros),
+        newest_in_files: Timestamp(request.newest_row_micros),
+        is_complete: request.complete || request.oldest_micros.is_none(),
+    };
+    let ImportProposal { from, until, rows, oldest, newest, .. } = proposal;
+    let problem = if rows == 0 {
+        "the import has no rows".to_owned()
+    } else if until > clock::wall() {
+        format!("--until {until} is in the future; set it to the end of the files")
+    } else if !(from <= oldest && oldest <= newest && newest < until) {
+        format!("the import has events that do not lie from {from} to {until}")
+    } else {
+        return Ok(proposal);
+    };
+    Err(Status::invalid_argument(problem))
+}
+
+/// The intervals of a source have no gap, and an append replaces none.
+fn check_interval(
+    request: &v1::ImportRequest,
+    &ImportProposal { from, until, .. }: &ImportProposal,
+    earlier: Option<&ImportedPast>,
+) -> Result<(), Status> {
+    let source = &request.source;
+    let problem = match earlier.map(ImportedPast::until) {
+        None if from > Timestamp::MIN => format!("`{source}` has no import yet; omit --from"),
+        Some(end) if from > end => format!(
+            "the import of `{source}` ends at {end}, so no import would have the time from there to --from {from}; use --append, or --from {end}"
+        ),
+        Some(end) if request.append && from < end => format!(
+            "the import of `{source}` reaches {end} already, with other rows; to replace the time before {until}, use --from instead of --append"
+        ),
+        _ => return Ok(()),
+    };
+    Err(Status::failed_precondition(problem))
+}
+
+/// The intervals of all sources.
+pub(super) fn intervals(plan: &Plan) -> Vec<v1::ImportedInterval> {
+    let describe = |source: &SourcePlan, interval: &ImportInterval| v1::ImportedInterval {
+        source: source.name.clone(),
+        from_micros: event_micros(interval.from),
+        until_micros: interval.until.0,
+        rows: interval.rows(),
+        newest_micros: event_micros(interval.newest).filter(|_| interval.rows() > 0),
+        has_gap: interval.has_gap,
+    };
+    let imports = plan.sources.iter().filter_map(|source| Some((source, source.past.import.as_ref()?)));
+    imports.flat_map(|(source, import)| import.intervals().map(move |it| describe(source, it))).collect()
 }

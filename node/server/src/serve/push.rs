@@ -1,9 +1,11 @@
 //! The `Push` call: appends an event to its source's log and returns the features before and after it. The event is
 //! decoded first and rejected if it would become a dead letter for a reason other than lateness, or if its time is
-//! before 1980. `lateness` finds out afterwards whether it was late. `table` pushes a row.
+//! before 1980. `lateness` finds out afterwards whether it was late. `table` pushes a row. `stage` tells a
+//! caller whether a failed push was appended.
 
 mod table;
 mod lateness;
+mod stage;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,11 +29,11 @@ use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
 use self::lateness::PushLateness;
-use super::append::append;
+use self::stage::PushStage;
 use super::requested::RequestedResults;
 use super::response::with_plain_vectors;
 use super::response::{response, with_types};
-use super::service::{read_status, sent};
+use super::service::sent;
 use crate::convert::encode;
 use crate::joins::ReadConditions;
 use crate::joins::ViewGroup;
@@ -54,11 +56,22 @@ pub(super) async fn push(
     request: v1::PushRequest,
     deadline: Instant,
 ) -> Result<v1::PushResponse, Status> {
+    let mut stage = PushStage::Checking;
+    let pushed = push_in_stages(node, request, deadline, &mut stage).await;
+    pushed.map_err(|status| stage.explain(status))
+}
+
+async fn push_in_stages(
+    node: &Arc<Node>,
+    request: v1::PushRequest,
+    deadline: Instant,
+    stage: &mut PushStage,
+) -> Result<v1::PushResponse, Status> {
     node.clock.require_right()?;
     let plan = node.router.plan();
     let source = find_source(&plan, &request.source)?;
     if plan.is_table(source) {
-        return table::push(node, &plan, source, request, deadline).await;
+        return table::push(node, &plan, source, request, deadline, stage).await;
     }
     if request.delete {
         return Err(Status::invalid_argument(format!(
@@ -98,20 +111,20 @@ pub(super) async fn push(
     }
     let times = (!record.admit).then_some((decoded.oldest, record.timestamp));
     let positions_before = lateness::positions(node, &OffsetVector::default(), deadline).await;
-    let at = append(Arc::clone(&node.log), record, deadline).await?;
+    let at = stage.append(Arc::clone(&node.log), record, deadline).await?;
     if let Some(why) = node.progress.halted(at.partition) {
-        return Err(Status::aborted(format!(
-            "the event was appended, but does not count, because its partition is halted: {why}"
-        )));
+        return Err(Status::aborted(format!("does not count, because its partition is halted: {why}")));
     }
 
     let token = OffsetVector([(at.partition, at.offset + 1)].into());
     let (before, after) = read(node, &plan, &requested, &sent, &decoded, &token, deadline).await?;
     let positions_after = lateness::positions(node, &token, deadline).await;
+    let history = node.plans.history();
     let source = &plan.sources[usize::from(source.0)];
-    let lateness = times.map_or(PushLateness::InTime, |times| {
-        PushLateness::of(source, times, at, [&positions_before, &positions_after])
-    });
+    let lateness =
+        PushLateness::of_import(history.plan_at(at.partition, at.offset), at, decoded.oldest, times.is_none())
+            .or_else(|| Some(PushLateness::of(source, times?, at, [&positions_before, &positions_after])))
+            .unwrap_or(PushLateness::InTime);
     let warnings: Vec<String> = lateness.warning(source).into_iter().chain(decoded.warnings).collect();
     Ok(v1::PushResponse {
         partition: at.partition.number(),
@@ -121,7 +134,7 @@ pub(super) async fn push(
         before: Some(before),
         after: Some(after),
         warning: warnings.join("; "),
-        late: lateness == PushLateness::Late,
+        late: !matches!(lateness, PushLateness::InTime | PushLateness::Unknown),
     })
 }
 
@@ -153,13 +166,10 @@ async fn decoder_for(
     let mut decoder = RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0));
     loop {
         let Some(needed) = decoder.missing_schema(&as_raw(new)) else { return Ok(decoder) };
-        let schema = node.schemas.wait_for(&needed, deadline).await.map_err(|pending| {
-            Status::failed_precondition(format!(
-                "the event was not appended: schema {}: {}",
-                needed.id,
-                pending.reason()
-            ))
-        })?;
+        let schema =
+            node.schemas.wait_for(&needed, deadline).await.map_err(|pending| {
+                Status::failed_precondition(format!("schema {}: {}", needed.id, pending.reason()))
+            })?;
         decoder.add_schema(needed.id, schema);
     }
 }
@@ -181,7 +191,7 @@ fn decode_event(mut reader: RecordDecoder, new: &NewRecord) -> Result<DecodedEve
         return Err(dead_letter_status(reason, &warning.unwrap_or_default()));
     }
     if let Some(why) = reader.explain_implausible_time() {
-        return Err(Status::invalid_argument(format!("the event was not appended: {why}")));
+        return Err(Status::invalid_argument(why));
     }
     let rows = reader.cut().map(|chunk| (chunk.max_after, chunk.rows));
     let Some((ts, rows)) = rows else { return Err(Status::internal("the event has no offsets")) };
@@ -199,10 +209,7 @@ fn decode_event(mut reader: RecordDecoder, new: &NewRecord) -> Result<DecodedEve
 }
 
 fn dead_letter_status(reason: DeadReason, why: &str) -> Status {
-    Status::invalid_argument(format!(
-        "the event was not appended, because it would become a dead letter ({}): {why}",
-        reason.name()
-    ))
+    Status::invalid_argument(format!("it would become a dead letter ({}): {why}", reason.name()))
 }
 
 /// The join key as producers write it: the text of its only part, or the canonical bytes of several.
@@ -214,15 +221,15 @@ fn producer_key(decoded: &DecodedEvent) -> Option<Vec<u8>> {
     }
 }
 
-/// The status for a read that failed after the event was appended.
+/// For a read that failed after the event was appended. The advice of a [`ReadError`], to try again, does not hold here.
 fn read_failure_status(error: ReadError) -> Status {
     match error {
-        // Retrying the push would append the event again.
-        ReadError::Redefined => Status::aborted(
-            "the event was appended, but the definitions changed before its features were read; read them again",
-        ),
-        ReadError::Behind => Status::deadline_exceeded("the event was appended, but is not visible yet"),
-        error => read_status(error),
+        ReadError::Redefined => Status::aborted("the definitions changed before its features were read"),
+        ReadError::Behind | ReadError::Stale => Status::deadline_exceeded("is not visible yet"),
+        ReadError::Rebuilding => Status::deadline_exceeded("the node is still rebuilding its state from the log"),
+        ReadError::NoReplica => Status::deadline_exceeded("no node that holds its key answers"),
+        ReadError::NoLog { .. } => Status::deadline_exceeded("the node cannot read the log"),
+        ReadError::Loading { .. } => Status::deadline_exceeded(error.to_string()),
     }
 }
 
@@ -277,7 +284,7 @@ async fn read(
     if selections.is_empty() {
         // There is nothing to read, but the event must still be visible before the reply is sent.
         if !node.reaches(token, deadline).await {
-            return Err(Status::deadline_exceeded("the event was appended, but is not visible yet"));
+            return Err(read_failure_status(ReadError::Behind));
         }
     }
     let [before, after] = [0, 1].map(|entity| {

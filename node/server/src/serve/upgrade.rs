@@ -26,6 +26,12 @@ pub(super) async fn upgrade(node: &Node, deadline: Instant) -> Result<v1::Upgrad
     let to = FormatLevel::NEWEST;
     let previous = node.plans.format_level();
     if previous < to {
+        // Its control entry would end the backfill.
+        if node.plans.latest().backfill().is_some() {
+            return Err(Status::failed_precondition(
+                "a backfill is running; wait until it has ended, or end it with `featuregrid apply --cancel`",
+            ));
+        }
         // From format level 3 on, leases depend on reads.
         selftest::check(&node.objects).await.map_err(|error| Status::failed_precondition(error.to_string()))?;
     }

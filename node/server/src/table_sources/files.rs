@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use featuregrid_actors::tables::{LoadError, SourceFile};
 use featuregrid_base::background;
 use featuregrid_object_store::settings::StoreLocation;
-use featuregrid_object_store::{BucketFile, UserBucket};
+use featuregrid_object_store::{BucketFile, DownloadError, UserBucket};
 use featuregrid_protocol::plan::{SourcePlan, TableFiles};
 use featuregrid_protocol::time::Timestamp;
 
-use super::{TableSources, waiting};
+use super::{TableCheckError, TableSources, waiting};
 use crate::input::{InputFile, RowConverter, TableNotation};
 
 /// Ends cycles of symbolic links.
@@ -45,6 +45,16 @@ impl FileSource {
                 Ok(Self::Bucket(bucket, prefix + path))
             }
         }
+    }
+
+    pub(super) fn check(&self) -> Result<(), TableCheckError> {
+        let Self::Bucket(bucket, key) = self else {
+            return self.list().map(drop).map_err(|error| TableCheckError::Missing(error.to_string()));
+        };
+        background::handle().block_on(bucket.list(key)).map(drop).map_err(|error| match error {
+            DownloadError::Unavailable(..) => TableCheckError::Unavailable(error.to_string()),
+            _ => TableCheckError::Missing(error.to_string()),
+        })
     }
 
     pub(crate) fn list(&self) -> Result<Vec<SourceFile>, LoadError> {

@@ -83,7 +83,7 @@ pub const EVENTS_INGESTED: MetricDescriptor = counter(
 pub const EVENTS_REJECTED: MetricDescriptor = counter(
     "featuregrid_events_rejected_total",
     &["source", "reason"],
-    "Dead-letter records by reason: too_large, undecodable, unknown_schema, no_timestamp, undated, future or rejected",
+    "Dead-letter records by reason: too_large, undecodable, unknown_schema, no_timestamp, undated, future, rejected or before_import",
 );
 /// Values that could not be used.
 pub const FIELDS_BAD: MetricDescriptor = counter(

@@ -231,7 +231,7 @@ fn unknown_topic(plan: &Plan, at: usize, known: TrainingMode, facts: &HistoryFac
         return None;
     }
     let (oldest, _) = facts.views.get(at)?.times?;
-    let from = plan.source_of(view).past.import.as_ref().map_or(oldest, |import| oldest.max(import.until));
+    let from = plan.source_of(view).past.import.as_ref().map_or(oldest, |import| oldest.max(import.until()));
     Some(UnknownTopic { from, first_applied: facts.first_applied_from_log(view.source)? })
 }
 

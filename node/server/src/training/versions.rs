@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, Offset, SourceId};
-use featuregrid_protocol::import::SourceImport;
+use featuregrid_protocol::import::ImportedPast;
 use featuregrid_protocol::plan::{Plan, SourcePast};
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -50,7 +50,7 @@ pub struct StoredPast(BTreeMap<SourceId, StoredSourcePast>);
 /// The fields of [`SourcePast`] that a training set uses.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct StoredSourcePast {
-    import: Option<SourceImport>,
+    import: Option<ImportedPast>,
     newest_deleted: Timestamp,
     first_load_end: Option<Offset>,
     backlog_ends: BTreeMap<u32, Offset>,

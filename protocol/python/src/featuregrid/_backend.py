@@ -173,6 +173,8 @@ class ClusterBackend:
         except _REFUSALS:
             raise
         except Error as error:
+            if error.outcome == "appended":
+                raise
             latest = error
         # From here on, even a refusal leaves the outcome of the first attempt unknown.
         for _ in self._nodes.addresses():

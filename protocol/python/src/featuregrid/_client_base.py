@@ -40,6 +40,9 @@ class ApplyOptions(TypedDict, total=False):
 
 
 class ImportOptions(TypedDict, total=False):
+    append: bool
+    start: Time | None
+    complete: bool
     skip_invalid: bool
     allow_gap: bool
     memory: str | None
@@ -130,11 +133,14 @@ class ClientBase:
 
         seconds = self._seconds(timeout)
         zone = options.get("zone")
-        end = from_micros(to_micros(plain(until), "until", zone)).isoformat()
+        values: dict[str, Any] = {**options, "until": until}
+        for name, flag in (("start", "from"), ("until", "until")):
+            if (time := values.pop(name, None)) is not None:
+                values[flag] = from_micros(to_micros(plain(time), name, zone)).isoformat()
         catalog = run_blocking(self._backend.fetch_catalog, seconds)
         with scratch_folder() as folder, progress_bar(progress, "reading the events", "records") as show:
             paths = import_paths(events, catalog.source(source), catalog, zone, folder)
-            arguments = [*flags(until=end, **options), "--", source, *paths]
+            arguments = [*flags(**values), "--", source, *paths]
             return run_blocking(partial(self._backend.import_files, arguments, show), seconds)
 
     def _explain(self, feature: str, entity: Mapping[str, Any], options: ExplainOptions) -> dict[str, Any]:
@@ -146,6 +152,10 @@ class ClientBase:
         given = [f"--request={name}={text}" for name, text in request.items() if text is not None]
         keys = [f"{name}={key_text(plain(value))}" for name, value in entity.items()]
         return self._backend.run_command(["explain"], [JSON, *flags(**values), *given, "--", feature, *keys])
+
+    def _imports(self, source: str | None) -> list[dict[str, Any]]:
+        intervals: list[dict[str, Any]] = self._backend.run_command(["status"], [JSON]).get("imports", [])
+        return [interval for interval in intervals if source in (None, interval["source"])]
 
     def _health(self, view: str | None) -> dict[str, Any]:
         return self._backend.run_command(["health"], [JSON, *(["--", view] if view else [])])

@@ -25,6 +25,8 @@ _ARGUMENTS = {
     "--zone UTC": 'zone="UTC"',
     "--skip-invalid": "skip_invalid=True",
     "--allow-gap": "allow_gap=True",
+    "--append": "append=True",
+    "--complete": "complete=True",
     "--scan all": 'scan="all"',
     "`--view`": "`views`",
     "`--as-of-column`": "`as_of_column`",
@@ -70,7 +72,7 @@ def run_program(
     except ValueError:
         report = {}
     is_done = process.returncode == 0 and (report or not has_report)
-    if is_done or report.keys() & {"mistakes", "check"}:
+    if is_done or report.keys() & {"mistakes", "check", "accounting"}:
         for line in process.stderr.splitlines():
             if line.startswith("warning: "):
                 warn(line.removeprefix("warning: "))

@@ -77,4 +77,7 @@ def error_of(address: str, call: Any) -> errors.Error:
     # A node of the first release ignores the field `features`, which every read has, and refuses with these words.
     if code == StatusCode.UNIMPLEMENTED or details == "name the feature views, or a feature service":
         return errors.UnsupportedNode(f"{address}: {details or 'unknown method'} (upgrade it to the package's release)")
-    return _ERRORS.get(code, errors.Error)(f"{address}: {details}")
+    error = _ERRORS.get(code, errors.Error)(f"{address}: {details}")
+    if ("featuregrid-outcome", "appended") in (call.trailing_metadata() or ()):
+        error.outcome = "appended"
+    return error

@@ -88,6 +88,10 @@ class AsyncClient(ClientBase):
         """See `Client.import_events`. It runs in a thread, which cancelling does not end."""
         return await asyncio.to_thread(self._import_events, source, events, until, timeout, progress, options)
 
+    async def imports(self, source: str | None = None) -> list[dict[str, Any]]:
+        """See `Client.imports`."""
+        return await asyncio.to_thread(self._imports, source)
+
     async def explain(
         self, feature: str, entity: Mapping[str, Any], **options: Unpack[ExplainOptions]
     ) -> dict[str, Any]:

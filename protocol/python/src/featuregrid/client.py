@@ -127,18 +127,25 @@ class Client(ClientBase):
     ) -> dict[str, Any]:
         """Adds past events to a source with `featuregrid import`, and returns its report when reads include them.
 
-        A second import replaces the first.
+        A second import replaces the first, unless it has `append` or `start`.
 
         Args:
             source: Its name.
             events: A frame, a list of dicts, or one or several files or folders, in any order.
             until: The events count before this time, and the topic from then on.
+            append: Whether to add the time from the `until` of the last import to this one.
+            start: Replaces only the time from here to `until`, like `--from`.
+            complete: Whether the source had no event before its imports, so that no window lacks any.
             timeout, progress: As in `apply`.
             skip_invalid: Whether to count rows without a usable time, instead of failing.
             allow_gap: Whether to continue although events between these and the topic are missing.
             memory, zone, decimal_mark, date_order: As in `training_set`.
         """
         return self._import_events(source, events, until, timeout, progress, options)
+
+    def imports(self, source: str | None = None) -> list[dict[str, Any]]:
+        """Returns the imported intervals in order of time, each with `source`, `from`, `until` and `rows`."""
+        return self._imports(source)
 
     def explain(self, feature: str, entity: Mapping[str, Any], **options: Unpack[ExplainOptions]) -> dict[str, Any]:
         """Returns the report of `featuregrid explain`: a value with its window and tiles, or with its inputs.

@@ -75,7 +75,7 @@ impl ProblemList {
         }
         for source in &status.truncated_sources {
             let remedy = format!("`featuregrid import {source} FILES --until TIME` adds their events");
-            self.add(Neutral, format!("The topic of `{source}` had already deleted records; {remedy}"));
+            self.add(Neutral, format!("The topic of `{source}` had already deleted records, or its import begins later than its events; {remedy}"));
         }
         if (1..status.newest_format_level).contains(&status.format_level) {
             self.add(Neutral, "When all nodes run this release, `featuregrid upgrade` raises the format level");

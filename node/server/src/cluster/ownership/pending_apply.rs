@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use featuregrid_actors::ownership::ProposalOutcome;
 use featuregrid_actors::ownership::control::LevelUpgrade;
 use featuregrid_actors::ownership::engine::ProposeError;
+use featuregrid_protocol::backfill::BackfillRequest;
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::control::ControlDecision;
 use featuregrid_protocol::format_level::FormatLevel;
@@ -58,12 +59,11 @@ impl RequestedChange {
     pub(super) fn is_in_force(&self, latest: &ControlChange, level: FormatLevel) -> bool {
         match (self, latest) {
             (Self::Level(upgrade), _) => level >= upgrade.to,
-            (
-                Self::Entry { change: ControlChange::Backfill { request, .. }, .. },
-                ControlChange::Backfill { request: other, .. },
-            ) => {
-                (&request.definitions, &request.rebuild) == (&other.definitions, &other.rebuild)
-                    && request.imports().eq(other.imports())
+            (Self::Entry { change, .. }, _)
+                if let Some((own, other)) = change.backfill_request().zip(latest.backfill_request()) =>
+            {
+                let import = |request: &BackfillRequest| request.import.as_ref().map(|it| (it.source, it.id));
+                (&own.definitions, &own.rebuild, import(&own)) == (&other.definitions, &other.rebuild, import(&other))
             }
             (Self::Entry { change, .. }, _) => change == latest,
         }

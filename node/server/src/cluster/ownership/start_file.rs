@@ -6,8 +6,11 @@
 use std::io::{self, Write as _};
 use std::path::Path;
 
+use featuregrid_protocol::ids::ControlIndex;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
+
+use crate::state::plans::PlanRegistry;
 
 /// What a node stores in its data folder about its definitions file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,12 +20,19 @@ pub struct LastStart {
     active_hash: u64,
     /// The two hashes combined, so that damage is not taken for an edit. Earlier releases neither write nor read it.
     check: Option<u64>,
+    /// The control entry that answered when the node had last started. Releases before 0.3.0 do not write it.
+    index: Option<ControlIndex>,
 }
 
 impl LastStart {
     fn new(file: &str, active: &str) -> Self {
         let [file_hash, active_hash] = [file, active].map(|text| xxh3_64(text.as_bytes()));
-        Self { file_hash, active_hash, check: Some(file_hash.wrapping_add(active_hash)) }
+        Self { file_hash, active_hash, check: Some(file_hash.wrapping_add(active_hash)), index: None }
+    }
+
+    /// Whether no entry before `index`, which has the definitions `text`, has answered since this start.
+    pub(super) fn began_at(&self, index: ControlIndex, text: &str) -> bool {
+        self.index.map_or_else(|| xxh3_64(text.as_bytes()) == self.active_hash, |own| own >= index)
     }
 
     /// A missing or unreadable record is treated like a new data folder.
@@ -33,16 +43,24 @@ impl LastStart {
     }
 
     /// Records that the node runs with the text `file`, whether that was applied or not.
-    pub(crate) fn record_or_warn(path: &Path, file: &str, active: &str) {
-        if let Err(error) = Self::record(path, file, active) {
+    pub(crate) fn record_start(path: &Path, file: &str, plans: &PlanRegistry) {
+        let active = plans.latest();
+        // The definitions that answer during the backfill of the file are the version before it, to which an edit may return.
+        let is_backfilled =
+            active.backfill().is_some_and(|it| it.request.import.is_none() && it.request.definitions == file);
+        let index = ControlIndex(active.index.0 + u64::from(is_backfilled));
+        if let Err(error) = Self::record(path, file, &plans.text(active.index), index) {
             let path = path.display();
             tracing::warn!(%path, %error, "cannot record the definitions file; the next start may take it as edited");
         }
     }
 
-    fn record(path: &Path, file: &str, active: &str) -> io::Result<()> {
+    fn record(path: &Path, file: &str, active: &str, index: ControlIndex) -> io::Result<()> {
+        let last = Self::load(path);
         let start = Self::new(file, active);
-        if Self::load(path).is_some_and(|last| last.file_hash == start.file_hash) {
+        let start =
+            Self { index: Some(index), ..last.filter(|last| last.file_hash == start.file_hash).unwrap_or(start) };
+        if last == Some(start) {
             return Ok(());
         }
         // In place: after a crash, a torn record is safer than the previous one, which would count as an edit.
@@ -58,6 +76,8 @@ pub(super) struct DifferingFile<'t> {
     pub(super) text: &'t str,
     pub(super) active: &'t str,
     pub(super) was_active_before: bool,
+    /// Whether it was in force or being backfilled at any time since the last start.
+    pub(super) was_applied_since_start: bool,
     pub(super) adds_source: bool,
     pub(super) has_serving_peer: bool,
     pub(super) last_start: Option<LastStart>,
@@ -69,9 +89,11 @@ impl DifferingFile<'_> {
         let start = LastStart::new(self.text, self.active);
         match self.last_start {
             _ if self.has_serving_peer => Some("other nodes are serving"),
-            Some(last) if last.file_hash != start.file_hash => None,
+            Some(last) if last.file_hash != start.file_hash => {
+                self.was_applied_since_start.then_some("the file was applied, and the definitions have changed since")
+            }
             // Below format level 3 only a start can add a source, so that request stays open until the next change.
-            Some(last) if self.adds_source && last == start => None,
+            Some(last) if self.adds_source && last.active_hash == start.active_hash => None,
             Some(_) => Some("the file was not edited since the last start of this node"),
             None => self.was_active_before.then_some("the file is an earlier version"),
         }
@@ -86,6 +108,7 @@ mod tests {
         text: "file",
         active: "active",
         was_active_before: false,
+        was_applied_since_start: false,
         adds_source: false,
         has_serving_peer: false,
         last_start: None,
@@ -100,6 +123,7 @@ mod tests {
         let edited = DifferingFile { last_start: Some(LastStart::new("active", "active")), ..NEW_FOLDER };
         assert!(is_applied(edited));
         assert!(is_applied(DifferingFile { was_active_before: true, ..edited }));
+        assert!(!is_applied(DifferingFile { was_applied_since_start: true, ..edited }));
         assert!(!is_applied(DifferingFile { has_serving_peer: true, ..edited }));
         assert!(!is_applied(DifferingFile { last_start: Some(LastStart::new("file", "active")), ..edited }));
     }
@@ -115,7 +139,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("hash");
         for (active, expected) in [("active", true), ("later", false)] {
-            LastStart::record(&path, "file", active).unwrap();
+            LastStart::record(&path, "file", active, ControlIndex(0)).unwrap();
             let file = DifferingFile { active, adds_source: true, last_start: LastStart::load(&path), ..NEW_FOLDER };
             assert_eq!(is_applied(file), expected);
         }

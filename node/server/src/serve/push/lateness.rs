@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use featuregrid_protocol::plan::{LatePolicy, LatenessClock, SourcePlan};
+use featuregrid_protocol::plan::{LatePolicy, LatenessClock, Plan, SourcePlan};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition, PartitionPositions};
 use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::Timestamp;
@@ -15,6 +15,11 @@ pub(super) enum PushLateness {
     Late,
     /// The events that arrived around it are so far apart that its place among them decides.
     Unknown,
+    /// An import has the events before this time. From format level 4 on, the event is a dead letter.
+    BeforeImport {
+        until: Timestamp,
+        is_stored: bool,
+    },
 }
 
 /// The positions of one of the node's ranges, once it has reached `at_least`. Empty if the node has none.
@@ -25,6 +30,15 @@ pub(super) async fn positions(node: &Node, at_least: &OffsetVector, deadline: In
 }
 
 impl PushLateness {
+    /// `None` unless an import of `plan`, which is in force at the event, keeps it from counting.
+    pub(super) fn of_import(plan: &Plan, at: Position, oldest: Timestamp, is_admitted: bool) -> Option<Self> {
+        let Position { partition, offset } = at;
+        let is_stored = !is_admitted && plan.arrives_after_import(partition, offset, oldest);
+        let is_replaced = plan.source(partition.source())?.is_replaced(partition, offset, oldest);
+        (is_stored || is_replaced)
+            .then(|| Self::BeforeImport { until: plan.imported_until(partition.source()), is_stored })
+    }
+
     /// `oldest` is the event's time, and `logged` that of its record.
     pub(super) fn of(
         source: &SourcePlan,
@@ -60,6 +74,16 @@ impl PushLateness {
     pub(super) fn warning(self, source: &SourcePlan) -> Option<String> {
         let verb = match self {
             Self::InTime => return None,
+            Self::BeforeImport { until, is_stored } => {
+                let remedy = match is_stored {
+                    true => "unless the files have it, `featuregrid dlq replay --reason before_import` applies it",
+                    false => "unless the files have it, add it to them and import them again",
+                };
+                return Some(format!(
+                    "the event lies before {until}, the --until of the import of `{}`, so no feature counts it; {remedy}",
+                    source.name
+                ));
+            }
             Self::Late => "is late, so no feature counts it: it is",
             Self::Unknown => "may be late: it is now",
         };

@@ -10,9 +10,9 @@ use featuregrid_protocol::plan::{Plan, RecordPart};
 use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
+use super::stage::PushStage;
 use super::{decode_event, decoder_for, producer_key};
 use crate::node::Node;
-use crate::serve::append::append;
 
 pub(super) async fn push(
     node: &Node,
@@ -20,6 +20,7 @@ pub(super) async fn push(
     table: SourceId,
     request: v1::PushRequest,
     deadline: Instant,
+    stage: &mut PushStage,
 ) -> Result<v1::PushResponse, Status> {
     let source = &plan.sources[usize::from(table.0)];
     let name = &source.name;
@@ -52,8 +53,8 @@ pub(super) async fn push(
         record.key = producer_key(&decoded);
     }
     let producer = node.backfills.context.table_sources.producer(plan, table);
-    let (log, source) = producer.map_err(|error| Status::unavailable(format!("the row was not appended: {error}")))?;
-    let at = append(log, NewRecord { source, ..record }, deadline).await?;
+    let (log, source) = producer.map_err(|error| Status::unavailable(error.to_string()))?;
+    let at = stage.append(log, NewRecord { source, ..record }, deadline).await?;
     Ok(v1::PushResponse {
         partition: at.partition.number(),
         offset: at.offset,

@@ -43,23 +43,38 @@ impl OwnershipEventLoop {
         let history = plans.history();
         let earlier = history.iter().rfind(|it| *plans.text(it.index) == *settings.definitions);
         let adds_source = !can_backfill && requested.sources.iter().any(|it| active.source_id(&it.name).is_none());
+        let since_start = settings.last_start.and_then(|last| {
+            history.iter().rfind(|it| last.began_at(it.index, &plans.text(it.index))).map(|it| it.index)
+        });
+        let was_applied_since_start = history.iter().filter(|it| Some(it.index) >= since_start).any(|it| {
+            let is_backfilled = it.plan.backfill().is_some_and(|it| it.request.definitions == settings.definitions);
+            is_backfilled || *plans.text(it.index) == *settings.definitions
+        });
         let file = DifferingFile {
             text: &settings.definitions,
             active: &self.definitions,
             was_active_before: earlier.is_some(),
+            was_applied_since_start,
             adds_source,
             has_serving_peer: self.cluster_view.has_serving_peer(),
             last_start: settings.last_start,
         };
         let reason = match file.reason_to_ignore() {
             Some(reason) => reason,
-            None if settings.awaited_log.is_some() || can_backfill && may_need_events(settings, &active)? => {
+            None if settings.awaited_log.is_some()
+                || active.running_import().is_some()
+                || can_backfill && may_need_events(settings, &active)? =>
+            {
                 self.must_backfill_file = true;
                 return Ok(());
             }
             None => match self.activate_file(deadline, settings, &active, plans.format_level()) {
                 Ok(()) if self.definitions == settings.definitions => return Ok(()),
                 Ok(()) => "another node activated its file first",
+                Err(OwnershipTaskError::Timeout(_)) if can_backfill => {
+                    self.must_backfill_file = true;
+                    return Ok(());
+                }
                 // The last attempt may still succeed, and a running node could not read a new source.
                 Err(OwnershipTaskError::Timeout(_)) if !adds_source => "the file could not be activated in time",
                 Err(error) => return Err(error),

@@ -1,0 +1,268 @@
+//! Compares an import with the events of the topic, so that none falls between the two, and decides what it lacks.
+
+use std::ops::ControlFlow;
+
+use featuregrid_protocol::import::{ImportId, ImportedPast};
+use featuregrid_protocol::time::{Span, Timestamp};
+
+const HOUR: Span = Span::seconds(3600);
+
+/// An import, as its client describes it.
+#[derive(Clone, Copy, Debug)]
+pub struct ImportProposal {
+    pub id: ImportId,
+    /// [`Timestamp::MIN`] if it replaces all earlier imports.
+    pub from: Timestamp,
+    pub until: Timestamp,
+    pub rows: u64,
+    /// The times of its oldest and its newest event.
+    pub oldest: Timestamp,
+    pub newest: Timestamp,
+    /// The same for all rows of the files, also those outside of its interval.
+    pub oldest_in_files: Timestamp,
+    pub newest_in_files: Timestamp,
+    /// The user states that the source had no event before its imports.
+    pub is_complete: bool,
+}
+
+impl ImportProposal {
+    #[must_use]
+    pub fn replaces_all(&self) -> bool {
+        self.from == Timestamp::MIN
+    }
+
+    /// Whether it would change nothing.
+    #[must_use]
+    pub fn is_part_of(&self, past: &ImportedPast) -> bool {
+        let own = past.interval_at(self.from);
+        let own = own.filter(|it| (it.id, it.from, it.until, it.rows()) == (self.id, self.from, self.until, self.rows));
+        own.is_some() && (!self.is_complete || past.missing_before == Timestamp::MIN)
+    }
+}
+
+/// One pass over the events of the topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SeamPass {
+    /// Looks for an event before the files of a first import.
+    Beginning,
+    /// Reads the end of such an import, or all of an interval.
+    End,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct ImportSeam {
+    proposal: ImportProposal,
+    is_first: bool,
+    /// The events of the topic that count today and that it replaces begin here.
+    replaces_from: Timestamp,
+    /// No event that the topic and the event history lack is newer.
+    pub newest_missing: Timestamp,
+    /// Whether the topic has such an event at all, one before the oldest row, and one after the newest.
+    replaces_events: bool,
+    files_begin_late: bool,
+    files_end_early: bool,
+    /// Events of the topic in the hour before `until`. Incomplete if the files end early.
+    pub last_hour_events: u64,
+}
+
+impl ImportSeam {
+    #[must_use]
+    pub fn new(proposal: ImportProposal, earlier: Option<&ImportedPast>, newest_missing: Timestamp) -> Self {
+        Self {
+            proposal,
+            is_first: earlier.is_none(),
+            replaces_from: earlier.filter(|_| !proposal.replaces_all()).map_or(Timestamp::MIN, ImportedPast::until),
+            newest_missing,
+            replaces_events: false,
+            files_begin_late: false,
+            files_end_early: false,
+            last_hour_events: 0,
+        }
+    }
+
+    /// The event time from which a pass must read; `None` if it is not needed.
+    #[must_use]
+    pub fn start_of(&self, pass: SeamPass) -> Option<Timestamp> {
+        let ImportProposal { until, newest_in_files, is_complete, .. } = self.proposal;
+        match pass {
+            SeamPass::Beginning => (self.is_first && !is_complete).then_some(Timestamp::MIN),
+            SeamPass::End if self.proposal.replaces_all() => Some(newest_in_files.min(until - HOUR)),
+            SeamPass::End => (self.replaces_from < until).then_some(self.replaces_from),
+        }
+    }
+
+    /// Takes the next event of a partition, in which later ones before `late_before` are late. Breaks if the rest of
+    /// the partition cannot change the result.
+    pub fn observe(&mut self, pass: SeamPass, time: Timestamp, late_before: Timestamp) -> ControlFlow<()> {
+        let ImportProposal { until, oldest_in_files, newest_in_files, .. } = self.proposal;
+        if (self.replaces_from..until).contains(&time) {
+            self.replaces_events = true;
+            self.files_begin_late |= time < oldest_in_files;
+            self.files_end_early |= time > newest_in_files;
+            self.last_hour_events += u64::from(pass == SeamPass::End && time >= until - HOUR);
+        }
+        // An addition must not miss a late event that was replayed, however far behind it is.
+        let may_be_addition = !self.proposal.replaces_all() && !self.replaces_events;
+        let is_done = match pass {
+            SeamPass::Beginning => self.files_begin_late || late_before >= oldest_in_files,
+            SeamPass::End => self.files_end_early || late_before >= until && !may_be_addition,
+        };
+        if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+
+    /// The latest `until` that is certain to be safe, if there is such a bound.
+    #[must_use]
+    pub fn safe_until(&self) -> Option<Timestamp> {
+        self.files_end_early.then(|| self.proposal.newest_in_files + Span::TICK)
+    }
+
+    /// Whether events of the topic would be missing within the interval.
+    #[must_use]
+    pub fn has_gap(&self) -> bool {
+        self.files_end_early || self.files_begin_late && !self.proposal.replaces_all()
+    }
+
+    /// Whether it follows the last interval, and the state has no event of its own.
+    #[must_use]
+    pub fn only_adds(&self) -> bool {
+        let ImportProposal { from, .. } = self.proposal;
+        !self.proposal.replaces_all()
+            && from == self.replaces_from
+            && !self.replaces_events
+            && self.newest_missing < from
+    }
+
+    /// The new [`ImportedPast::missing_before`]. An import only moves that time, unless it drops older events.
+    #[must_use]
+    pub fn missing_before(&self, earlier: Option<&ImportedPast>) -> Timestamp {
+        let ImportProposal { until, oldest, is_complete, .. } = self.proposal;
+        let before_files = oldest - Span::TICK;
+        let drops_older = match earlier {
+            None => self.files_begin_late,
+            Some(earlier) => self.proposal.replaces_all() && earlier.oldest.is_some_and(|it| it < oldest),
+        };
+        let missing = earlier.map_or(self.newest_missing, |earlier| earlier.missing_before);
+        if is_complete {
+            Timestamp::MIN
+        } else if drops_older {
+            before_files
+        } else if until <= missing && !self.proposal.replaces_all() {
+            // No import has the time between the two.
+            missing
+        } else {
+            missing.min(before_files)
+        }
+    }
+
+    /// The interval in which events would be missing, and what to do.
+    #[must_use]
+    pub fn refusal(&self) -> Option<String> {
+        let Self { newest_missing, replaces_from, .. } = *self;
+        let ImportProposal { until, oldest_in_files: oldest, newest_in_files: newest, .. } = self.proposal;
+        let advice = "or add --allow-gap";
+        match self.safe_until() {
+            _ if replaces_from < until && until <= newest_missing => Some(format!(
+                "events from {until} to {newest_missing} may be missing, because the topic has deleted them; export files that reach further, and set --until after {newest_missing}, {advice}"
+            )),
+            Some(safe) if safe > newest_missing => Some(format!(
+                "events from {newest} to {until} would be missing, because the files end there and the topic has more; set --until to {safe}, {advice}"
+            )),
+            Some(_) => Some(format!(
+                "events from {newest} to {until} would be missing, because the files end there and the topic has more; export files that reach beyond {newest_missing}, {advice}"
+            )),
+            None => self.has_gap().then(|| format!(
+                "events from {replaces_from} to {oldest} would be missing, because the files begin there and the topic has earlier ones; export files that reach back to {replaces_from}, {advice}"
+            )),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_protocol::ids::SourceId;
+    use featuregrid_protocol::import::{ImportChange, SourceImport};
+
+    use super::*;
+
+    const NONE: i64 = Timestamp::MIN.0;
+
+    /// Files with events from `oldest` to `newest`.
+    fn files(from: i64, [oldest, newest]: [i64; 2], until: i64) -> ImportProposal {
+        let [from, oldest, newest, until] = [from, oldest, newest, until].map(Timestamp);
+        let [oldest_in_files, newest_in_files] = [oldest, newest];
+        let id = ImportId(1);
+        ImportProposal {
+            id,
+            from,
+            until,
+            rows: 2,
+            oldest,
+            newest,
+            oldest_in_files,
+            newest_in_files,
+            is_complete: false,
+        }
+    }
+
+    /// An import of the events from 50 to 90, until 100.
+    fn earlier(missing_before: i64) -> ImportedPast {
+        let [until, newest, newest_missing] = [100, 90, missing_before].map(Timestamp);
+        let import = SourceImport { id: ImportId(1), until, rows: 2, newest, newest_missing };
+        ImportChange { oldest: Some(Timestamp(50)), ..ImportChange::replacing_all(SourceId(0), import) }.apply(None)
+    }
+
+    fn seam(proposal: ImportProposal, earlier: Option<&ImportedPast>, deleted: i64, topic: &[i64]) -> ImportSeam {
+        let mut seam = ImportSeam::new(proposal, earlier, Timestamp(deleted));
+        for pass in [SeamPass::Beginning, SeamPass::End] {
+            let Some(start) = seam.start_of(pass) else { continue };
+            let mut events = topic.iter().map(|time| Timestamp(*time)).filter(|time| *time >= start);
+            let _ = events.try_for_each(|time| seam.observe(pass, time, time));
+        }
+        seam
+    }
+
+    #[test]
+    fn first_import_moves_what_is_missing_and_flags_only_what_it_drops() {
+        let missing = |proposal, deleted, topic| seam(proposal, None, deleted, topic).missing_before(None).0;
+        let short = files(NONE, [50, 90], 100);
+        assert_eq!(missing(short, NONE, &[60, 200]), NONE);
+        assert_eq!(missing(short, NONE, &[40, 200]), 49);
+        assert_eq!(missing(short, 80, &[85]), 49);
+        assert_eq!(missing(short, 20, &[60]), 20);
+        assert_eq!(missing(ImportProposal { is_complete: true, ..short }, 80, &[40]), NONE);
+    }
+
+    #[test]
+    fn later_import_keeps_what_is_missing_unless_it_has_or_drops_older_rows() {
+        let missing = |proposal, before| {
+            let earlier = earlier(before);
+            seam(proposal, Some(&earlier), NONE, &[]).missing_before(Some(&earlier)).0
+        };
+        assert_eq!([NONE, 49].map(|before| missing(files(NONE, [70, 90], 100), before)), [69, 69]);
+        assert_eq!([NONE, 49].map(|before| missing(files(NONE, [10, 90], 100), before)), [NONE, 9]);
+        assert_eq!([NONE, 49].map(|before| missing(files(100, [110, 190], 200), before)), [NONE, 49]);
+        assert_eq!([40, 50].map(|until| missing(files(0, [10, 30], until), 49)), [49, 9]);
+    }
+
+    #[test]
+    fn append_only_adds_if_the_topic_has_no_event_of_its_interval() {
+        let earlier = earlier(NONE);
+        let only_adds = |deleted, topic| seam(files(100, [110, 190], 200), Some(&earlier), deleted, topic).only_adds();
+        assert!(only_adds(NONE, &[]) && only_adds(70, &[80, 250]));
+        assert!(!only_adds(NONE, &[150]) && !only_adds(120, &[250]));
+        assert!(!only_adds(NONE, &[250, 900, 150]), "a late event was replayed");
+        assert!(!seam(files(60, [70, 190], 200), Some(&earlier), NONE, &[]).only_adds());
+    }
+
+    #[test]
+    fn events_that_neither_side_would_count_are_refused() {
+        let earlier = earlier(NONE);
+        let refusal = |proposal, deleted, topic| seam(proposal, Some(&earlier), deleted, topic).refusal();
+        let day = files(100, [110, 190], 200);
+        assert!(refusal(day, NONE, &[105]).unwrap().contains("the files begin there"));
+        assert!(refusal(day, NONE, &[195]).unwrap().contains("the files end there"));
+        assert!(refusal(day, 200, &[]).unwrap().contains("the topic has deleted them"));
+        assert_eq!(refusal(day, NONE, &[95, 110, 190, 200]), None);
+        assert_eq!(refusal(files(60, [70, 75], 80), 200, &[65, 78]), None, "these events were replaced before");
+    }
+}

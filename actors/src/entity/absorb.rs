@@ -1,0 +1,83 @@
+//! Adds all rows of one page to another page of the same ladder and key. The result is that of applying the rows.
+
+use featuregrid_protocol::time::Timestamp;
+
+use super::heap::RowTexts;
+use super::page::{EntityPage, POSITION_WORDS, PageMemory};
+use super::rows::TileRows;
+use crate::aggregate::{CellForm, merge};
+use crate::window::LadderBounds;
+
+impl<M: PageMemory> EntityPage<'_, M> {
+    /// Neither page may have been folded beyond `bounds`.
+    pub(crate) fn absorb<N: PageMemory>(
+        &mut self,
+        other: &mut EntityPage<'_, N>,
+        bounds: &LadderBounds,
+        leaving: &mut Vec<u64>,
+    ) {
+        // Tiles of the same time then have the same level and start.
+        self.fold(bounds, leaving);
+        other.fold(bounds, leaving);
+        self.add_weight_of(other);
+        if !self.fits_narrow() || self.form() != other.form() {
+            self.make_wide();
+            other.make_wide();
+        }
+        self.set_newest_tiled(self.newest_tiled().max(other.newest_tiled()));
+        let positions = other.memory.words()[other.positions_at()..].as_chunks::<POSITION_WORDS>().0;
+        for [partition, place, newest] in &positions[..other.positions_len()] {
+            self.record_position(*partition as u32, *place, Timestamp(*newest as i64));
+        }
+        self.absorb_tiles(other);
+        for index in 0..other.raw_len() {
+            let row = other.raw(index);
+            let (words, at) = self.insert_raw(row.order());
+            words.copy_from_slice(row.words());
+            if self.shape.text_columns > 0 {
+                self.memory.heap_mut().insert_texts(at, RowTexts::from(other.memory.heap().texts(index)));
+            }
+        }
+        self.flush_raw_rows(bounds, leaving);
+    }
+
+    fn make_wide(&mut self) {
+        if self.form() == CellForm::Narrow {
+            self.widen();
+        }
+    }
+
+    fn absorb_tiles<N: PageMemory>(&mut self, other: &EntityPage<'_, N>) {
+        let shape = self.shape;
+        let form = self.form();
+        let gathers = !shape.collection_specs.is_empty();
+        let gathered = other.memory.heap();
+        if gathers {
+            self.memory.heap_mut().drop_cache();
+        }
+        if shape.lifetime {
+            shape.cells.merge(self.lifetime_mut(), form, other.lifetime());
+            if gathers {
+                self.memory.heap_mut().add_to_lifetime(|own| merge(own, gathered.lifetime()));
+            }
+        }
+        for level in (0..shape.levels.len()).rev() {
+            for from in other.level_start(level)..other.level_start(level) + other.level_len(level) {
+                let (start, cells) = other.tile(from);
+                let to = self.find_or_insert(level, start);
+                shape.cells.merge(self.tile_mut(to), form, cells);
+                if gathers {
+                    self.memory.heap_mut().add_to_tile(to, |own| merge(own, gathered.tile(from)));
+                }
+                if !shape.exact {
+                    continue;
+                }
+                let heap = self.memory.heap_mut();
+                match gathered.rows(from).stored(shape) {
+                    Some(rows) => rows.for_each(|(row, texts)| heap.add_row(to, shape, row, texts)),
+                    None => heap.set_rows(to, TileRows::TooMany),
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Finds a time without events in an export that is too long to be a pause, such as a month that a query left out.
+
+use featuregrid_protocol::time::{Span, Timestamp};
+
+/// Nights and weekends are ordinary, and a missing day is not; the two cannot be told apart.
+const HOLE_MIN: Span = Span::seconds(86_400);
+/// Random arrivals do not leave a gap of so many times their mean distance.
+const MEAN_GAPS_MIN: i64 = 20;
+
+#[derive(Debug, Default)]
+pub(super) struct HoleFinder {
+    first: Option<Timestamp>,
+    last: Timestamp,
+    gaps: i64,
+    /// The start and the end of those of at least [`HOLE_MIN`].
+    long_gaps: Vec<[Timestamp; 2]>,
+}
+
+impl HoleFinder {
+    /// Takes the times in order.
+    pub(super) fn add(&mut self, time: Timestamp) {
+        if self.first.is_some() {
+            self.gaps += 1;
+            self.long_gaps.extend((time - self.last >= HOLE_MIN).then_some([self.last, time]));
+        }
+        self.first.get_or_insert(time);
+        self.last = time;
+    }
+
+    pub(super) fn warning(&self) -> Option<String> {
+        let all = (self.last - self.first?).0;
+        let is_hole = |[from, to]: &&[Timestamp; 2]| {
+            let length = (*to - *from).0;
+            self.gaps > 1 && length / MEAN_GAPS_MIN > (all - length) / (self.gaps - 1)
+        };
+        let holes = self.long_gaps.iter().filter(is_hole);
+        let [from, to] = holes.clone().max_by_key(|[from, to]| *to - *from)?;
+        let others = match holes.count() - 1 {
+            0 => String::new(),
+            more => format!(", and in {more} shorter holes"),
+        };
+        Some(format!(
+            "the files have no event between {from} and {to}{others}; if the source had some, values are too low until you import them with --from and --until"
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn warning(hours: impl IntoIterator<Item = i64>) -> Option<String> {
+        let mut finder = HoleFinder::default();
+        hours.into_iter().for_each(|hour| finder.add(Timestamp(hour * 3_600_000_000)));
+        finder.warning()
+    }
+
+    #[test]
+    fn only_a_long_and_unusual_gap_is_a_hole() {
+        assert_eq!(warning([]), None);
+        assert_eq!(warning([0, 9_000]), None);
+        assert_eq!(warning((0..100).map(|day| day * 24 * 7)), None);
+        assert_eq!(warning((0..100).chain(120..200)), None);
+        let found = warning((0..24).chain(48..72)).unwrap();
+        assert!(found.contains("between 1970-01-01T23:00:00Z and 1970-01-03T00:00:00Z;"), "{found}");
+        assert!(warning((0..20).chain(50..80).map(|day| day * 24)).is_some());
+    }
+}

@@ -1,0 +1,31 @@
+//! Asks a person before a change that loses something. A script is only warned, so that it works as it always has.
+
+use std::io::{IsTerminal, Write};
+
+use anyhow::ensure;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct ConfirmArguments {
+    /// Do not ask on a terminal before something is lost.
+    #[arg(long, short = 'y')]
+    yes: bool,
+}
+
+impl ConfirmArguments {
+    pub(super) fn would_ask(&self) -> bool {
+        !self.yes && std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
+    }
+
+    /// Fails unless the person agrees to the warnings that were just printed.
+    pub(super) fn ask(&self) -> anyhow::Result<()> {
+        if !self.would_ask() {
+            return Ok(());
+        }
+        eprint!("Continue? [y/N] ");
+        std::io::stderr().flush()?;
+        let mut answer = String::new();
+        std::io::stdin().read_line(&mut answer)?;
+        ensure!(matches!(&*answer.trim().to_lowercase(), "y" | "yes"), "cancelled; nothing has changed");
+        Ok(())
+    }
+}

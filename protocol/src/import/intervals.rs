@@ -1,0 +1,378 @@
+//! All imports of a source as consecutive intervals of event time, and how a control entry changes them.
+//!
+//! ```text
+//! event time   MIN ----------- U1 ------ U2 ------ U3 -------->
+//!              | first import  | append  | append  | the log
+//! rows         0               812       840       871
+//! ```
+//! The rows of all intervals are numbered consecutively. An interval that loses a part to a later import keeps its
+//! stored files, and names fewer of their rows.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{ImportId, SourceImport};
+use crate::control::ActivationPoint;
+use crate::ids::{Offset, PartitionId, SourceId};
+use crate::position::OffsetVector;
+use crate::time::{Span, Timestamp};
+
+/// What a source has from files. It has at least one interval.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "OwnedPast", into = "OwnedPast")]
+pub struct ImportedPast {
+    /// Shared, because a node keeps the plan of every control entry, and each append adds two.
+    intervals: Arc<[Arc<ImportInterval>]>,
+    /// The time of its oldest event, unless it was imported below format level 4.
+    pub oldest: Option<Timestamp>,
+    /// The time of the newest event that may precede its rows; [`Timestamp::MIN`] if none does.
+    pub missing_before: Timestamp,
+}
+
+/// The events of `from..until`, which come from one import.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportInterval {
+    pub id: ImportId,
+    /// [`Timestamp::MIN`] in the first one.
+    pub from: Timestamp,
+    pub until: Timestamp,
+    /// The number of its first row among those of all intervals.
+    pub first_row: Offset,
+    /// Its rows in the files of `id`.
+    pub stored: Range<Offset>,
+    /// No event of it is newer.
+    pub newest: Timestamp,
+    /// It replaces events of the log that it lacks.
+    pub has_gap: bool,
+    /// `None` below format level 4, where it also replaces the records that arrive later.
+    pub cutover: Option<LogCutover>,
+}
+
+/// Where the log ended when an import began. The import replaces only the records before that (PROTOCOLS G R6).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogCutover {
+    /// By partition number, because a training set compiles its own definitions, which may number the sources differently.
+    offsets: BTreeMap<u32, Offset>,
+    /// Each partition had reached this maximum event time by then.
+    reached: Timestamp,
+}
+
+/// An import, as a control entry has it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportChange {
+    pub source: SourceId,
+    pub scope: ImportScope,
+    pub id: ImportId,
+    pub until: Timestamp,
+    pub rows: u64,
+    pub oldest: Option<Timestamp>,
+    pub newest: Timestamp,
+    /// See [`ImportInterval::has_gap`].
+    pub has_gap: bool,
+    /// The new [`ImportedPast::missing_before`].
+    pub missing_before: Timestamp,
+    /// The ends of the log when the import was checked. Nodes may not have read that far.
+    pub log_ends: OffsetVector,
+}
+
+/// What an import replaces.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ImportScope {
+    /// All earlier imports.
+    All,
+    /// The time from `from` on.
+    Interval {
+        from: Timestamp,
+        /// The earlier rows of that time.
+        rows: Range<Offset>,
+        /// The time of the row before them.
+        newest_before: Timestamp,
+    },
+    /// Nothing: it follows the last interval, and no event of the log lies in its own. So its rows are added to the
+    /// state (PROTOCOLS G R7).
+    Addition,
+}
+
+impl ImportInterval {
+    #[must_use]
+    pub fn rows(&self) -> u64 {
+        self.stored.end - self.stored.start
+    }
+
+    /// Whether a record was appended to the log after this import had begun.
+    #[must_use]
+    pub fn precedes(&self, partition: PartitionId, offset: Offset) -> bool {
+        self.cutover
+            .as_ref()
+            .is_some_and(|cutover| cutover.offsets.get(&partition.number()).is_none_or(|end| offset >= *end))
+    }
+
+    /// The number in its files of the row with this number among all, or of the nearest one that it has.
+    fn stored_row(&self, row: Offset) -> Offset {
+        self.stored.start + row.saturating_sub(self.first_row).min(self.rows())
+    }
+}
+
+impl LogCutover {
+    /// For an import of `source` that begins at `at`, or at `log_ends` where these are further.
+    #[must_use]
+    pub fn new(source: SourceId, at: &ActivationPoint, log_ends: &OffsetVector) -> Self {
+        let mut offsets = at.offsets.clone();
+        offsets.raise(log_ends);
+        offsets.0.retain(|partition, _| partition.source() == source);
+        let maxima = offsets.0.keys().map(|partition| at.maxima.get(partition).copied().unwrap_or(Timestamp::MIN));
+        let reached = maxima.min().unwrap_or(Timestamp::MIN);
+        Self { offsets: offsets.0.iter().map(|(partition, end)| (partition.number(), *end)).collect(), reached }
+    }
+}
+
+impl ImportedPast {
+    /// In order of time.
+    pub fn intervals(&self) -> impl DoubleEndedIterator<Item = &ImportInterval> + ExactSizeIterator + Clone {
+        self.intervals.iter().map(|interval| &**interval)
+    }
+
+    /// The files have the events before this time, and the log those from it on.
+    #[inline]
+    #[must_use]
+    pub fn until(&self) -> Timestamp {
+        self.intervals.last().map_or(Timestamp::MIN, |last| last.until)
+    }
+
+    #[must_use]
+    pub fn rows(&self) -> u64 {
+        self.intervals.last().map_or(0, |last| last.first_row + last.rows())
+    }
+
+    /// The time of its newest event.
+    #[must_use]
+    pub fn newest(&self) -> Timestamp {
+        self.intervals().rfind(|interval| interval.rows() > 0).map_or(Timestamp::MIN, |last| last.newest)
+    }
+
+    /// The time of the newest event before [`Self::until`] that it lacks; [`Timestamp::MIN`] if it lacks none.
+    #[must_use]
+    pub fn newest_missing(&self) -> Timestamp {
+        let gap = self.intervals().rfind(|interval| interval.has_gap).map(|interval| interval.until - Span::TICK);
+        gap.map_or(self.missing_before, |gap| gap.max(self.missing_before))
+    }
+
+    /// The interval that has this time; `None` from [`Self::until`] on.
+    #[must_use]
+    pub fn interval_at(&self, time: Timestamp) -> Option<&ImportInterval> {
+        self.intervals.get(self.intervals.partition_point(|interval| interval.until <= time)).map(|it| &**it)
+    }
+
+    /// Whether an event of this row lies in the row's interval. Those of an exploded record may lie on both sides.
+    #[must_use]
+    pub fn counts(&self, row: Offset, time: Timestamp) -> bool {
+        self.interval_at(time).is_some_and(|it| (it.first_row..it.first_row + it.rows()).contains(&row))
+    }
+
+    /// A maximum event time before which no partition of the log has a record that counts from `from` on. A dead letter
+    /// that is replayed counts at any age, but follows the cutover of its interval.
+    #[must_use]
+    pub fn log_needed_from(&self, from: Timestamp) -> Timestamp {
+        let cutovers = self.intervals().filter(|it| it.until > from).filter_map(|it| it.cutover.as_ref());
+        cutovers.map(|cutover| cutover.reached).fold(self.until(), Timestamp::min).max(from)
+    }
+
+    /// Gives a cutover to the intervals that have none.
+    #[must_use]
+    pub fn cut_over(&self, cutover: &LogCutover) -> Self {
+        if self.intervals().all(|interval| interval.cutover.is_some()) {
+            return self.clone();
+        }
+        let with_cutover = |interval: &Arc<ImportInterval>| match interval.cutover {
+            Some(_) => Arc::clone(interval),
+            None => Arc::new(ImportInterval { cutover: Some(cutover.clone()), ..ImportInterval::clone(interval) }),
+        };
+        Self { intervals: self.intervals.iter().map(with_cutover).collect(), ..*self }
+    }
+}
+
+impl ImportChange {
+    /// What an entry of format level 3 means.
+    #[must_use]
+    pub fn replacing_all(source: SourceId, import: SourceImport) -> Self {
+        let SourceImport { id, until, rows, newest, newest_missing } = import;
+        let has_gap = newest_missing >= newest;
+        Self {
+            source,
+            scope: ImportScope::All,
+            id,
+            until,
+            rows,
+            oldest: None,
+            newest,
+            has_gap,
+            missing_before: if has_gap { Timestamp::MIN } else { newest_missing },
+            log_ends: OffsetVector::default(),
+        }
+    }
+
+    /// The inverse of [`Self::replacing_all`].
+    #[must_use]
+    pub fn at_level_three(&self) -> SourceImport {
+        let Self { id, until, rows, newest, .. } = *self;
+        let newest_missing = if self.has_gap { until - Span::TICK } else { self.missing_before };
+        SourceImport { id, until, rows, newest, newest_missing }
+    }
+
+    /// Where its interval begins.
+    #[must_use]
+    pub fn from(&self, earlier: Option<&ImportedPast>) -> Timestamp {
+        match self.scope {
+            ImportScope::All => Timestamp::MIN,
+            ImportScope::Interval { from, .. } => from,
+            ImportScope::Addition => earlier.map_or(Timestamp::MIN, ImportedPast::until),
+        }
+    }
+
+    /// What the source has after it. The new interval has no cutover yet.
+    #[must_use]
+    pub fn apply(&self, earlier: Option<&ImportedPast>) -> ImportedPast {
+        let Self { id, until, newest, has_gap, missing_before, .. } = *self;
+        let from = self.from(earlier);
+        let earlier = earlier.filter(|_| self.scope != ImportScope::All);
+        let kept = earlier.map_or(&[][..], |earlier| &earlier.intervals[..]);
+        let end = earlier.map_or(0, ImportedPast::rows);
+        let (replaced, newest_before) = match &self.scope {
+            ImportScope::Interval { rows, newest_before, .. } => (rows.clone(), *newest_before),
+            ImportScope::All | ImportScope::Addition => (end..end, Timestamp::MAX),
+        };
+        let before = kept.iter().filter(|it| it.from < from).map(|it| match it.until <= from {
+            true => Arc::clone(it),
+            false => Arc::new(ImportInterval {
+                until: from,
+                stored: it.stored.start..it.stored_row(replaced.start),
+                newest: it.newest.min(newest_before),
+                ..ImportInterval::clone(it)
+            }),
+        });
+        let first_row = replaced.start;
+        let own = ImportInterval { id, from, until, first_row, stored: 0..self.rows, newest, has_gap, cutover: None };
+        let after = kept.iter().filter(|it| it.until > until).map(|it| {
+            Arc::new(ImportInterval {
+                from: it.from.max(until),
+                first_row: first_row + self.rows + it.first_row.saturating_sub(replaced.end),
+                stored: it.stored_row(replaced.end)..it.stored.end,
+                ..ImportInterval::clone(it)
+            })
+        });
+        let oldest = earlier.filter(|_| first_row > 0).map_or(self.oldest, |earlier| earlier.oldest);
+        ImportedPast { intervals: before.chain([Arc::new(own)]).chain(after).collect(), oldest, missing_before }
+    }
+}
+
+/// The form in which the steps of a training set pass it on.
+#[derive(Serialize, Deserialize)]
+struct OwnedPast {
+    intervals: Vec<ImportInterval>,
+    oldest: Option<Timestamp>,
+    missing_before: Timestamp,
+}
+
+impl From<OwnedPast> for ImportedPast {
+    fn from(OwnedPast { intervals, oldest, missing_before }: OwnedPast) -> Self {
+        Self { intervals: intervals.into_iter().map(Arc::new).collect(), oldest, missing_before }
+    }
+}
+
+impl From<ImportedPast> for OwnedPast {
+    fn from(past: ImportedPast) -> Self {
+        Self {
+            intervals: past.intervals().cloned().collect(),
+            oldest: past.oldest,
+            missing_before: past.missing_before,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use proptest::collection::{btree_set, vec};
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn change(id: usize, scope: ImportScope, until: i64, times: &[i64]) -> ImportChange {
+        let newest = Timestamp(*times.last().unwrap());
+        let (id, rows) = (ImportId(id as u64), times.len() as u64);
+        let import = SourceImport { id, until: Timestamp(until), rows, newest, newest_missing: Timestamp::MIN };
+        ImportChange { scope, oldest: Some(Timestamp(times[0])), ..ImportChange::replacing_all(SourceId(0), import) }
+    }
+
+    proptest! {
+        #[test]
+        fn intervals_name_the_rows_of_the_latest_import_of_each_time(
+            imports in vec((0..60_i64, 1..20_i64, btree_set(0..20_i64, 0..5)), 1..8),
+        ) {
+            let mut past: Option<ImportedPast> = None;
+            let mut files: Vec<Vec<i64>> = Vec::new();
+            // The time and the import of each row.
+            let mut expected: Vec<(i64, usize)> = Vec::new();
+            for (id, (from, length, steps)) in imports.into_iter().enumerate() {
+                let from = past.as_ref().map_or(from, |past| from.min(past.until().0));
+                let until = from + length;
+                let times = BTreeSet::from_iter(steps.into_iter().chain([0]).map(|step| from + step % length));
+                let times = Vec::from_iter(times);
+                let [start, end] = [from, until].map(|time| expected.partition_point(|row| row.0 < time));
+                let newest_before = start.checked_sub(1).map_or(Timestamp::MIN, |at| Timestamp(expected[at].0));
+                let scope = match &past {
+                    None => ImportScope::All,
+                    Some(past) if past.until().0 == from && id % 2 == 0 => ImportScope::Addition,
+                    Some(_) => ImportScope::Interval { from: Timestamp(from), rows: start as u64..end as u64, newest_before },
+                };
+                expected.splice(start..end, times.iter().map(|time| (*time, id)));
+                let now = change(id, scope, until, &times).apply(past.as_ref());
+                files.push(times);
+
+                let mut rows = Vec::new();
+                let mut reached = Timestamp::MIN;
+                for interval in now.intervals() {
+                    prop_assert_eq!((interval.from, interval.first_row), (reached, rows.len() as u64));
+                    reached = interval.until;
+                    let id = interval.id.0 as usize;
+                    rows.extend(interval.stored.clone().map(|row| (files[id][row as usize], id)));
+                }
+                prop_assert_eq!(&rows, &expected);
+                prop_assert!((0..).zip(&rows).all(|(row, (time, _))| now.counts(row, Timestamp(*time))));
+                prop_assert_eq!((now.oldest, now.newest()), (Some(Timestamp(rows[0].0)), Timestamp(rows[rows.len() - 1].0)));
+                past = Some(now);
+            }
+        }
+    }
+
+    #[test]
+    fn log_is_needed_from_the_cutover_of_the_intervals_that_count() {
+        let partition = PartitionId(0);
+        let cutover = |offset, max| {
+            let offsets = OffsetVector([(partition, offset)].into());
+            let at = ActivationPoint { offsets, maxima: [(partition, Timestamp(max))].into() };
+            LogCutover::new(SourceId(0), &at, &OffsetVector::default())
+        };
+        let first = change(0, ImportScope::All, 100, &[1]).apply(None);
+        assert_eq!(first.log_needed_from(Timestamp(0)), Timestamp(100));
+        let both = change(1, ImportScope::Addition, 200, &[150]).apply(Some(&first.cut_over(&cutover(3, 40))));
+        let both = both.cut_over(&cutover(9, 170));
+        assert_eq!([0, 100, 300].map(|from| both.log_needed_from(Timestamp(from)).0), [40, 170, 300]);
+        let precede = |offset| both.intervals().map(|it| it.precedes(partition, offset)).collect::<Vec<_>>();
+        assert_eq!([2, 3, 9].map(precede), [[false, false], [true, false], [true, true]]);
+    }
+
+    #[test]
+    fn entry_of_level_three_keeps_what_it_lacks() {
+        for missing in [Timestamp::MIN, Timestamp(4), Timestamp(99)] {
+            let import =
+                SourceImport { newest_missing: missing, ..change(0, ImportScope::All, 100, &[5, 9]).at_level_three() };
+            let change = ImportChange::replacing_all(SourceId(0), import);
+            assert_eq!((change.at_level_three(), change.apply(None).newest_missing()), (import, missing));
+        }
+    }
+}

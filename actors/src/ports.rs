@@ -114,7 +114,10 @@ impl StoreRequest {
             // These listings have thousands of entries, and no lease depends on them.
             Self::List {
                 prefix:
-                    ObjectPrefix::Parts
+                    ObjectPrefix::All
+                    | ObjectPrefix::Control
+                    | ObjectPrefix::Manifests
+                    | ObjectPrefix::Parts
                     | ObjectPrefix::History
                     | ObjectPrefix::Imports
                     | ObjectPrefix::Health

@@ -46,6 +46,7 @@ mod snapshot;
 mod state;
 mod status;
 mod store;
+mod store_copy;
 mod training_set;
 mod upgrade;
 
@@ -203,6 +204,9 @@ enum CliCommand {
     /// List and verify snapshots, or wait for them.
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
+    /// Copy the object store.
+    #[command(subcommand)]
+    Store(store_copy::StoreCommand),
     /// Compare the state of nodes by a digest.
     #[command(subcommand)]
     State(state::StateCommand),
@@ -305,6 +309,7 @@ fn run(command: CliCommand) -> anyhow::Result<ExitCode> {
         CliCommand::Get(arguments) => block_on(get::run(arguments)),
         CliCommand::Selftest(command) => block_on(selftest::perform(command)),
         CliCommand::Snapshot(command) => block_on(snapshot::run(command)),
+        CliCommand::Store(command) => block_on(store_copy::run(command)),
         CliCommand::State(command) => block_on(state::run(command)),
         CliCommand::Push(arguments) => block_on(push::run(arguments)),
         CliCommand::Load(arguments) => {

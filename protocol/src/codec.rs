@@ -23,6 +23,7 @@ use crate::mutations::{Mutation, enabled};
 use crate::position::RecordFingerprint;
 use crate::schema::{KnownSchema, SubjectSchema};
 use crate::sinks::{SinkDeadLetters, SinkPositions};
+use crate::store_copy::CopyRecord;
 use crate::topics::KnownTopic;
 
 const MAGIC: [u8; 4] = *b"FGR1";
@@ -84,6 +85,7 @@ stored! {
     40 1 SinkPositions, "positions of sinks";
     41 1 SinkDeadLetters, "dead letters of a sink";
     45 1 NodeName, "name of a node";
+    60 1 CopyRecord, "record of a copy";
 }
 
 impl StoredRecord for Manifest {

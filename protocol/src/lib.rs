@@ -57,6 +57,7 @@ pub mod row;
 pub mod schema;
 pub mod sinks;
 pub mod snapshot;
+pub mod store_copy;
 pub mod table_log;
 pub mod time;
 pub mod topics;

@@ -600,6 +600,7 @@ impl<'p, 't> SimWorld<'p, 't> {
             | ObjectKey::Segment(..)
             | ObjectKey::Health(..)
             | ObjectKey::HealthReference
+            | ObjectKey::CopyRecord
             | ObjectKey::SinkResend(_)
             | ObjectKey::History(_) => {}
         }

@@ -23,6 +23,7 @@ use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::schema::{KnownSchema, SubjectSchema};
 use featuregrid_protocol::snapshot::{RangeHead, SnapshotPage, read_part, unseal_pages};
+use featuregrid_protocol::store_copy::CopyRecord;
 use featuregrid_protocol::table_log::{TableRecord, TableSegment};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::topics::KnownTopic;
@@ -106,6 +107,7 @@ fn records(body: &[u8]) {
     record::<Manifest>(body);
     record::<Lease>(body);
     record::<NodeName>(body);
+    record::<CopyRecord>(body);
     record::<ControlEntry>(body);
     record::<ControlDecision>(body);
     record::<PartitionStart>(body);

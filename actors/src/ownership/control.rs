@@ -8,12 +8,14 @@
 //!                                    after 2 s: creates n.decision ABORTED, and follows whichever decision exists
 //! ```
 //! [`history`] records past activations, [`participant`] runs on every node, and [`coordinator`] runs on the node that
-//! proposes an entry.
+//! proposes an entry. [`stored_log`] checks a whole log.
 
 pub mod coordinator;
 pub mod history;
 pub mod participant;
+pub mod stored_log;
 
 pub use coordinator::{ControlCoordinator, ControlProposal, LevelUpgrade};
 pub use history::{ActivationHistory, PlanActivation};
 pub use participant::ControlParticipant;
+pub use stored_log::{ControlLogDamage, SnapshotLoss, StoredControlLog, StoredManifests};

@@ -25,6 +25,7 @@
 //! health/0000499536/0000000002-00000000000000000005   what incarnation 5 of node 2 has served in that hour since 1970
 //! health/reference                        what served values are compared with
 //! table/00002/00000000000000012345        the segment of the table log of source 2 that begins at this offset
+//! copy/record                             in a copy of a store: whether it is complete
 //! ```
 //! Numbers are zero-padded, so listings are in numeric order.
 
@@ -90,11 +91,15 @@ pub enum ObjectKey {
     /// The profiles of an hour and an incarnation.
     Health(u32, Incarnation),
     HealthReference,
+    /// Written by `featuregrid store copy`.
+    CopyRecord,
 }
 
 /// A set of names that can be listed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ObjectPrefix {
+    /// The whole store.
+    All,
     /// Entries and decisions.
     Control,
     /// Start offsets of partitions.
@@ -156,6 +161,37 @@ impl ObjectKey {
         )
     }
 
+    /// Whether the object keeps its content for as long as it exists.
+    #[must_use]
+    pub fn is_write_once(&self) -> bool {
+        matches!(
+            self,
+            Self::Control(_)
+                | Self::Decision(_)
+                | Self::StartOffset(_)
+                | Self::Schema(_)
+                | Self::TopicSchema(..)
+                | Self::SchemaUse(..)
+                | Self::Part(..)
+                | Self::History(_)
+                | Self::Import(..)
+                | Self::Segment(..)
+                | Self::SinkFile(..)
+        )
+    }
+
+    /// The range of a manifest.
+    #[must_use]
+    pub fn range(&self) -> Option<RangeId> {
+        if let Self::Manifest(range) = self { Some(*range) } else { None }
+    }
+
+    /// The holder of a lease.
+    #[must_use]
+    pub fn holder(&self) -> Option<Incarnation> {
+        if let Self::Lease(holder) = self { Some(*holder) } else { None }
+    }
+
     /// The path relative to the cluster's root.
     #[must_use]
     pub fn path(&self) -> String {
@@ -215,6 +251,7 @@ impl ObjectKey {
                     Incarnation { node: NodeId(node.parse().ok()?), boot: boot.parse().ok()? },
                 )
             }
+            "copy" if name == "record" => Self::CopyRecord,
             "sink-position" => Self::SinkPositions(NodeId(name.parse().ok()?)),
             "sink-resend" => Self::SinkResend(name.into()),
             "sink-dead" => name.split_once('/').map(|(sink, name)| Self::SinkDeadLetters(sink.into(), name.into()))?,
@@ -259,6 +296,7 @@ impl fmt::Display for ObjectKey {
             Self::Segment(source, first) => write!(f, "table/{:05}/{first:020}", source.0),
             Self::Health(hour, by) => write!(f, "health/{hour:010}/{:010}-{:020}", by.node.0, by.boot),
             Self::HealthReference => write!(f, "health/reference"),
+            Self::CopyRecord => write!(f, "copy/record"),
             Self::SinkPositions(node) => write!(f, "sink-position/{:010}", node.0),
             Self::SinkResend(sink) => write!(f, "sink-resend/{sink}"),
             Self::SinkDeadLetters(sink, name) => write!(f, "sink-dead/{sink}/{name}"),
@@ -268,10 +306,11 @@ impl fmt::Display for ObjectKey {
 }
 
 impl ObjectPrefix {
-    /// The path relative to the cluster's root, with a trailing slash.
+    /// The path relative to the cluster's root, with a trailing slash unless it is empty.
     #[must_use]
     pub fn path(self) -> String {
         match self {
+            Self::All => String::new(),
             Self::Control => "control/".to_owned(),
             Self::StartOffsets => "begin/".to_owned(),
             Self::Schemas => "schema/".to_owned(),

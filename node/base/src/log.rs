@@ -116,6 +116,10 @@ pub trait EventLog: Send + Sync {
     /// # Errors
     /// [`LogError::Unavailable`].
     fn bounds(&self, partition: PartitionId) -> Result<PartitionBounds, LogError>;
+    /// The error for a reader that needs `wanted`, although the partition begins at `earliest`.
+    fn expired(&self, partition: PartitionId, wanted: Offset, earliest: Offset) -> LogError {
+        LogError::Retention { topic: self.name(partition).to_owned(), partition, wanted, earliest }
+    }
     /// Where these partitions end now.
     ///
     /// # Errors

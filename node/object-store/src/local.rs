@@ -261,9 +261,17 @@ fn walk(root: &Path, below: &Path, listed: &mut Vec<ListedObject>) -> io::Result
         let entry = entry?;
         let path = below.join(entry.file_name());
         if entry.file_type()?.is_dir() {
+            // The root of a file system has such a folder, which only its administrator can read.
+            if path == Path::new("lost+found") {
+                continue;
+            }
             walk(root, &path, listed)?;
         } else if let Some(key) = path.to_str().and_then(ObjectKey::parse) {
-            let metadata = entry.metadata()?;
+            let metadata = match entry.metadata() {
+                // It was deleted during the listing.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                metadata => metadata?,
+            };
             let age = metadata.modified()?.elapsed().unwrap_or_default();
             listed.push(ListedObject { key, bytes: metadata.len(), age: Span(age.as_micros() as i64) });
         }

@@ -1,14 +1,17 @@
-//! Object store reads outside the state machines of `actors`, as a single attempt or with retries.
+//! Object store reads and deletes outside the state machines of `actors`, as a single attempt or with retries.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::ports::{
-    GetOutcome, ListOutcome, ListedObject, ObjectKey, ObjectPrefix, RequestId, RequestIdAllocator, StoreReply,
-    StoreRequest, StoredObject,
+    DeleteOutcome, GetOutcome, ListOutcome, ListedObject, ObjectKey, ObjectPrefix, RequestId, RequestIdAllocator,
+    StoreReply, StoreRequest, StoredObject,
 };
 use featuregrid_base::entropy;
-use featuregrid_protocol::limits::STORE_RETRY_AFTER;
+use featuregrid_protocol::limits::{STORE_READS_MAX, STORE_RETRY_AFTER};
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use thiserror::Error;
 
 use super::object::ObjectStore;
@@ -56,9 +59,37 @@ pub async fn get(
     answer(store, key, || try_get(store, key, bytes.clone())).await
 }
 
+/// Reads small objects, several at a time and with retries. Returns those that exist.
+pub async fn get_all(
+    store: &dyn ObjectStore,
+    keys: Vec<ObjectKey>,
+) -> Result<BTreeMap<ObjectKey, Arc<[u8]>>, StoreTimeoutError> {
+    let mut waiting = keys.into_iter();
+    let mut reads = FuturesUnordered::new();
+    let mut found = BTreeMap::new();
+    loop {
+        while reads.len() < STORE_READS_MAX
+            && let Some(key) = waiting.next()
+        {
+            reads.push(async move { get(store, &key, None).await.map(|object| object.map(|it| (key, it.bytes))) });
+        }
+        let Some(read) = reads.next().await else { return Ok(found) };
+        found.extend(read?);
+    }
+}
+
+/// Deletes an object, with retries.
+pub async fn delete(store: &dyn ObjectStore, key: &ObjectKey) -> Result<(), StoreTimeoutError> {
+    let attempt = || async {
+        let reply = store.perform(StoreRequest::Delete { id: id(), key: key.clone() }).await;
+        matches!(reply, StoreReply::Delete { outcome: DeleteOutcome::Done, .. }).then_some(())
+    };
+    answer(store, key, attempt).await
+}
+
 /// Lists a prefix, with retries.
 pub async fn list(store: &dyn ObjectStore, prefix: ObjectPrefix) -> Result<Vec<ListedObject>, StoreTimeoutError> {
-    answer(store, prefix.path(), || try_list(store, prefix)).await
+    answer(store, format!("the list of /{}", prefix.path()), || try_list(store, prefix)).await
 }
 
 fn id() -> RequestId {

@@ -1,6 +1,6 @@
 //! Object store settings: location, S3 options and price list.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
@@ -52,6 +52,21 @@ impl StoreLocation {
         Ok(Self::Bucket { bucket: bucket.to_owned(), prefix })
     }
 
+    /// Whether one of the two is the other, or lies inside it.
+    #[must_use]
+    pub fn overlaps(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Folder(one), Self::Folder(other)) => {
+                let [one, other] = [one, other].map(|path| resolved(path));
+                one.starts_with(&other) || other.starts_with(&one)
+            }
+            (Self::Bucket { bucket, prefix }, Self::Bucket { bucket: other_bucket, prefix: other }) => {
+                bucket == other_bucket && (prefix.starts_with(other) || other.starts_with(prefix))
+            }
+            _ => false,
+        }
+    }
+
     /// A separate store nested in this one.
     #[must_use]
     pub fn below(&self, name: &str) -> Self {
@@ -62,6 +77,12 @@ impl StoreLocation {
             }
         }
     }
+}
+
+/// The path without links, as far as it exists.
+fn resolved(path: &Path) -> PathBuf {
+    let below = |folder: &Path| Some(folder.canonicalize().ok()?.join(path.strip_prefix(folder).ok()?));
+    path.ancestors().find_map(below).unwrap_or_else(|| path.to_owned())
 }
 
 impl std::fmt::Display for StoreLocation {

@@ -1,9 +1,10 @@
 //! gRPC connections from commands to a running node.
 
+mod channel;
+
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use featuregrid_protocol::client::AuthorizedChannel;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
 use featuregrid_protocol::wire::v1::sinks_client::SinksClient;
@@ -11,6 +12,7 @@ use featuregrid_protocol::wire::v1::tables_client::TablesClient;
 use featuregrid_protocol::wire::v1::{GetFeaturesRequest, GetRangesRequest, Range};
 use tonic::transport::{Channel, Endpoint};
 
+pub use self::channel::NodeChannel;
 use crate::config;
 use crate::tls::{self, NodeDialer, ProbeFailure, TlsContext};
 
@@ -18,31 +20,31 @@ use crate::tls::{self, NodeDialer, ProbeFailure, TlsContext};
 const REPLY_BYTES_MAX: usize = 64 << 20;
 
 /// Like [`connect`], for the admin service.
-pub async fn admin(address: &str, timeout: Duration) -> anyhow::Result<AdminClient<AuthorizedChannel>> {
+pub async fn admin(address: &str, timeout: Duration) -> anyhow::Result<AdminClient<NodeChannel>> {
     Ok(AdminClient::new(channel(address, timeout).await?).max_decoding_message_size(REPLY_BYTES_MAX))
 }
 
-pub async fn sinks(address: &str) -> anyhow::Result<SinksClient<AuthorizedChannel>> {
+pub async fn sinks(address: &str) -> anyhow::Result<SinksClient<NodeChannel>> {
     Ok(SinksClient::new(channel(address, Duration::ZERO).await?).max_decoding_message_size(REPLY_BYTES_MAX))
 }
 
 /// # Errors
 /// No node answers within `timeout`.
-pub async fn tables(address: &str, timeout: Duration) -> anyhow::Result<TablesClient<AuthorizedChannel>> {
+pub async fn tables(address: &str, timeout: Duration) -> anyhow::Result<TablesClient<NodeChannel>> {
     Ok(TablesClient::new(channel(address, timeout).await?))
 }
 
 /// Connects to a node, retrying for `timeout` in case it is still starting.
-pub async fn connect(address: &str, timeout: Duration) -> anyhow::Result<FeatureGridClient<AuthorizedChannel>> {
+pub async fn connect(address: &str, timeout: Duration) -> anyhow::Result<FeatureGridClient<NodeChannel>> {
     Ok(FeatureGridClient::new(channel(address, timeout).await?).max_decoding_message_size(REPLY_BYTES_MAX))
 }
 
-pub async fn all_ranges(client: &mut AdminClient<AuthorizedChannel>, busy: bool) -> anyhow::Result<Vec<Range>> {
+pub async fn all_ranges(client: &mut AdminClient<NodeChannel>, busy: bool) -> anyhow::Result<Vec<Range>> {
     described_ranges(client, GetRangesRequest { busy, sizes: false }).await
 }
 
 pub async fn described_ranges(
-    client: &mut AdminClient<AuthorizedChannel>,
+    client: &mut AdminClient<NodeChannel>,
     request: GetRangesRequest,
 ) -> anyhow::Result<Vec<Range>> {
     match client.get_ranges(request).await {
@@ -77,7 +79,7 @@ async fn explain_wrong_endpoint(channel: &Channel, dial: &NodeDialer, endpoint: 
     }
 }
 
-async fn channel(address: &str, timeout: Duration) -> anyhow::Result<AuthorizedChannel> {
+async fn channel(address: &str, timeout: Duration) -> anyhow::Result<NodeChannel> {
     let dial = dial()?;
     let uri = if address.contains("://") { address.to_owned() } else { format!("http://{address}") };
     let endpoint =
@@ -88,7 +90,7 @@ async fn channel(address: &str, timeout: Duration) -> anyhow::Result<AuthorizedC
         let error = match dial.connect(&endpoint).await {
             Ok(channel) => match explain_wrong_endpoint(&channel, &dial, &endpoint).await {
                 Some(why) => bail!("{address}: {why}"),
-                None => return Ok(dial.authorize(channel, &endpoint)),
+                None => return Ok(NodeChannel::new(dial.authorize(channel, &endpoint), address)),
             },
             Err(error) => error,
         };

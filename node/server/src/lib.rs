@@ -9,6 +9,7 @@
 //! | [`config`] | settings from flags, environment and file |
 //! | [`serve`] | gRPC, Feast's HTTP API, the console, metrics and probes |
 //! | [`node`] | starts and stops the parts of a node; its status |
+//! | [`store`] | checks and copies the object store as a whole |
 //! | [`tables`] | the loaders of tables |
 //! | `explain` | reads the past records behind a value |
 //! | [`backfill`] | plans changes of definitions, and reads past events for them |
@@ -55,6 +56,7 @@ pub mod schemas;
 pub mod serve;
 pub mod sinks;
 pub mod state;
+pub mod store;
 pub mod table_sources;
 pub mod tables;
 pub mod telemetry;

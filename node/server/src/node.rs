@@ -50,6 +50,7 @@ use crate::state::outage::LogOutage;
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
 use crate::state::recovery::RecoveryTracker;
+use crate::store::RestorableError;
 use crate::tables::{NodeTables, TableTask};
 use crate::telemetry::NodeMetrics;
 use crate::telemetry::freshness::FreshnessTracker;
@@ -164,6 +165,8 @@ pub enum NodeStartError {
     Ownership(#[from] OwnershipTaskError),
     #[error(transparent)]
     Snapshots(#[from] InventoryError),
+    #[error(transparent)]
+    Unrestorable(#[from] RestorableError),
     #[error(
         "log file {file} has lost records: {partition} ends at offset {end}, and the state includes those before {needed}; restore the file from a backup, or start a new cluster with another --data and --store"
     )]

@@ -7,11 +7,11 @@ use std::time::Duration;
 use anyhow::bail;
 use featuregrid_base::say;
 use featuregrid_base::terminal::escaped;
-use featuregrid_protocol::client::AuthorizedChannel;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::{ApplyRequest, GetBackfillRequest, GetDefinitionsRequest};
 use featuregrid_server::backfill::ACTIVATION_TIMEOUT;
+use featuregrid_server::client::NodeChannel;
 use featuregrid_server::{client, files};
 use serde_json::json;
 
@@ -126,7 +126,7 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
     waiting.finish(&mut client, begun, output, json!({})).await
 }
 
-async fn is_importing(client: &mut AdminClient<AuthorizedChannel>) -> bool {
+async fn is_importing(client: &mut AdminClient<NodeChannel>) -> bool {
     let latest = client.get_backfill(GetBackfillRequest::default()).await.map(tonic::Response::into_inner);
     latest.is_ok_and(|backfill| backfill.state == "running" && !backfill.imported_source.is_empty())
 }

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use anyhow::{anyhow, bail};
 use featuregrid_base::say;
 use featuregrid_base::terminal::{escaped, thousands};
-use featuregrid_protocol::client::AuthorizedChannel;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
@@ -15,6 +14,7 @@ use featuregrid_protocol::wire::v1::{
     ActivationOffset, ApplyRequest, ApplyResponse, BackfillStatus, DefinitionsChange, GetBackfillRequest, NodeBackfill,
     PartialFeature,
 };
+use featuregrid_server::client::NodeChannel;
 use serde_json::{Value, json};
 
 use super::output::print_warnings;
@@ -89,7 +89,7 @@ impl WaitArguments {
     /// Follows the backfill that `begun` reports, if any, and prints the result with the members of `report`.
     pub(super) async fn finish(
         &self,
-        client: &mut AdminClient<AuthorizedChannel>,
+        client: &mut AdminClient<NodeChannel>,
         mut begun: ApplyResponse,
         output: OutputFormat,
         mut report: Value,
@@ -136,7 +136,7 @@ impl WaitArguments {
 
 /// Returns the last status: that of the end, or the one after `wait`.
 async fn follow(
-    client: &mut AdminClient<AuthorizedChannel>,
+    client: &mut AdminClient<NodeChannel>,
     index: u64,
     wait: Option<Duration>,
 ) -> anyhow::Result<BackfillStatus> {

@@ -29,6 +29,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
             "access",
             "dlq",
             "snapshot",
+            "store",
             "state",
             "actor",
         ],

@@ -7,7 +7,6 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use featuregrid_base::terminal::thousands;
 use featuregrid_base::{clock, say};
-use featuregrid_protocol::client::AuthorizedChannel;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::import::{ImportId, ImportedPast};
@@ -15,6 +14,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::{ImportRequest, ImportResponse, PutImportFileRequest};
 use featuregrid_server::client;
+use featuregrid_server::client::NodeChannel;
 use featuregrid_server::import::{ImportCounts, ImportOptions, PreparedImport};
 use featuregrid_server::machine::memory_budget;
 use serde_json::{Value, json};
@@ -204,7 +204,7 @@ fn start_of_append(earlier: &ImportedPast, until: Timestamp) -> anyhow::Result<T
 }
 
 async fn upload(
-    client: &mut AdminClient<AuthorizedChannel>,
+    client: &mut AdminClient<NodeChannel>,
     request: &ImportRequest,
     prepared: &PreparedImport,
     stored: &[u64],

@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, bail, ensure};
 use featuregrid_base::say;
-use featuregrid_protocol::client::AuthorizedChannel;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::{
     BusyKey, DrainRequest, GetMembersRequest, GetRangesRequest, GetStatusRequest, Member, MoveRangeRequest, Range,
     SplitRangesRequest, SplitRangesResponse,
 };
+use featuregrid_server::client::NodeChannel;
 use featuregrid_server::client::{self, all_ranges};
 use serde_json::json;
 use tonic::{Code, Status};
@@ -112,7 +112,7 @@ pub(super) struct DrainArguments {
     undo: bool,
 }
 
-async fn all_members(client: &mut AdminClient<AuthorizedChannel>) -> anyhow::Result<Vec<Member>> {
+async fn all_members(client: &mut AdminClient<NodeChannel>) -> anyhow::Result<Vec<Member>> {
     match client.get_members(GetMembersRequest {}).await {
         Ok(reply) => Ok(reply.into_inner().members),
         Err(status) => bail!("{}", status.message()),

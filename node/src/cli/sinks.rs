@@ -12,14 +12,14 @@ use featuregrid_kafka::KafkaCluster;
 use featuregrid_kafka::settings::KafkaSettings;
 use featuregrid_lab::load::definitions;
 use featuregrid_lab::sink_check;
-use featuregrid_protocol::client::AuthorizedChannel;
 use featuregrid_protocol::wire::v1::{self, sinks_client::SinksClient};
 use featuregrid_server::client;
+use featuregrid_server::client::NodeChannel;
 
 use super::duration;
 use super::output::{self, OutputFormat, table};
 
-type Client = SinksClient<AuthorizedChannel>;
+type Client = SinksClient<NodeChannel>;
 
 /// `featuregrid sinks`
 #[derive(Debug, clap::Args)]

@@ -15,10 +15,10 @@ pub(super) enum SnapshotCommand {
     ///
     /// Reads the object store; no node needs to run.
     Ls(ls::SnapshotListArguments),
-    /// Check the checksums of all snapshots.
+    /// Check everything that a restore, a backfill or a training set needs.
     ///
-    /// Reads the object store, also while nodes run, and writes nothing. Prints a line with range, part and bytes for
-    /// each damage; exit code 0 only if there is none.
+    /// Reads the control log, snapshots, schemas, table logs, event history and imports, also while nodes run, and
+    /// writes nothing. Prints a line that names each damaged or missing object; exit code 0 only if there is none.
     Verify(verify::SnapshotVerifyArguments),
     /// Wait until the latest snapshots contain everything that is in the log now.
     Wait(wait::SnapshotWaitArguments),

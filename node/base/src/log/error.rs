@@ -21,6 +21,19 @@ pub enum LogError {
         /// First offset that is still there.
         earliest: Offset,
     },
+    /// A segment of a table log is gone. The partition halts; its state is intact up to there.
+    #[error(
+        "{object} is missing, or an earlier segment with offset {wanted} of table `{table}`; restore it from a copy of the object store, or start a new cluster; see docs/operate/recovery.md"
+    )]
+    LostSegment {
+        table: String,
+        partition: PartitionId,
+        /// The location of a segment that begins at `wanted`.
+        object: String,
+        wanted: Offset,
+        /// Where the next segment begins.
+        earliest: Offset,
+    },
     /// The log ends before the position: it lost records, or is another topic of the same name. The partition halts.
     #[error(
         "{partition} of `{topic}` was truncated: offset {wanted} was already read, but the log was cut at {end}; the topic has lost records, so start a new cluster with another --store (without one, another --data)"
@@ -89,6 +102,7 @@ impl LogError {
     pub fn halted(&self) -> Option<PartitionId> {
         match self {
             Self::Retention { partition, .. }
+            | Self::LostSegment { partition, .. }
             | Self::Truncated { partition, .. }
             | Self::Replaced { partition, .. }
             | Self::Recreated { partition, .. } => Some(*partition),

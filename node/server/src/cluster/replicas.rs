@@ -1,16 +1,17 @@
-//! Performs the commands of the replica table and reports their results to the ownership task. It keeps no state.
+//! Performs the commands of the replica table and reports their results to the ownership task. It decides nothing.
 //!
 //! ```text
 //! add:  restore (object store) -> replay (dedicated thread) -> attach to the node's readers -> catch up -> serve
 //! drop: stop advertising -> detach from the readers -> remove from the shard
 //! ```
 //! `restore` loads snapshots as `pacing` allows, `replay` reads the log from their offsets, and `catch_up` waits for
-//! the rest.
+//! the rest. `stalls` reports a replica that does not advance.
 
 mod catch_up;
 mod pacing;
 mod replay;
 mod restore;
+mod stalls;
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use featuregrid_base::background;
 use featuregrid_protocol::position::{OffsetVector, offsets};
 use featuregrid_protocol::range::RangeId;
 use futures_util::FutureExt as _;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::Receiver;
 use tokio::task::{JoinHandle, JoinSet};
@@ -37,6 +39,8 @@ pub struct ReplicaContext {
     pub ownership: OwnershipHandle,
     pub readers: ReaderChannels,
     pub pacer: InstallPacer,
+    /// Why the last restore has failed, if it has.
+    pub last_failure: Mutex<Option<String>>,
 }
 
 /// Stops on drop.
@@ -58,6 +62,7 @@ impl Drop for ReplicaTask {
 async fn run(context: Arc<ReplicaContext>, mut commands: Receiver<ReplicaCommand>) {
     let mut views = context.router.replicas().subscribe();
     let mut running = JoinSet::new();
+    running.spawn(Arc::clone(&context).report_stalls().map(|()| None));
     loop {
         tokio::select! {
             Some(command) = commands.recv() => Arc::clone(&context).begin(command, &mut running),

@@ -99,6 +99,13 @@ impl EventLog for CombinedLog {
         self.table(partition).map_or_else(|| self.topics.bounds(partition), |(_, log)| log.bounds())
     }
 
+    fn expired(&self, partition: PartitionId, wanted: Offset, earliest: Offset) -> LogError {
+        match self.table(partition) {
+            Some((name, log)) => log.lost_segment(name, wanted, earliest),
+            None => self.topics.expired(partition, wanted, earliest),
+        }
+    }
+
     fn ends(&self, partitions: &[PartitionId]) -> Result<OffsetVector, LogError> {
         let mut ends = self.topics.ends(&self.of_topics(partitions))?;
         for (partition, (_, log)) in partitions.iter().filter_map(|it| Some((*it, self.table(*it)?))) {

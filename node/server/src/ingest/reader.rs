@@ -224,8 +224,7 @@ fn find_expired(log: &dyn EventLog, wanted: &[(PartitionId, Offset)]) -> Vec<(Pa
     for &(partition, wanted) in wanted {
         let Ok(earliest) = log.bounds(partition).map(|bounds| bounds.earliest) else { break };
         if earliest > wanted {
-            let topic = log.name(partition).to_owned();
-            expired.push((partition, LogError::Retention { topic, partition, wanted, earliest }));
+            expired.push((partition, log.expired(partition, wanted, earliest)));
         }
     }
     expired

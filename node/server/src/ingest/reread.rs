@@ -48,7 +48,10 @@ impl LogRereader {
         while decoder.next() < until.min(from.next + RECORDS_MAX) && began.elapsed() < READ_TIMEOUT {
             let polled =
                 consumer.poll(POLL_WAIT, &mut |event| super::replay::decode_until(context, &mut decoder, until, event));
-            polled.map_err(|error| if let LogError::Retention { earliest, .. } = error { earliest } else { until })?;
+            polled.map_err(|error| match error {
+                LogError::Retention { earliest, .. } | LogError::LostSegment { earliest, .. } => earliest,
+                _ => until,
+            })?;
         }
         self.0.lock().push(((partition, decoder.next()), Instant::now(), consumer));
         decoder.cut();

@@ -37,10 +37,8 @@ impl SegmentReader {
         if let Some(fetched) = self.fetching.as_mut().and_then(|fetching| fetching.try_recv().ok()) {
             self.fetching = None;
             self.retry_at = fetched.is_err().then(|| Instant::now() + RETRY_DELAY);
-            self.segment = Some(fetched?.ok_or_else(|| {
-                let earliest = self.log.known_bounds().map_or(0, |bounds| bounds.earliest);
-                LogError::Retention { topic: self.name.clone(), partition, wanted: self.next, earliest }
-            })?);
+            let lost = || self.log.lost_segment(&self.name, self.next, self.log.segment_after(self.next));
+            self.segment = Some(fetched?.ok_or_else(lost)?);
         }
         if let Some(TableSegment { head, records }) = &self.segment {
             let left = records.get((self.next - head.first) as usize..).unwrap_or_default();

@@ -10,7 +10,7 @@ use featuregrid_base::log::{LogError, PartitionBounds};
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::{try_get, try_list};
 use featuregrid_protocol::codec::CodecError;
-use featuregrid_protocol::ids::{Offset, SourceId};
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::table_log::{SegmentHead, TableSegment};
 use parking_lot::{Condvar, Mutex};
 
@@ -45,6 +45,8 @@ struct KnownSegments {
     /// `None` before the first listing.
     listed_at: Option<Instant>,
     failure: Option<String>,
+    /// Why the last segment that was fetched does not decode.
+    damage: Option<String>,
 }
 
 impl TableLogs {
@@ -151,8 +153,33 @@ impl TableLog {
         let Some(object) = try_get(&*self.store, &key, None).await.ok_or_else(|| self.outage())? else {
             return self.list().await.map(|_| None);
         };
-        let segment = TableSegment::decode(&object.bytes).map_err(|error| self.damaged(&key, &error))?;
-        Ok(Some(segment).filter(|segment| offset < segment.head.end))
+        let segment = TableSegment::decode(&object.bytes).map_err(|error| self.damaged(&key, &error));
+        self.known.lock().damage = segment.as_ref().err().map(ToString::to_string);
+        Ok(Some(segment?).filter(|segment| offset < segment.head.end))
+    }
+
+    /// Where the log continues after the lost segment with this offset.
+    pub(super) fn segment_after(&self, offset: Offset) -> Offset {
+        let known = self.known.lock();
+        known.names.range(offset + 1..).next().copied().unwrap_or(known.last.end)
+    }
+
+    /// What keeps this node from reading the log: a damaged segment, or an outage of the store.
+    pub fn obstacle(&self) -> Option<String> {
+        let known = self.known.lock();
+        known.damage.clone().or_else(|| known.failure.clone())
+    }
+
+    /// The error for a reader that needs `wanted`, while the next segment begins at `earliest`. `name` is that of the
+    /// table or of its log.
+    pub(crate) fn lost_segment(&self, name: &str, wanted: Offset, earliest: Offset) -> LogError {
+        LogError::LostSegment {
+            table: name.trim_start_matches("table:").to_owned(),
+            partition: PartitionId::of_table(self.source),
+            object: format!("{}/{}", self.store.location(), ObjectKey::Segment(self.source, wanted)),
+            wanted,
+            earliest,
+        }
     }
 
     async fn head(&self, first: Offset) -> Result<Option<SegmentHead>, LogError> {
@@ -170,7 +197,7 @@ impl TableLog {
         LogError::Unavailable { what, why, help: "check the object store" }
     }
 
-    fn damaged(&self, key: &ObjectKey, error: &CodecError) -> LogError {
+    pub(crate) fn damaged(&self, key: &ObjectKey, error: &CodecError) -> LogError {
         let help = "restore it from a copy of the object store";
         LogError::Unavailable { what: format!("{}/{key}", self.store.location()), why: error.to_string(), help }
     }

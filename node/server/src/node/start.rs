@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_actors::ports::ObjectKey;
 use featuregrid_actors::replicas::ReplicaCommand;
 use featuregrid_actors::shard::ShardAssignment;
 use featuregrid_base::clock;
@@ -11,8 +10,6 @@ use featuregrid_base::memory;
 use featuregrid_object_store::local::LocalStore;
 use featuregrid_object_store::meter::MeteredStore;
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_object_store::read::try_get;
-use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
@@ -59,6 +56,7 @@ use crate::schemas::{SchemaAudit, SchemaCatalog};
 use crate::sinks::{NodeSinks, SinkContext, SinkTask};
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
+use crate::store::require_restorable;
 use crate::table_sources::TableSources;
 use crate::tables::{NodeTables, TableTask};
 use crate::telemetry::NodeMetrics;
@@ -74,6 +72,7 @@ impl Node {
     pub async fn start(mut settings: NodeSettings) -> Result<Self, NodeStartError> {
         let started_at = clock::monotonic();
         let objects = object_store(&settings)?;
+        let is_known = require_restorable(&objects).await?.is_some();
         let table_sources = table_sources(&settings);
         let table_logs = TableLogs::new(Arc::clone(&objects));
         settings.log = CombinedLog::for_plans(settings.log, Arc::clone(&table_logs));
@@ -84,9 +83,8 @@ impl Node {
         let barrier = Arc::new(ReaderBarrier::default());
         let (command_sender, replica_commands) = mpsc::channel(ownership::INPUTS_MAX);
         let progress = Arc::new(IngestProgress::of_node(Arc::clone(&table_logs.first_loads), settings.outage.take()));
-        let is_new = matches!(try_get(&*objects, &ObjectKey::Control(ControlIndex(0)), None).await, Some(None));
         let (started, ownership_task) =
-            acquire_lease(&settings, &objects, (&barrier, &progress), command_sender).await?;
+            acquire_lease(&settings, &objects, (&barrier, &progress), command_sender, is_known).await?;
         if let Some(members) = &settings.cluster_members {
             joining.store_name(members, Arc::clone(&objects), Arc::clone(&started.plans));
         }
@@ -104,7 +102,7 @@ impl Node {
             started_at,
         };
         opened.begin(settings.outage_policy).await?;
-        if is_new {
+        if !is_known {
             history::record_backlog(&*objects, &plan, &opened.progress).await;
         }
         let dead_letter_file = Arc::new(DeadLetterFile::open(&settings.data.dead_letters())?);
@@ -231,16 +229,17 @@ fn object_store(settings: &NodeSettings) -> Result<Arc<dyn ObjectStore>, NodeSta
     Ok(Arc::new(MeteredStore::new(Arc::new(local), Arc::default())))
 }
 
-/// Starts the ownership task, which reads or creates the control log and acquires the lease.
+/// Starts the ownership task, which reads or creates the control log and acquires the lease. `is_known` says that
+/// the store has a cluster.
 async fn acquire_lease(
     settings: &NodeSettings,
     objects: &Arc<dyn ObjectStore>,
     (barrier, progress): (&Arc<ReaderBarrier>, &Arc<IngestProgress>),
     replica_commands: mpsc::Sender<ReplicaCommand>,
+    is_known: bool,
 ) -> Result<(StartedIncarnation, OwnershipTask), OwnershipTaskError> {
     let cluster_members = settings.cluster_members.as_ref();
     let [open_log, open_new_log] = [&settings.log; 2].map(Arc::clone);
-    let is_known = matches!(try_get(&**objects, &ObjectKey::Control(ControlIndex(0)), None).await, Some(Some(_)));
     let outage_policy = settings.outage_policy;
     let arguments = OwnershipSettings {
         node: cluster_members.map_or(NodeId(0), |cluster_members| cluster_members.node()),
@@ -358,7 +357,11 @@ fn start_replicas(
 ) -> ReplicaTask {
     let ActorDependencies { context: ingest, ownership, listeners: readers, .. } = parts.clone();
     let pacer = InstallPacer::new(tokio::runtime::Handle::current().metrics().num_workers());
-    ReplicaTask::start(ReplicaContext { router: Arc::clone(router), ingest, ownership, readers, pacer }, commands)
+    let router = Arc::clone(router);
+    ReplicaTask::start(
+        ReplicaContext { router, ingest, ownership, readers, pacer, last_failure: Mutex::default() },
+        commands,
+    )
 }
 
 /// Without settings, it is written for tables alone.

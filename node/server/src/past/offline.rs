@@ -8,8 +8,7 @@ use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::open::open;
 use featuregrid_object_store::settings::StoreSettings;
 use featuregrid_protocol::codec::StoredRecord;
-use featuregrid_protocol::control::{ActivationPoint, ControlDecision, ControlEntry};
-use featuregrid_protocol::definition;
+use featuregrid_protocol::control::ControlEntry;
 use featuregrid_protocol::history::{FirstBacklog, HistoryCoverage, HistoryFileMetadata};
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
@@ -17,6 +16,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use super::listing::record;
 use super::{CheckedHistoryFile, DamagedObject, HistoryListing, ListedHistoryFile, PastError};
+use crate::state::control_log::read_control_log;
 
 /// A reader of the event history and the imports in one store.
 #[derive(Debug)]
@@ -88,18 +88,8 @@ impl HistoryReader {
 
     /// The plan in force in that cluster; `None` if the store has no control log.
     pub fn served_plan(&self) -> anyhow::Result<Option<Plan>> {
-        let mut plan = None;
-        for index in (0..).map(ControlIndex) {
-            let Some(entry) = self.control_entry(index)? else { break };
-            let activation = match plan {
-                None => Some((entry.change.level(), ActivationPoint::start(entry.change.start_offsets().clone()))),
-                Some(_) => self.record(ObjectKey::Decision(index))?.and_then(|it: ControlDecision| it.activation()),
-            };
-            if let Some((level, at)) = activation {
-                plan = Some(definition::next_plan(plan.as_ref(), &entry, level, &at)?);
-            }
-        }
-        Ok(plan)
+        let cluster = self.runtime.block_on(read_control_log(&*self.store))?;
+        Ok(cluster.map(|cluster| Plan::clone(cluster.log.served())))
     }
 
     fn record<T: StoredRecord>(&self, key: ObjectKey) -> Result<Option<T>, PastError> {

@@ -28,7 +28,7 @@ impl Tables for TableService {
         let synced = self.0.tables.sync(&request.get_ref().table, mode, deadline(&request)).await;
         synced.map(Response::new).map_err(|error| match error {
             SyncError::Unknown { .. } => Status::not_found(error.to_string()),
-            SyncError::Refused(_) => Status::failed_precondition(error.to_string()),
+            SyncError::Refused(_) | SyncError::Halted(_) => Status::failed_precondition(error.to_string()),
             SyncError::Timeout(_) => Status::deadline_exceeded(error.to_string()),
         })
     }

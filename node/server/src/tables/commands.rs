@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::tables::{LoadError, LoadMode};
-use featuregrid_protocol::ids::{Offset, SourceId};
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::table_log::LoaderCursor;
 use featuregrid_protocol::time::Span;
@@ -26,6 +26,8 @@ pub enum SyncError {
     Unknown { name: String, known: String },
     #[error("the source is refused, and the table stays as it is: {0}")]
     Refused(String),
+    #[error("the table is halted: {0}")]
+    Halted(String),
     /// With the state of the table.
     #[error("not all nodes serve what the source has yet; the table is {0}")]
     Timeout(String),
@@ -65,10 +67,17 @@ impl NodeTables {
         });
         let summaries = plan.loaded_tables().map(|(plan, table, _)| {
             let source = plan.source_of(table);
-            let last = self.logs.of(table.source).last();
+            let log = self.logs.of(table.source);
+            let last = log.last();
             let loader = statuses.clone().find(|(_, status)| status.table == table.name);
-            let (state, reason) =
-                loader.map_or(("waiting", "no node runs its loader now"), |(_, status)| status.state());
+            let halted = self.halted(table.source);
+            let obstacle = log.obstacle();
+            let (state, reason) = match (&halted, &obstacle, loader) {
+                (Some(why), ..) => ("halted", why.as_str()),
+                (None, Some(why), _) => ("waiting", why.as_str()),
+                (None, None, Some((_, status))) => status.state(),
+                (None, None, None) => ("waiting", "no node runs its loader now"),
+            };
             v1::TableSummary {
                 name: table.name.clone(),
                 state: state.to_owned(),
@@ -92,6 +101,9 @@ impl NodeTables {
             let end = self.load(table, mode, deadline).await?;
             let is_reached = |(_, reply)| ready(reply == TableReply::Reached);
             while !self.ask_all(TableRequest::Reach(table, end), Instant::now() + REPLY_TIMEOUT).all(is_reached).await {
+                if let Some(why) = self.halted(table) {
+                    return Err(SyncError::Halted(why));
+                }
                 tokio::time::sleep(CHECK_INTERVAL).await;
             }
             Ok(())
@@ -106,6 +118,10 @@ impl NodeTables {
             Err(_) if summary.reason.is_empty() => Err(SyncError::Timeout("being loaded".to_owned())),
             Err(_) => Err(SyncError::Timeout(format!("{}: {}", summary.state, summary.reason))),
         }
+    }
+
+    fn halted(&self, table: SourceId) -> Option<String> {
+        self.context.ingest.progress.halted(PartitionId::of_table(table))
     }
 
     /// Returns the end of the table log after a load that began after this call.

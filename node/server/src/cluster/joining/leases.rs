@@ -32,7 +32,7 @@ impl StoredLeases {
     /// Empty if the store does not answer.
     pub(super) async fn load(store: &dyn ObjectStore) -> Self {
         let listed = try_list(store, ObjectPrefix::Leases).await.unwrap_or_default();
-        let ascending: BTreeSet<Incarnation> = listed.iter().filter_map(holder).collect();
+        let ascending: BTreeSet<Incarnation> = listed.iter().filter_map(|lease| lease.key.holder()).collect();
         let newest: BTreeMap<NodeId, Incarnation> = ascending.into_iter().map(|it| (it.node, it)).collect();
         let leases = join_all(newest.into_values().map(|holder| read(store, holder))).await;
         let is_open = |lease: &Lease| lease.renewal == LeaseRenewal::Read && lease.state.is_open();
@@ -42,7 +42,8 @@ impl StoredLeases {
 
     /// The holders that may be running.
     pub(super) fn candidates(&self) -> BTreeSet<Incarnation> {
-        let rewritten = self.listed.iter().filter(|lease| lease.age <= REWRITTEN_AGE).filter_map(holder);
+        let rewritten =
+            self.listed.iter().filter(|lease| lease.age <= REWRITTEN_AGE).filter_map(|lease| lease.key.holder());
         rewritten.chain(self.open.iter().copied()).collect()
     }
 
@@ -50,10 +51,6 @@ impl StoredLeases {
     pub(super) async fn confirm(&self, store: &dyn ObjectStore, holder: Incarnation) -> bool {
         !self.open.contains(&holder) || ask(store, holder).await.is_some()
     }
-}
-
-fn holder(lease: &ListedObject) -> Option<Incarnation> {
-    if let ObjectKey::Lease(holder) = lease.key { Some(holder) } else { None }
 }
 
 async fn read(store: &dyn ObjectStore, holder: Incarnation) -> Option<(Lease, ObjectEtag)> {

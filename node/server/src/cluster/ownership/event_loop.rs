@@ -13,7 +13,7 @@ use featuregrid_actors::ownership::engine::OwnershipEngine;
 use featuregrid_actors::ownership::{LeaseLoss, OwnershipEffect, ProgressSource};
 use featuregrid_actors::ports::{MonotonicTime, ObjectKey};
 use featuregrid_actors::replicas::{ControllerEffect, RangeController, ReplicaCommand};
-use featuregrid_base::obstacles::ObstacleCause;
+use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_base::{clock, entropy};
 use featuregrid_protocol::codec::CodecError;
 use featuregrid_protocol::control::{ActivationPoint, ControlChange};
@@ -41,6 +41,8 @@ use crate::telemetry::watchdog::WatchedLoop;
 const TICK: Duration = Duration::from_millis(20);
 /// Timeout for releasing the lease. Releasing is optional: it saves the next incarnation 3 s.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A damaged object that is needed is read again within this time.
+const DAMAGE_REPEATS_WITHIN: Duration = Duration::from_secs(10);
 
 pub(super) struct OwnershipEventLoop {
     controller: RangeController,
@@ -147,6 +149,8 @@ impl OwnershipEventLoop {
     /// Runs until a stop is requested. Without a lease, only the replica table continues.
     pub(super) fn run(&mut self, liveness_check: &OnceLock<LivenessCheck>) {
         let watched = WatchedLoop::of_this_thread(&[ObstacleCause::Log]);
+        let obstacle = ObstacleReporter::new(ObstacleCause::Store);
+        let mut damage_seen = None::<Instant>;
         while !self.stopped {
             watched.mark_iteration();
             // Until a liveness check is set, assume progress.
@@ -159,6 +163,13 @@ impl OwnershipEventLoop {
             }
             if let Err(error) = self.step(TICK) {
                 tracing::error!(%error, "error in the lease thread; it continues");
+                if let OwnershipTaskError::Damaged(key, why) = error {
+                    obstacle.report(format!("{key}: {why}"), "restore it from a copy of the object store");
+                    damage_seen = Some(Instant::now());
+                }
+            }
+            if damage_seen.take_if(|seen| seen.elapsed() >= DAMAGE_REPEATS_WITHIN).is_some() {
+                obstacle.clear();
             }
         }
         self.barrier.open();

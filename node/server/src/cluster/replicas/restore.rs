@@ -47,6 +47,7 @@ impl ReplicaContext {
             Ok(()) => {
                 let took_ms = began.elapsed().as_millis() as u64;
                 tracing::info!(ranges = ranges.len(), took_ms, "replicas restored");
+                *self.last_failure.lock() = None;
                 return self.router.positions(&ranges, &OffsetVector::default()).await;
             }
             // The replica table restores the children instead.
@@ -55,7 +56,10 @@ impl ReplicaContext {
                 // The first failure ends the node.
                 let _ = self.router.recovery().failure.set(error.to_string());
             }
-            Err(error) => tracing::warn!(%error, "cannot restore some replicas; trying again"),
+            Err(error) => {
+                tracing::warn!(%error, "cannot restore some replicas; trying again");
+                *self.last_failure.lock() = Some(error.to_string());
+            }
         }
         RangePositions::new()
     }
@@ -92,7 +96,9 @@ impl ReplicaContext {
         self.wait_for_memory().await;
         loop {
             match self.try_install(shard, range, stored).await {
-                Err(RestoreError::Rebuild(RebuildError::Install(InstallError::Outdated { .. }))) => {}
+                Err(error @ RestoreError::Rebuild(RebuildError::Install(InstallError::Outdated { .. }))) => {
+                    *self.last_failure.lock() = Some(error.to_string());
+                }
                 result => return result,
             }
             tokio::time::sleep(RETRY_DELAY).await;

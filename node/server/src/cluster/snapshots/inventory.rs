@@ -6,19 +6,18 @@ pub mod verify;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
+use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix};
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::{StoreTimeoutError, get, list};
 use featuregrid_protocol::codec::{self, CodecError, StoredRecord};
-use featuregrid_protocol::ids::Incarnation;
-use featuregrid_protocol::lease::Lease;
-use featuregrid_protocol::limits::STORE_READS_MAX;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::{OffsetVector, offsets};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::Span;
 use thiserror::Error;
 use tokio::task::JoinSet;
+
+use crate::state::manifests::read_manifests;
 
 #[derive(Debug, Error)]
 pub enum InventoryError {
@@ -55,12 +54,15 @@ impl RangeInventory {
     }
 }
 
-/// All ranges in order, each with the age of its manifest. One that was split is listed until all children have one.
 async fn ranges(store: &dyn ObjectStore) -> Result<Vec<(RangeId, Span)>, InventoryError> {
-    let listed = list(store, ObjectPrefix::Manifests).await?;
-    let range = |key: &ObjectKey| if let ObjectKey::Manifest(range) = key { Some(*range) } else { None };
+    let ranges = current_ranges(&list(store, ObjectPrefix::Manifests).await?);
+    if ranges.is_empty() { Err(InventoryError::Empty(store.location())) } else { Ok(ranges) }
+}
+
+/// All ranges in order, each with the age of its manifest. One that was split is listed until all children have one.
+pub(crate) fn current_ranges(listed: &[ListedObject]) -> Vec<(RangeId, Span)> {
     let mut ranges: Vec<(RangeId, Span)> =
-        listed.iter().filter_map(|listed| Some((range(&listed.key)?, listed.age))).collect();
+        listed.iter().filter_map(|listed| Some((listed.key.range()?, listed.age))).collect();
     ranges.sort_unstable();
     let mut finer = RangeSet::default();
     let mut replaced = BTreeSet::new();
@@ -70,46 +72,34 @@ async fn ranges(store: &dyn ObjectStore) -> Result<Vec<(RangeId, Span)>, Invento
         finer = layout;
     }
     ranges.retain(|(range, _)| !replaced.contains(range));
-    if ranges.is_empty() { Err(InventoryError::Empty(store.location())) } else { Ok(ranges) }
+    ranges
 }
 
 /// The snapshots of all ranges, in order. Idle ranges get the offsets recorded in their owner's lease.
 pub async fn inventory(store: &Arc<dyn ObjectStore>) -> Result<Vec<RangeInventory>, InventoryError> {
-    let read = async |store: Arc<dyn ObjectStore>, range, age| {
-        manifest(&*store, range).await.map(|manifest| RangeInventory { manifest, age })
-    };
-    let mut all = Vec::new();
-    each_range(store, STORE_READS_MAX, read, |entry| all.push(entry)).await?;
-    all.sort_by_key(|entry: &RangeInventory| entry.manifest.range);
-    let owners: BTreeSet<Incarnation> = all.iter().filter_map(|entry| entry.manifest.owner).collect();
-    for owner in owners {
-        let Some(Lease { record, .. }) = stored(&**store, ObjectKey::Lease(owner)).await? else { continue };
-        for RangeInventory { manifest: of_range, .. } in
-            all.iter_mut().filter(|entry| entry.manifest.owner == Some(owner))
-        {
-            if record.is_newer_than(of_range) {
-                *of_range = manifest(&**store, of_range.range).await?;
-            }
-            record.raise(of_range);
-        }
+    let (ranges, ages): (Vec<RangeId>, Vec<Span>) = ranges(&**store).await?.into_iter().unzip();
+    let mut stored = read_manifests(&**store, &ranges).await?;
+    if let Some((key, error)) = stored.undecodable.pop_first() {
+        return Err(InventoryError::Damaged(key, store.location(), error));
     }
-    Ok(all)
+    let entry = |(range, age)| Some(RangeInventory { manifest: stored.readable.remove(&range)?, age });
+    Ok(ranges.into_iter().zip(ages).filter_map(entry).collect())
 }
 
 /// Runs `inspect` for every range, `concurrency` at a time, and passes the results to `on_result` in completion order.
 async fn each_range<T: Send + 'static, L: Future<Output = Result<T, InventoryError>> + Send + 'static>(
     store: &Arc<dyn ObjectStore>,
     concurrency: usize,
-    inspect: impl Fn(Arc<dyn ObjectStore>, RangeId, Span) -> L,
+    inspect: impl Fn(Arc<dyn ObjectStore>, RangeId) -> L,
     mut on_result: impl FnMut(T),
 ) -> Result<(), InventoryError> {
     let mut waiting = ranges(&**store).await?.into_iter();
     let mut tasks = JoinSet::new();
     loop {
         while tasks.len() < concurrency
-            && let Some((range, age)) = waiting.next()
+            && let Some((range, _)) = waiting.next()
         {
-            tasks.spawn(inspect(Arc::clone(store), range, age));
+            tasks.spawn(inspect(Arc::clone(store), range));
         }
         match tasks.join_next().await {
             None => return Ok(()),
@@ -122,12 +112,7 @@ async fn each_range<T: Send + 'static, L: Future<Output = Result<T, InventoryErr
 /// The manifest of a range that was listed.
 async fn manifest(store: &dyn ObjectStore, range: RangeId) -> Result<Manifest, InventoryError> {
     let key = ObjectKey::Manifest(range);
-    // Manifests are never removed.
-    let gone = || InventoryError::Damaged(key.clone(), store.location(), CodecError::Foreign(Manifest::NAME));
-    stored(store, key.clone()).await?.ok_or_else(gone)
-}
-
-async fn stored<T: StoredRecord>(store: &dyn ObjectStore, key: ObjectKey) -> Result<Option<T>, InventoryError> {
-    let Some(object) = get(store, &key, None).await? else { return Ok(None) };
-    codec::decode(&object.bytes).map(Some).map_err(|error| InventoryError::Damaged(key, store.location(), error))
+    let object = get(store, &key, None).await?.ok_or(CodecError::Incomplete(Manifest::NAME));
+    let decoded = object.and_then(|object| codec::decode(&object.bytes));
+    decoded.map_err(|error| InventoryError::Damaged(key, store.location(), error))
 }

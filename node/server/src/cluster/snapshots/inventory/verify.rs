@@ -62,7 +62,7 @@ pub async fn verify(
     on_damage: &mut dyn FnMut(&SnapshotDamage),
 ) -> Result<SnapshotVerification, InventoryError> {
     let mut all = SnapshotVerification::default();
-    let verifier = async |store: Arc<dyn ObjectStore>, range, _| verify_range(&*store, range).await;
+    let verifier = async |store: Arc<dyn ObjectStore>, range| verify_range(&*store, range).await;
     let add = |(parts, damages): (Vec<SnapshotPart>, Vec<SnapshotDamage>)| {
         damages.iter().for_each(&mut *on_damage);
         all.ranges += 1;

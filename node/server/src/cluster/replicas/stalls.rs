@@ -1,0 +1,78 @@
+//! Reports an obstacle when replicas do not get closer to serving, and no other task has named the cause.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::ports::ObjectKey;
+use featuregrid_actors::replicas::ReplicaState;
+use featuregrid_base::obstacles::{self, ObstacleCause, ObstacleReporter};
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::range::RangeSet;
+
+use super::ReplicaContext;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Longer than the restore of a range of the largest size usually takes.
+const STALL_AFTER: Duration = Duration::from_secs(30);
+const HELP: &str = "run `featuregrid snapshot verify`, and see the log of the node and docs/operate/recovery.md";
+
+impl ReplicaContext {
+    /// Runs until it is dropped.
+    pub(super) async fn report_stalls(self: Arc<Self>) {
+        let obstacle = ObstacleReporter::new(ObstacleCause::Store);
+        let mut earlier = None;
+        let mut since = Instant::now();
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            let awaited = self.awaited().await;
+            if awaited != earlier {
+                earlier = awaited;
+                since = Instant::now();
+            }
+            match earlier.as_ref().filter(|_| since.elapsed() >= STALL_AFTER && !is_explained()) {
+                Some(awaited) => obstacle.report(awaited, HELP),
+                None => obstacle.clear(),
+            }
+        }
+    }
+
+    /// What the first range that does not serve is waiting for. The text changes with each step of that range.
+    async fn awaited(&self) -> Option<String> {
+        let view = self.router.replicas().view();
+        let restoring = view.ranges_where(|state| state == ReplicaState::Restoring);
+        let waiting: RangeSet =
+            if restoring.is_empty() { view.ranges_where(|state| state == ReplicaState::CatchingUp) } else { restoring };
+        let first = waiting.iter().next()?;
+        let positions = self.router.positions(&waiting, &OffsetVector::default()).await;
+        if let Some(range) = waiting.iter().find(|range| !positions.contains_key(range)) {
+            let why = self.last_failure.lock().as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+            let manifest = ObjectKey::Manifest(range);
+            return Some(format!(
+                "the restore of {manifest}, with {} of {} ranges loaded{why}",
+                positions.len(),
+                waiting.len()
+            ));
+        }
+        let progress = &self.ingest.progress;
+        let at = positions.get(&first)?;
+        let mut target = progress.rebuild.target();
+        target.raise(&self.ingest.visible.offsets());
+        let behind = progress.reachable(target).0.into_iter().filter_map(|(partition, end)| {
+            let next = at.get(&partition).map_or_else(|| progress.start_offset(partition), |at| at.next);
+            let log = self.ingest.log.name(partition);
+            (next < end).then(|| format!("offset {next} in partition {} of `{log}`", partition.number()))
+        });
+        let behind: Vec<String> = behind.collect();
+        Some(match behind.is_empty() {
+            true => format!("range {first}, which is restored but does not serve"),
+            false => format!("the records that range {first} needs, from {}", behind.join(", ")),
+        })
+    }
+}
+
+/// Whether another obstacle is listed that can hold up replicas.
+fn is_explained() -> bool {
+    use ObstacleCause::{DeadLetters, Disk, Log, Memory, Schema, SignIn, Store};
+    let holds_up = |cause| matches!(cause, DeadLetters | Disk | Log | Memory | Schema | SignIn | Store);
+    obstacles::active().iter().any(|obstacle| holds_up(obstacle.cause) && obstacle.help != HELP)
+}

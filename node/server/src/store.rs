@@ -1,0 +1,11 @@
+//! The object store as a whole: what a start requires of it (`restorable`), the check of all its objects (`verify`), and
+//! copies (`copy`). `table_logs` has the checks of table logs.
+
+mod copy;
+mod restorable;
+mod table_logs;
+mod verify;
+
+pub use self::copy::{CopyProgress, CopyReport, copy_store};
+pub use self::restorable::{RestorableError, require_restorable};
+pub use self::verify::{StoreVerification, verify_store};

@@ -1,0 +1,205 @@
+//! Copies the store of a running cluster (PROTOCOLS B10).
+//!
+//! Invariant: the objects of a complete copy are from a time without a new control entry or decision, and each is at
+//! least as new as those that refer to it. A round therefore takes them in this order:
+//!
+//! ```text
+//! list -> each manifest with its parts -> other replaced objects -> list -> same control log? -> write-once objects
+//! ```
+//! A round that a change overtakes is repeated, and skips what is there. `target` has the rules for the copy, `transfer`
+//! moves objects, and `without_objects` shows the copy as it will be after the cleanup.
+
+mod target;
+mod transfer;
+mod without_objects;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix};
+use featuregrid_object_store::open::open;
+use featuregrid_object_store::read::{get_all, list};
+use featuregrid_object_store::settings::{StoreLocation, StoreSettings};
+use featuregrid_protocol::codec;
+use featuregrid_protocol::lease::{Lease, LeaseState};
+use featuregrid_protocol::manifest::Manifest;
+use featuregrid_protocol::node_record::NodeRecord;
+use featuregrid_protocol::range::RangeId;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+
+use self::target::CopyTarget;
+pub use self::transfer::CopyProgress;
+use self::transfer::{OBJECTS_MAX, ObjectTransfer};
+use self::without_objects::WithoutObjects;
+use super::{require_restorable, verify_store};
+use crate::cluster::snapshots::inventory::{self, InventoryError};
+use crate::state::manifests::read_manifests;
+
+/// Rounds that a change may overtake. All but the first copy little, and an import or a split overtakes two or three.
+const ROUNDS_MAX: usize = 30;
+const ROUND_DELAY: Duration = Duration::from_millis(500);
+/// Damage that a race has caused is gone after another round. What is found again is damage of the stores.
+const VERIFICATIONS_MAX: usize = 2;
+/// Manifests of one range whose parts a compaction may replace before they are copied.
+const MANIFESTS_MAX: usize = 5;
+
+type ObjectBodies = BTreeMap<ObjectKey, Arc<[u8]>>;
+
+/// A copy that is complete. It is whole if `damage` is empty.
+#[derive(Debug)]
+pub struct CopyReport {
+    /// The objects of the copy.
+    pub objects: u64,
+    /// Objects of an earlier copy that the source no longer has.
+    pub deleted: u64,
+    pub damage: Vec<String>,
+}
+
+/// Makes a copy, continues an interrupted one, or refreshes an earlier one. Nothing is deleted unless the copy is whole
+/// without it.
+///
+/// # Errors
+/// A store is unsuitable or does not answer. The copy is then as it was, or is marked as incomplete.
+pub async fn copy_store(
+    from: &StoreSettings,
+    to: &StoreSettings,
+    progress: &CopyProgress,
+) -> anyhow::Result<CopyReport> {
+    let no_cluster = || format!("{} has no cluster; check the bucket and the prefix, or the folder", from.location);
+    ensure!(
+        !from.location.overlaps(&to.location),
+        "{} and {} lie inside each other; choose a separate prefix or folder for the copy",
+        from.location,
+        to.location
+    );
+    // Opening a folder creates it.
+    ensure!(!matches!(&from.location, StoreLocation::Folder(path) if !path.is_dir()), no_cluster());
+    let source = open(from).await?;
+    let cluster = require_restorable(&source).await?.with_context(no_cluster)?.log.cluster;
+    let (mut target, present) = CopyTarget::open(open(to).await?, &*source, cluster).await?;
+    let transfer = ObjectTransfer::new(source, Arc::clone(&target.store), present, progress);
+    let mut verifications = 0;
+    for _ in 0..ROUNDS_MAX {
+        if let Some(objects) = copy_round(&transfer, &mut target).await? {
+            let unused = &transfer.present() - &objects;
+            let hidden = unused.iter().cloned().chain([ObjectKey::CopyRecord]).collect();
+            let mut damage = Vec::new();
+            progress.set_verifying(true);
+            let cleaned = WithoutObjects::hide(Arc::clone(&target.store), hidden);
+            verify_store(&cleaned, &mut |line| damage.push(line)).await?;
+            progress.set_verifying(false);
+            verifications += 1;
+            if damage.is_empty() || verifications == VERIFICATIONS_MAX {
+                let unused = if damage.is_empty() { unused } else { BTreeSet::new() };
+                transfer.delete(&unused).await?;
+                target.mark_complete().await?;
+                return Ok(CopyReport { objects: objects.len() as u64, deleted: unused.len() as u64, damage });
+            }
+        }
+        tokio::time::sleep(ROUND_DELAY).await;
+    }
+    bail!(
+        "{} has changed its definitions or ranges during each of {ROUNDS_MAX} attempts; try again later",
+        from.location
+    )
+}
+
+/// Returns the objects that belong to the copy, or `None` if the cluster has changed too much meanwhile.
+async fn copy_round(
+    transfer: &ObjectTransfer<'_>,
+    target: &mut CopyTarget,
+) -> anyhow::Result<Option<BTreeSet<ObjectKey>>> {
+    let source = &*transfer.source;
+    let before = list(source, ObjectPrefix::All).await?;
+    let ranges = inventory::current_ranges(&before).into_iter().map(|(range, _)| copy_parts(transfer, range));
+    let manifests: Vec<Manifest> = stream::iter(ranges).buffer_unordered(OBJECTS_MAX).try_collect().await?;
+    let mut objects = BTreeSet::new();
+    let mut replaced = ObjectBodies::new();
+    for manifest in &manifests {
+        objects.extend(manifest.parts.iter().map(|part| ObjectKey::of_part(manifest, part)));
+        replaced.insert(ObjectKey::Manifest(manifest.range), codec::encode(manifest)?.into());
+    }
+    // Bookmarks and the coverage are read before the files that they count are listed.
+    let others = before.iter().map(|listed| listed.key.clone()).filter(is_small_and_replaced);
+    let others = others.filter(|key| !replaced.contains_key(key)).collect();
+    replaced.extend(get_all(source, others).await?);
+
+    let after = list(source, ObjectPrefix::All).await?;
+    let control = list(source, ObjectPrefix::Control).await?;
+    if outline(before.iter()) != outline(after.iter().chain(&control)) {
+        return Ok(None);
+    }
+    let leases = after.iter().map(|listed| listed.key.clone()).filter(|key| matches!(key, ObjectKey::Lease(_)));
+    let leases = get_all(source, leases.collect()).await?;
+    // The start of a history is raised before its old files are deleted.
+    replaced.extend(get_all(source, vec![ObjectKey::HistoryStarts]).await?);
+    target.mark_incomplete(leases.keys()).await?;
+    replaced.extend(leases.into_iter().map(|(key, lease)| (key, released(lease))));
+
+    let is_left = |listed: &ListedObject| match listed.key {
+        ObjectKey::Part(..) => false,
+        ref key => key.is_write_once() || key.is_data(),
+    };
+    let mut left: Vec<ListedObject> = after.into_iter().filter(is_left).collect();
+    // Segments are deleted an hour after they were passed, and all others much later.
+    left.sort_by_key(|listed| !matches!(listed.key, ObjectKey::Segment(..)));
+    let copies = left.iter().map(|listed| transfer.copy(&listed.key, listed.bytes));
+    let found: Vec<bool> = stream::iter(copies).buffered(OBJECTS_MAX).try_collect().await?;
+    for (listed, was_found) in left.into_iter().zip(found) {
+        match listed.key {
+            key if was_found => _ = objects.insert(key),
+            // Its predecessors may be copied already, and the copy would have a gap after them.
+            ObjectKey::History(_) => return Ok(None),
+            _ => {}
+        }
+    }
+    let writes = replaced.iter().map(|(key, body)| transfer.write(key, Arc::clone(body)));
+    stream::iter(writes).buffer_unordered(OBJECTS_MAX).try_collect::<()>().await?;
+    objects.extend(replaced.into_keys());
+    Ok(Some(objects))
+}
+
+/// Returns the manifest whose parts were copied. If one stays missing, the verification names it.
+async fn copy_parts(transfer: &ObjectTransfer<'_>, range: RangeId) -> anyhow::Result<Manifest> {
+    let source = &*transfer.source;
+    let mut attempts = 0;
+    loop {
+        let mut stored = read_manifests(source, &[range]).await?;
+        if let Some((key, error)) = stored.undecodable.pop_first() {
+            return Err(InventoryError::Damaged(key, source.location(), error).into());
+        }
+        let gone = || format!("{}/{} was deleted during the copy", source.location(), ObjectKey::Manifest(range));
+        let manifest = stored.readable.remove(&range).with_context(gone)?;
+        let mut has_all = true;
+        for part in &manifest.parts {
+            has_all &= transfer.copy(&ObjectKey::of_part(&manifest, part), part.bytes).await?;
+        }
+        attempts += 1;
+        if has_all || attempts == MANIFESTS_MAX {
+            return Ok(manifest);
+        }
+    }
+}
+
+/// Leases and the starts of the history are read later, and the source may be a copy with a record of its own.
+fn is_small_and_replaced(key: &ObjectKey) -> bool {
+    !key.is_write_once()
+        && !key.is_data()
+        && !matches!(key, ObjectKey::Lease(_) | ObjectKey::HistoryStarts | ObjectKey::CopyRecord)
+}
+
+/// The objects of which a round must not miss a new one.
+fn outline<'l>(listed: impl Iterator<Item = &'l ListedObject>) -> BTreeSet<&'l ObjectKey> {
+    let is_counted = |key: &&ObjectKey| {
+        matches!(key, ObjectKey::Control(_) | ObjectKey::Decision(_) | ObjectKey::Manifest(_) | ObjectKey::Bookmark(_))
+    };
+    listed.map(|listed| &listed.key).filter(is_counted).collect()
+}
+
+/// No node holds a lease of the copy, and the copied manifests have its positions. A damaged one stays as it is.
+fn released(stored: Arc<[u8]>) -> Arc<[u8]> {
+    let release = |lease| codec::encode(&Lease { state: LeaseState::Released, record: NodeRecord::default(), ..lease });
+    codec::decode(&stored).and_then(release).map_or(stored, Into::into)
+}

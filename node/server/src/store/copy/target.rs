@@ -1,0 +1,83 @@
+//! The store that receives a copy: whether it may, and the record that says whether the copy is complete.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use anyhow::{bail, ensure};
+use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::read::{get, list};
+use featuregrid_object_store::write_once::get_stored;
+use featuregrid_protocol::codec;
+use featuregrid_protocol::ids::Nonce;
+use featuregrid_protocol::store_copy::CopyRecord;
+
+use super::transfer::put;
+
+const ADVICE: &str = "nothing was copied; check the order of FROM and TO, or choose an empty prefix or folder";
+
+pub(super) struct CopyTarget {
+    pub(super) store: Arc<dyn ObjectStore>,
+    record: CopyRecord,
+}
+
+impl CopyTarget {
+    /// Accepts an empty store, or an earlier copy of `source` on which no node has run. Also returns its objects.
+    pub(super) async fn open(
+        store: Arc<dyn ObjectStore>,
+        source: &dyn ObjectStore,
+        cluster: Nonce,
+    ) -> anyhow::Result<(Self, BTreeSet<ObjectKey>)> {
+        let place = store.location();
+        let mut present: BTreeSet<_> = list(&*store, ObjectPrefix::All).await?.into_iter().map(|it| it.key).collect();
+        present.remove(&ObjectKey::CopyRecord);
+        let Some(record) = get_stored::<CopyRecord>(&*store, &ObjectKey::CopyRecord).await? else {
+            if let Some(key) = present.first() {
+                bail!("{place} has {key} of a cluster, and is no copy that this command has made; {ADVICE}");
+            }
+            let target = Self { store, record: CopyRecord { cluster, is_complete: false, leases: BTreeSet::new() } };
+            target.write_record().await?;
+            return Ok((target, present));
+        };
+        ensure!(record.cluster == cluster, "{place} is a copy of another cluster; {ADVICE}");
+        let target = Self { store, record };
+        target.require_unused().await?;
+        if let Some(last) = present.iter().rfind(|key| matches!(key, ObjectKey::Control(_))) {
+            let copied = get(&*target.store, last, None).await?.map(|object| object.bytes);
+            let original = get(source, last, None).await?.map(|object| object.bytes);
+            ensure!(
+                copied == original,
+                "{place} has {last}, which {} lacks or has otherwise; {ADVICE}",
+                source.location()
+            );
+        }
+        Ok((target, present))
+    }
+
+    /// Must precede every write but those of parts, which an earlier copy ignores.
+    pub(super) async fn mark_incomplete(&mut self, leases: impl Iterator<Item = &ObjectKey>) -> anyhow::Result<()> {
+        self.require_unused().await?;
+        self.record.is_complete = false;
+        self.record.leases.extend(leases.filter_map(ObjectKey::holder));
+        self.write_record().await
+    }
+
+    pub(super) async fn mark_complete(&mut self) -> anyhow::Result<()> {
+        self.record.is_complete = true;
+        self.write_record().await
+    }
+
+    /// Every start creates a lease.
+    async fn require_unused(&self) -> anyhow::Result<()> {
+        let leases = list(&*self.store, ObjectPrefix::Leases).await?;
+        let is_new = |key: &&ObjectKey| key.holder().is_some_and(|holder| !self.record.leases.contains(&holder));
+        match leases.iter().map(|listed| &listed.key).find(is_new) {
+            Some(key) => bail!("a node runs or has run on {}, as {key} shows; {ADVICE}", self.store.location()),
+            None => Ok(()),
+        }
+    }
+
+    async fn write_record(&self) -> anyhow::Result<()> {
+        put(&*self.store, &ObjectKey::CopyRecord, codec::encode(&self.record)?.into()).await
+    }
+}

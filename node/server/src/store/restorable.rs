@@ -1,0 +1,62 @@
+//! Checks that a store has all that a node needs to serve. A start does so before its first write, because it would
+//! otherwise abort an entry whose decision is lost, or claim a range whose manifest is lost as a new one.
+
+use std::sync::Arc;
+
+use featuregrid_actors::ownership::control::SnapshotLoss;
+use featuregrid_object_store::object::ObjectStore;
+use thiserror::Error;
+
+use super::table_logs::{NeededRecords, lost_end};
+use crate::state::control_log::{ControlLogError, StoredCluster, read_control_log};
+
+/// Reads of a store whose cluster keeps changing, after which the last one counts.
+const READS_MAX: usize = 4;
+
+/// Why no node can serve from a store. Nothing was written.
+#[derive(Debug, Error)]
+pub enum RestorableError {
+    #[error(transparent)]
+    ControlLog(#[from] ControlLogError),
+    /// With the location of the object, and the remedy.
+    #[error("{0}")]
+    Lost(String),
+}
+
+/// Returns `None` if the store has no cluster. Parts and segments are checked only when they are read.
+///
+/// # Errors
+/// An object is lost that no node can do without.
+pub async fn require_restorable(store: &Arc<dyn ObjectStore>) -> Result<Option<StoredCluster>, RestorableError> {
+    let Some((cluster, losses)) = read_with_losses(&**store, SnapshotLoss::prevents_start).await? else {
+        return Ok(None);
+    };
+    if let Some(loss) = losses.first() {
+        return Err(RestorableError::Lost(format!("{}/{loss}", store.location())));
+    }
+    for needed in NeededRecords::of_tables(&**store, &cluster).await.map_err(ControlLogError::from)? {
+        if let Some(loss) = lost_end(store, &needed).await {
+            return Err(RestorableError::Lost(loss));
+        }
+    }
+    Ok(Some(cluster))
+}
+
+/// The cluster, and those of its lost snapshots that `counts` selects. A backfill that ends between the reads of the
+/// manifests and of the log looks like a loss, so two reads must agree.
+pub(super) async fn read_with_losses(
+    store: &dyn ObjectStore,
+    counts: fn(&SnapshotLoss) -> bool,
+) -> Result<Option<(StoredCluster, Vec<SnapshotLoss>)>, ControlLogError> {
+    let mut earlier = Vec::new();
+    let mut reads = 0;
+    loop {
+        let Some(cluster) = read_control_log(store).await? else { return Ok(None) };
+        let losses: Vec<_> = cluster.log.lost_snapshots(&cluster.manifests).into_iter().filter(counts).collect();
+        reads += 1;
+        if losses.is_empty() || losses == earlier || reads == READS_MAX {
+            return Ok(Some((cluster, losses)));
+        }
+        earlier = losses;
+    }
+}

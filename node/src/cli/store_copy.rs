@@ -1,0 +1,83 @@
+//! `featuregrid store copy`: copies the object store of a cluster, and verifies the copy.
+
+use std::io::IsTerminal as _;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Subcommand;
+use featuregrid_base::say;
+use featuregrid_base::terminal::{escaped, thousands};
+use featuregrid_server::store::{CopyProgress, CopyReport, copy_store};
+use serde_json::json;
+
+use super::ReportFormat;
+use super::store::settings_from_url;
+
+const TERMINAL_INTERVAL: Duration = Duration::from_millis(500);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// Returns to the start of the line, and erases it.
+const CLEAR_LINE: &str = "\r\x1b[K";
+
+/// `featuregrid store`
+#[derive(Debug, Subcommand)]
+pub(super) enum StoreCommand {
+    /// Copy the object store of a cluster, and verify the copy.
+    ///
+    /// Nodes may run meanwhile. The same command continues an interrupted copy, and refreshes an earlier one. Endpoint,
+    /// region and encryption of both stores come from the environment or the configuration file. Exit code 0 only if
+    /// the copy is whole.
+    Copy {
+        /// The store of the cluster: s3://BUCKET/PREFIX or file:///FOLDER.
+        from: String,
+        /// An empty prefix or folder, or an earlier copy on which no node has run.
+        to: String,
+        /// Output format of the summary.
+        ///
+        /// Damages are always printed as lines.
+        #[arg(short, long, value_enum, default_value = "text")]
+        output: ReportFormat,
+    },
+}
+
+pub(super) async fn run(StoreCommand::Copy { from, to, output }: StoreCommand) -> anyhow::Result<ExitCode> {
+    let source = settings_from_url(&from, "FROM")?;
+    let target = settings_from_url(&to, "TO")?;
+    let progress = CopyProgress::default();
+    let is_terminal = std::io::stderr().is_terminal();
+    let mut copy = std::pin::pin!(copy_store(&source, &target, &progress));
+    let report = loop {
+        match tokio::time::timeout(if is_terminal { TERMINAL_INTERVAL } else { LOG_INTERVAL }, &mut copy).await {
+            Ok(report) => break report,
+            Err(_) if is_terminal => eprint!("{CLEAR_LINE}{}", progress_line(&progress)),
+            Err(_) => eprintln!("{}", progress_line(&progress)),
+        }
+    };
+    if is_terminal {
+        eprint!("{CLEAR_LINE}");
+    }
+    let CopyReport { objects, deleted, damage } = report?;
+    damage.iter().for_each(|line| say!("damaged: {}", escaped(line)));
+    let damaged = damage.len();
+    let copied = progress.objects();
+    let bytes = progress.bytes();
+    match output {
+        ReportFormat::Text => {
+            say!("objects={objects} copied={copied} bytes={bytes} deleted={deleted} damaged={damaged}")
+        }
+        ReportFormat::Json => say!(
+            "{}",
+            json!({ "objects": objects, "copied": copied, "bytes": bytes, "deleted": deleted, "damaged": damaged })
+        ),
+    }
+    if damaged > 0 {
+        eprintln!(
+            "the copy is not whole; run `featuregrid snapshot verify --store {from}`, and if that passes, delete the damaged objects of the copy and run this command again"
+        );
+    }
+    Ok(super::exit_code(damaged == 0))
+}
+
+fn progress_line(progress: &CopyProgress) -> String {
+    let step = if progress.is_verifying() { "; verifying the copy" } else { "" };
+    format!("copied {} objects, {} MiB{step}", thousands(progress.objects()), thousands(progress.bytes() >> 20))
+}

@@ -8,7 +8,12 @@ import pytest
 from past_payments import LONG, PastPayments, iso, view
 from servers import until
 
-TIERS = {"user": "user", "tier": {"path": "tier", "type": "text"}}
+
+def with_tiers(file):
+    fields = {"user": "user", "tier": {"path": "tier", "type": "text"}}
+    table = {"entity": "user", "files": {"connection": "exports", "path": "tiers.csv"}, "fields": fields}
+    file.write_text(json.dumps(json.loads(file.read_text()) | {"tables": {"tiers": table}}))
+    return file
 
 
 def features(node):
@@ -59,8 +64,7 @@ def test_edited_file_is_applied_when_the_bucket_of_its_table_answers_again(serve
     env = {"FEATUREGRID_CONNECTIONS__EXPORTS__URL": f"{s3.url}/exports"}
     node = servers.node("--definitions", file, "--ranges", 2, env=env).ready()
     node.kill()
-    table = {"entity": "user", "files": {"connection": "exports", "path": "tiers.csv"}, "fields": TIERS}
-    file.write_text(json.dumps(json.loads(file.read_text()) | {"tables": {"tiers": table}}))
+    with_tiers(file)
     s3("stop")
     node.start()
     until("an attempt has failed", lambda: "is not active yet; trying again" in node.log())
@@ -95,9 +99,7 @@ def test_failed_push_says_whether_the_event_was_appended(servers, package):
     payments = PastPayments(servers, 10, 1)
     event = payments.events[0]
     (exports := servers.path("exports")).mkdir()
-    table = {"entity": "user", "files": {"connection": "exports", "path": "tiers.csv"}, "fields": TIERS}
-    document = json.loads(payments.file({"users": view(LONG)}, event_id=None).read_text()) | {"tables": {"tiers": table}}
-    file = servers.write("definitions.yaml", json.dumps(document))
+    file = with_tiers(payments.file({"users": view(LONG)}, event_id=None))
     env = {"FEATUREGRID_CONNECTIONS__EXPORTS__URL": f"file://{exports}"}
     node = servers.node("--definitions", file, "--ranges", 2, env=env).ready()
     for arguments in (["orders", "{}"], ["payments", "{}"], ["payments", json.dumps(event), "--features", "nothing"]):

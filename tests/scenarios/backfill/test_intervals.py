@@ -8,12 +8,12 @@ import time
 
 import pytest
 
-from past_payments import DAY, FIELDS, LONG, PastPayments, iso, refused, seconds_of, view
+from past_payments import DAY, LONG, PastPayments, iso, refused, seconds_of, view
 from servers import PROGRAM, featuregrid, json_lines, until
 
 # Sums, sketches, lists and the rows of exact windows are all merged in their own way.
 WIDE = LONG | {
-    "merchants": {"distinct_count": "merchant", "window": "30d"},
+    "amounts": {"distinct_count": "amount", "window": "30d"},
     "usual": {"median": "amount", "window": "lifetime"},
     "last_three": {"last_n": "amount", "n": 3, "window": "lifetime"},
     "exactly": {"sum": "amount", "window": "3d", "hop": "exact"},
@@ -111,7 +111,7 @@ def test_append_adds_to_live_events_and_survives_a_restore(servers):
     node, file = start(servers, payments, WIDE, first_days=3)
     for event in payments.events[-5:]:
         node.command("push", "payments", json.dumps(event))
-    payments.events[-300:-5] = []
+    payments.events = payments.between(end=payments.ago(1)) + payments.events[-5:]
     for ago in (2, 1):
         done = append(node, payments, ago)
         assert done["changes"] == []
@@ -149,7 +149,7 @@ def test_retry_across_midnight_counts_once(servers):
 
 def test_record_with_rows_on_both_sides_of_midnight_counts_each_once(servers):
     payments = PastPayments(servers, 40, 2)
-    fields = {name: f"rows.{name}" for name in ("user", "merchant")} | {"amount": FIELDS["amount"] | {"path": "rows.amount"}}
+    fields = {"user": "rows.user", "merchant": "rows.merchant", "amount": {"path": "rows.amount", "type": "int"}}
     flat = payments.file({"users": view(LONG)}, event_id=None)
     node, _ = start(servers, payments, explode="rows", fields=fields, event_timestamp="rows.at")
     batches = [{"id": f"b{at}", "rows": payments.events[at : at + 7]} for at in range(0, len(payments.events), 7)]

@@ -33,7 +33,7 @@ use self::stage::PushStage;
 use super::requested::RequestedResults;
 use super::response::with_plain_vectors;
 use super::response::{response, with_types};
-use super::service::sent;
+use super::service::{read_status, sent};
 use crate::convert::encode;
 use crate::joins::ReadConditions;
 use crate::joins::ViewGroup;
@@ -223,14 +223,15 @@ fn producer_key(decoded: &DecodedEvent) -> Option<Vec<u8>> {
 
 /// For a read that failed after the event was appended. The advice of a [`ReadError`], to try again, does not hold here.
 fn read_failure_status(error: ReadError) -> Status {
-    match error {
-        ReadError::Redefined => Status::aborted("the definitions changed before its features were read"),
-        ReadError::Behind | ReadError::Stale => Status::deadline_exceeded("is not visible yet"),
-        ReadError::Rebuilding => Status::deadline_exceeded("the node is still rebuilding its state from the log"),
-        ReadError::NoReplica => Status::deadline_exceeded("no node that holds its key answers"),
-        ReadError::NoLog { .. } => Status::deadline_exceeded("the node cannot read the log"),
-        ReadError::Loading { .. } => Status::deadline_exceeded(error.to_string()),
-    }
+    let why = match &error {
+        ReadError::Redefined => "the definitions changed before its features were read".to_owned(),
+        ReadError::Behind | ReadError::Stale => "is not visible yet".to_owned(),
+        ReadError::Rebuilding => "the node is still rebuilding its state from the log".to_owned(),
+        ReadError::NoReplica => "no node that holds its key answers".to_owned(),
+        ReadError::NoLog { .. } => "the node cannot read the log".to_owned(),
+        ReadError::Loading { .. } => error.to_string(),
+    };
+    Status::new(read_status(error).code(), why)
 }
 
 /// Reads the event's entity in every requested view, at the event time and one tick later, from the same state.

@@ -173,9 +173,7 @@ class ClusterBackend:
         except _REFUSALS:
             raise
         except Error as error:
-            if error.outcome == "appended":
-                raise
-            latest = error
+            first = latest = error
         # From here on, even a refusal leaves the outcome of the first attempt unknown.
         for _ in self._nodes.addresses():
             if not isinstance(latest, Unavailable) or not request.has_event_id(catalog):
@@ -187,6 +185,9 @@ class ClusterBackend:
                     return (yield from ClusterCall(self._nodes, context, PUSH, message, repeatable=False).run())
             except Error as error:
                 latest = error
+        for attempt in (first, latest):
+            if attempt.outcome == "appended":
+                raise attempt
         failure = type(latest)(
             f"{latest}. It is unknown whether the event was appended; push it again only if it has an `event_id`"
         )

@@ -88,7 +88,9 @@ class ClusterCall:
         elif not self._running:
             kinds = {type(failure) for failure in self._failures}
             kind = next(kind for kind in (DeadlineExceeded, Unavailable, UnsupportedNode) if kind in kinds)
-            raise kind("; ".join(map(str, self._failures)))
+            combined = kind("; ".join(map(str, self._failures)))
+            combined.outcome = error.outcome
+            raise combined
 
     def _hedge(self) -> None:
         self._hedge_at = math.inf

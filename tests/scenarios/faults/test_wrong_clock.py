@@ -1,7 +1,6 @@
 """The clock of a node is ahead, or that of the object store."""
 
 import json
-import os
 import time
 from datetime import UTC, datetime
 from urllib.error import HTTPError
@@ -12,21 +11,8 @@ from proxy import S3Proxy
 from clusters import Cluster, balanced
 from kafka_topics import Topic
 from mock_http import serve
-from servers import PUSH, run, until
-
-# Adds the size of a file to the wall clock, as seconds. libfaketime crashes beside mimalloc.
-SHIFTED_CLOCK = """
-#include <sys/stat.h>
-#include <sys/syscall.h>
-#include <time.h>
-#include <unistd.h>
-int clock_gettime(clockid_t clock, struct timespec *time) {
-    struct stat file;
-    int result = syscall(SYS_clock_gettime, clock, time);
-    if (clock == CLOCK_REALTIME && stat(SHIFT, &file) == 0) time->tv_sec += file.st_size;
-    return result;
-}
-"""
+from servers import PUSH, until
+from shifted_clock import ShiftedClock
 
 
 def start(servers, kafka, s3, *flags):
@@ -46,10 +32,9 @@ def offset(node):
 def test_node_with_a_wrong_clock_leaves_reads_to_the_others(servers, kafka, s3):
     topic, cluster = start(servers, kafka, s3)
     node, other = cluster[0], cluster[1]
-    shift, library = servers.write("shift", ""), servers.path("shift.so")
-    run("cc", "-shared", "-fPIC", f'-DSHIFT="{shift}"', "-o", library, servers.write("shift.c", SHIFTED_CLOCK))
-    os.truncate(shift, 20)
-    node.env["LD_PRELOAD"] = str(library)
+    clock = ShiftedClock(servers.path("shift"))
+    clock.set_ahead(20)
+    node.env |= clock.env
     cluster.restart(node)
     until("the offset is measured", lambda: 18 < offset(node) < 22 and has_obstacle(node))
     assert node.http("/readyz")[0] == 200 and not has_obstacle(other)
@@ -61,7 +46,7 @@ def test_node_with_a_wrong_clock_leaves_reads_to_the_others(servers, kafka, s3):
     topic.produce([json.dumps({"id": it, "user_id": it, "amount": 1, "ts": at * 1000}).encode() for it in users])
     until("the events count", lambda: other.total("records") == len(users))
     for seconds in (120, 800):
-        os.truncate(shift, seconds)
+        clock.set_ahead(seconds)
         until("the offset is measured", lambda: abs(offset(node) - seconds) < 2)  # noqa: B023
         until("the node is not ready", lambda: node.http("/readyz")[0] == 503)
     for command in (["get", "spend", "user_id=u0"], ["push", "payments", "{}"]):
@@ -75,7 +60,7 @@ def test_node_with_a_wrong_clock_leaves_reads_to_the_others(servers, kafka, s3):
     until("the other node knows its ranges", lambda: cluster.ranges_of(node, other))
     assert other.online_features(["spend:count_1h"], {"user_id": users}) == [[1] * len(users)]
 
-    os.truncate(shift, 0)
+    clock.set_ahead(0)
     until("the obstacle has ended", lambda: not has_obstacle(node.ready()))
     node.command("get", "spend", "user_id=u0")
 

@@ -1,0 +1,62 @@
+"""What all actions have in common."""
+
+import dataclasses
+
+from hypothesis import strategies
+
+
+def choice(*values):
+    """An argument of an action. The first value is the simplest one, and a repeated value is more likely."""
+    return dataclasses.field(default=values[0], metadata={"values": values})
+
+
+class Action:
+    """A step that does the same to the deployment and to the model, and raises a `Fault` if they disagree.
+
+    Its fields are its arguments. It must be possible in every state, because shrinking removes the steps before it.
+    """
+
+    # How many rules of the state machine it gets.
+    weight = 1
+
+    def __init_subclass__(cls):
+        dataclasses.dataclass(cls, frozen=True, repr=False)
+
+    def __repr__(self):
+        """Python, without the arguments that have their simplest value."""
+        given = [it.name for it in dataclasses.fields(self) if getattr(self, it.name) != it.default]
+        return f"{type(self).__name__}({', '.join(f'{name}={getattr(self, name)!r}' for name in given)})"
+
+    @classmethod
+    def strategy(cls):
+        def values(argument):
+            if actions := argument.metadata.get("actions"):
+                return strategies.sampled_from(actions).flatmap(lambda action: action.strategy())
+            return strategies.sampled_from(argument.metadata["values"])
+
+        return strategies.builds(cls, **{it.name: values(it) for it in dataclasses.fields(cls)})
+
+    @classmethod
+    def is_useful_after(cls, steps):
+        return True
+
+    def parts(self):
+        """This action, and those within it."""
+        inner = [value for value in vars(self).values() if isinstance(value, Action)]
+        return [self, *(part for action in inner for part in action.parts())]
+
+    def needs(self):
+        """The abilities without which it cannot run: a command and a word of its help, or `one node`."""
+        return []
+
+    def run(self, world):
+        raise NotImplementedError
+
+
+def action_among(*actions):
+    """An argument that is another action."""
+    return dataclasses.field(default=actions[0](), metadata={"actions": actions})
+
+
+def has_any(steps, *actions):
+    return any(isinstance(part, actions) for step in steps for part in step.parts())

@@ -1,0 +1,61 @@
+"""Actions during which another one happens."""
+
+import functools
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from ..world import require
+from .action import Action, action_among, choice
+from .changes import Apply, Cancel, Import, Rebuild
+from .events import Late, OnTime, Replay
+from .operations import CopyStore, Split
+
+
+class Crash(Action):
+    """`kill -9` of a node, some milliseconds after an action has begun. The node is started again at once."""
+
+    weight = 2
+    during: Action = action_among(OnTime, Apply, Import, Rebuild, Split)
+    millis: int = choice(0, 10, 30, 60, 120, 250, 500)
+
+    def run(self, world):
+        deployment = world.deployment
+
+        def crash():
+            time.sleep(self.millis / 1000)
+            deployment.stop(kill=True)
+            deployment.launch()
+            deployment.nodes[-1].ready()
+
+        @functools.cache
+        def await_recovery():
+            crashed.result()
+            deployment.start()
+
+        world.counts[f"crash during {type(self.during).__name__}"] += 1
+        versions = len(world.versions)
+        with ThreadPoolExecutor(1) as pool:
+            crashed = pool.submit(crash)
+            world.await_recovery = await_recovery
+            self.during.run(world)
+            await_recovery()
+        world.await_recovery = None
+        world.has_crashed(versions)
+
+
+class Detach(Action):
+    """A change with --detach, and an action while its backfill runs, unless that ends first."""
+
+    weight = 3
+    change: Action = action_among(Import, Import, Apply, Rebuild)
+    then: Action = action_among(
+        OnTime, Late, Late, Replay, Cancel, Cancel, Apply, Apply, Import, Split, CopyStore, Crash
+    )
+
+    def run(self, world):
+        self.change.run(world, "--detach")
+        if world.backfill:
+            world.counts[f"{type(self.then).__name__} during a backfill"] += 1
+        self.then.run(world)
+        end = world.settle()
+        require(end != "cancelled", "backfill is cancelled", f"by {self.then}")

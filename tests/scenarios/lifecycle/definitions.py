@@ -1,0 +1,177 @@
+"""The definitions of a life cycle, and the edits that a user makes to them."""
+
+import copy
+import json
+from dataclasses import dataclass, field
+
+MINUTE, HOUR, DAY = 60, 3600, 86_400
+NEVER = float("-inf")
+SOURCE = "payments"
+LATENESS = 30 * MINUTE
+# The length and the default hop of each window, from docs/reference/windows.md.
+WINDOWS = {"2h": (2 * HOUR, MINUTE), "24h": (DAY, 30 * MINUTE), "7d": (7 * DAY, 6 * HOUR), "30d": (30 * DAY, DAY)}
+
+
+@dataclass(frozen=True)
+class Feature:
+    """Aggregates the amounts that are larger than `above`."""
+
+    operator: str
+    window: str
+    above: int
+
+    def start(self, time):
+        """The oldest event time that counts in a read at `time`."""
+        if self.window == "lifetime":
+            return NEVER
+        length, hop = WINDOWS[self.window]
+        return (time - length) // hop * hop
+
+    def value(self, amounts):
+        return {"count": len, "sum": sum, "max": lambda it: max(it, default=None)}[self.operator](amounts)
+
+    def document(self):
+        where = {"where": f"amount > {self.above}"} if self.above else {}
+        return {self.operator: True if self.operator == "count" else "amount", "window": self.window} | where
+
+
+# Every view has this feature, so that none is empty.
+EVENTS = Feature("count", "7d", 0)
+# Each has two forms, between which a change switches. No two have the same `where`, so none shares another's state.
+FEATURES = {
+    "total": (Feature("sum", "lifetime", 1), Feature("sum", "30d", 101)),
+    "largest": (Feature("max", "30d", 2), Feature("max", "24h", 102)),
+    "today": (Feature("sum", "24h", 3), Feature("sum", "7d", 103)),
+    "recent": (Feature("count", "2h", 4), Feature("count", "lifetime", 104)),
+}
+VIEWS = ("spend", "risk")
+SINKS = ("archive",)
+
+
+@dataclass
+class View:
+    features: dict = field(default_factory=lambda: {"events": EVENTS, "total": FEATURES["total"][0]})
+    above: int = 0
+
+    def document(self):
+        features = {name: feature.document() for name, feature in self.features.items()}
+        where = {"where": f"amount > {self.above}"} if self.above else {}
+        return {"entity": "user", "source": SOURCE, "missing": "empty", "features": features} | where
+
+
+@dataclass
+class Sink:
+    view: str
+    trigger: str = "event"
+
+    def document(self):
+        return {"trigger": self.trigger, "features": [self.view], "parquet": {"every": "1m"}}
+
+
+@dataclass(frozen=True)
+class Column:
+    """What a feature computes. It keeps its state for as long as this stays the same, whatever its name is."""
+
+    view: str
+    view_above: int
+    feature: Feature
+
+    def takes(self, event):
+        return event.amount > max(self.view_above, self.feature.above)
+
+
+@dataclass
+class Definitions:
+    views: dict = field(default_factory=lambda: {"spend": View()})
+    sinks: dict = field(default_factory=dict)
+
+    def columns(self):
+        """By the full name of their features, VIEW__FEATURE."""
+        return {
+            f"{name}__{feature_name}": Column(name, view.above, feature)
+            for name, view in sorted(self.views.items())
+            for feature_name, feature in sorted(view.features.items())
+        }
+
+    def text(self, topic):
+        source = {"kafka": {"topic": topic}, "format": "json", "reading": 2, "allowed_lateness": f"{LATENESS}s"}
+        source |= {"fields": {"user": "user", "amount": {"path": "amount", "type": "int"}}}
+        document = {
+            "project": topic,
+            "entities": {"user": {"join_keys": ["user"]}},
+            "sources": {SOURCE: source | {"event_timestamp": "at", "event_id": "id"}},
+            "feature_views": {name: view.document() for name, view in self.views.items()},
+        }
+        sinks = {name: sink.document() for name, sink in self.sinks.items()}
+        return json.dumps(document | ({"sinks": sinks} if sinks else {}), sort_keys=True)
+
+    def edited(self, verb, subject, which):
+        """Returns the new definitions, and the verb that was used: the first that is possible, from `verb` on."""
+        for attempt in (verb, "add", "change"):
+            definitions = copy.deepcopy(self)
+            if EDITS[subject](definitions, attempt, which):
+                return definitions, attempt
+        raise AssertionError(f"no edit of a {subject} is possible")
+
+
+def pick(items, which):
+    items = sorted(items)
+    return items[which % len(items)] if items else None
+
+
+def original(name):
+    return name.removesuffix("_b")
+
+
+def renamed(name):
+    return original(name) if name.endswith("_b") else f"{name}_b"
+
+
+def edit_entry(entries, verb, which, *, names, create, change):
+    """Edits one of the entries that `names` lists. Returns its former name, or None if there is no such entry."""
+    present = [name for name in entries if original(name) in names]
+    name = pick(set(names) - set(map(original, present)) if verb == "add" else present, which)
+    match name and verb:
+        case "add":
+            entries[name] = create(name)
+        case "change":
+            entries[name] = change(name, entries[name])
+        case "rename":
+            entries[renamed(name)] = entries.pop(name)
+        case "remove":
+            del entries[name]
+    return name
+
+
+def edit_feature(definitions, verb, which):
+    def other_form(name, feature):
+        return next(it for it in FEATURES[original(name)] if it != feature)
+
+    features = definitions.views[pick(definitions.views, which)].features
+    return edit_entry(features, verb, which, names=FEATURES, create=lambda name: FEATURES[name][0], change=other_form)
+
+
+def edit_view(definitions, verb, which):
+    def other_filter(_, view):
+        return View(view.features, 0 if view.above else 50)
+
+    if verb == "remove" and len(definitions.views) == 1:
+        return None
+    name = edit_entry(definitions.views, verb, which, names=VIEWS, create=lambda _: View(), change=other_filter)
+    for sink_name, sink in list(definitions.sinks.items()):
+        if sink.view == name and verb == "rename":
+            sink.view = renamed(name)
+        elif sink.view == name and verb == "remove":
+            del definitions.sinks[sink_name]
+    return name
+
+
+def edit_sink(definitions, verb, which):
+    def other_trigger(_, sink):
+        return Sink(sink.view, "change" if sink.trigger == "event" else "event")
+
+    view = pick(definitions.views, which)
+    return edit_entry(definitions.sinks, verb, which, names=SINKS, create=lambda _: Sink(view), change=other_trigger)
+
+
+EDITS = {"feature": edit_feature, "view": edit_view, "sink": edit_sink}

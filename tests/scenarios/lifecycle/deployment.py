@@ -1,0 +1,245 @@
+"""The running program: one node with its own log and a folder as its store, or three nodes with Kafka and S3."""
+
+import base64
+import contextlib
+import itertools
+import json
+import secrets
+import shlex
+import shutil
+import time
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+import grpc
+from confluent_kafka import Producer
+
+import servers
+from kafka_topics import Topic
+from python_package import import_package
+from servers import Node, free_address, run
+from shifted_clock import ShiftedClock
+
+from .definitions import DAY, HOUR, SOURCE
+
+FIRST_RANGES = 2
+# Only ends hangs. It is shorter than elsewhere, because shrinking repeats them.
+PATIENCE_SECONDS = 90
+
+
+def until(what, condition):
+    return servers.until(what, condition, PATIENCE_SECONDS)
+
+
+def iso(seconds):
+    return datetime.fromtimestamp(seconds, UTC).isoformat().replace("+00:00", "Z")
+
+
+def payload(event):
+    return json.dumps({"id": event.id, "user": event.user, "amount": event.amount, "at": iso(event.time)})
+
+
+@dataclass(frozen=True)
+class Receipt:
+    """Where a record was appended. A producer of Kafka is not told whether it counts."""
+
+    partition: int
+    offset: int
+    is_late: bool | None = None
+    warning: str = ""
+
+
+class Deployment(contextlib.ExitStack):
+    """Runs until its `with` block ends. `transcript` has what a user would have typed.
+
+    Commands go to the first node, and the last one is stopped and killed. The time of the model is always behind the
+    clock of the nodes, on `first_day` or later, and every read names it.
+    """
+
+    def __init__(self, folder, program):
+        super().__init__()
+        folder.mkdir()
+        self.callback(shutil.rmtree, folder)
+        self.folder = folder
+        self.program = program
+        self.numbers = itertools.count(1)
+        self.transcript = []
+        self.nodes = []
+        self.env = {"FEATUREGRID_CONSOLE__LISTEN": "off"}
+        # The flags that actions have added, by name.
+        self.settings = {}
+        self.file = folder / "node.yaml"
+        self.connections = self.enter_context(contextlib.ExitStack())
+
+    def path(self, name):
+        return self.folder / f"{next(self.numbers)}-{name}"
+
+    def write(self, name, text):
+        path = self.path(name)
+        path.write_text(text)
+        return path
+
+    def note(self, *words):
+        line = " ".join(map(str, words)) if words[0] == "#" else shlex.join(map(str, words))
+        self.transcript.append(line.replace(f"{self.folder}/", ""))
+
+    # --- processes
+
+    def flags(self, number):
+        flags = {"--definitions": self.file, "--store": self.store, "--ranges": FIRST_RANGES, "--shards": 2}
+        return list(itertools.chain(*(flags | {"--history-every": "1h"} | self.settings).items()))
+
+    def launch(self):
+        """Starts the nodes that do not run, without waiting for them."""
+        if len(self.nodes) == self.size and all(node.is_alive() for node in self.nodes):
+            return
+        for number in range(self.size):
+            if number == len(self.nodes):
+                self.nodes.append(Node(self.path("node"), self.flags(number), self.env, self.program))
+                self.callback(self.nodes[-1].kill)
+            elif not (node := self.nodes[number]).is_alive():
+                node.flags = self.flags(number)
+                node.start()
+        self.note("featuregrid", "serve", "--store", self.store, *itertools.chain(*self.settings.items()))
+
+    def start(self):
+        self.launch()
+        for node in self.nodes:
+            node.ready()
+        self.connect()
+
+    def connect(self):
+        """Makes new connections, because the former ones wait before they try again."""
+        self.connections.close()
+        address = self.nodes[0].address
+        self.client = self.connections.enter_context(import_package().Client(address, timeout=PATIENCE_SECONDS))
+        channel = grpc.insecure_channel(address, [("grpc.use_local_subchannel_pool", 1)])
+        self.channel = self.connections.enter_context(channel)
+
+    def stop(self, kill=False, everywhere=False):
+        self.note("kill", *(["-9"] if kill else []), "ALL" if everywhere and self.size > 1 else "NODE")
+        for node in self.nodes if everywhere else self.nodes[-1:]:
+            node.kill() if kill else node.stop()
+
+    def restart(self, kill=False, everywhere=False):
+        self.stop(kill, everywhere)
+        self.start()
+
+    def replace_data_folders(self):
+        """Leaves the stopped nodes nothing but the log."""
+        self.note("rm", "-r", "DATA")
+        for node in self.nodes:
+            for path in node.data.iterdir():
+                if path.name != "log.redb":
+                    shutil.rmtree(path) if path.is_dir() else path.unlink()
+
+    # --- commands and calls
+
+    def offline(self, *arguments, is_noted=True):
+        if is_noted:
+            self.note("featuregrid", *arguments)
+        return run(self.program, *arguments, check=False, env=self.env, input="", timeout=PATIENCE_SECONDS)
+
+    def command(self, *arguments):
+        self.note("featuregrid", *arguments)
+        return self.offline(*arguments, "--address", self.nodes[0].address, is_noted=False)
+
+    def call(self, name, **fields):
+        """A call of the service Admin, which is much cheaper than a process."""
+        method = import_package()._wire._method("Admin", name)
+        stub = self.channel.unary_unary(method.path, method.request.SerializeToString, method.response.FromString)
+        return stub(method.request(**fields), timeout=PATIENCE_SECONDS)
+
+    def write_history(self):
+        self.call("WaitDurable", history=True)
+
+    def await_backfill(self, index=None):
+        """Returns how it has ended."""
+
+        def end():
+            state = self.call("GetBackfill", control_index=index).state
+            return state != "running" and state
+
+        return until("the backfill has ended", end)
+
+
+class OneNode(Deployment):
+    """Its clock is at noon of the model's day, or a little later."""
+
+    size = 1
+    topic = SOURCE
+
+    def __init__(self, folder, program):
+        super().__init__(folder, program)
+        self.store = self.new_store()
+        self.clock = ShiftedClock(self.path("shift"))
+        self.env |= self.clock.env
+        self.first_day = (int(time.time()) // DAY + 1) * DAY
+        self.begin_day(self.first_day)
+
+    def begin_day(self, midnight):
+        self.today = midnight
+        self.clock.set_ahead(midnight + 12 * HOUR - int(time.time()))
+
+    def new_store(self):
+        return f"file://{self.path('store')}"
+
+    def objects(self):
+        return self.folder / self.store.rsplit("/", 1)[1]
+
+    def append(self, text, user, now):
+        self.note("featuregrid", "push", SOURCE, text)
+        done = self.client.push(SOURCE, text.encode(), key=user)
+        return Receipt(done.partition, done.offset, done.late, done.warning)
+
+
+class ThreeNodes(Deployment):
+    """The S3 server refuses a shifted clock. So the model's days are in the past, and are the timestamps of records."""
+
+    size = 3
+
+    def __init__(self, folder, program, kafka, s3):
+        super().__init__(folder, program)
+        self.kafka, self.s3 = kafka, s3
+        topic = Topic(kafka, 2, {"retention.ms": "-1"})
+        self.topic = topic.name
+        self.producer = Producer(topic.client)
+        self.store = self.new_store()
+        self.seeds = [free_address() for _ in range(self.size)]
+        self.env["FEATUREGRID_GOSSIP__KEYS"] = base64.b64encode(secrets.token_bytes(32)).decode()
+        self.today = int(time.time()) // DAY * DAY
+        self.first_day = self.today - 90 * DAY
+
+    def flags(self, number):
+        gossip = ["--name", f"node-{number}", "--gossip", self.seeds[number], "--seeds", ",".join(self.seeds)]
+        kafka = ["--brokers", self.kafka.address, "--dead-letters", f"{self.topic}-dead"]
+        return [*super().flags(number), *gossip, "--gossip-profile", "mid", *kafka]
+
+    def start(self):
+        super().start()
+
+        def is_settled():
+            members, ranges = self.call("GetMembers").members, self.call("GetRanges").ranges
+            are_alive = sum(member.state == "alive" and bool(member.address) for member in members) == self.size
+            return are_alive and all([it.owner] == it.placed[:1] for it in ranges)
+
+        until("the nodes know each other, and each range is at its place", is_settled)
+
+    def begin_day(self, midnight):
+        pass
+
+    def new_store(self):
+        return f"{self.s3.url}/{self.topic}-{next(self.numbers)}"
+
+    def objects(self):
+        return self.s3.files / self.store.rsplit("/", 1)[1]
+
+    def append(self, text, user, now):
+        partition, reports = sum(user.encode()) % 2, []
+        self.note("produce", f"partition={partition}", f"timestamp={iso(now)}", text)
+        options = {"partition": partition, "timestamp": now * 1000, "on_delivery": lambda *it: reports.append(it)}
+        self.producer.produce(self.topic, text, user, **options)
+        self.producer.flush(PATIENCE_SECONDS)
+        [(error, record)] = reports
+        assert not error, error
+        return Receipt(partition, record.offset())

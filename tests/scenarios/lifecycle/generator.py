@@ -1,0 +1,55 @@
+"""The state machine that turns a seed into steps."""
+
+import tempfile
+
+from hypothesis import HealthCheck, Phase, configuration, seed, settings
+from hypothesis.stateful import RuleBasedStateMachine, precondition, rule, run_state_machine_as_test
+
+from .actions import ACTIONS, OnTime
+
+# Hypothesis begins with the simplest sequence, and leaves a random part of the rules out of each of the others. A seed
+# stands for the most varied one among these.
+CANDIDATES = 5
+
+
+class LifeCycle(RuleBasedStateMachine):
+    """Has rules for each action. They only collect the steps, because the runner shrinks them with far fewer starts."""
+
+    def __init__(self, is_possible, sequences):
+        super().__init__()
+        self.is_possible = is_possible
+        self.steps = []
+        sequences.append(self.steps)
+
+
+def add_rule(action, name):
+    def take(machine, step):
+        if machine.is_possible(step):
+            machine.steps.append(step)
+
+    take.__name__ = name
+    is_useful = precondition(lambda machine: action.is_useful_after(machine.steps))
+    setattr(LifeCycle, name, is_useful(rule(step=action.strategy())(take)))
+
+
+for action in ACTIONS:
+    for number in range(action.weight):
+        add_rule(action, f"{action.__name__}_{number}")
+
+
+def generate(number, length, is_possible):
+    """The steps of a seed. They begin with events, and leave out what the deployment cannot do."""
+    configuration.set_hypothesis_home_dir(tempfile.gettempdir())
+    sequences = []
+    options = settings(
+        max_examples=CANDIDATES,
+        stateful_step_count=length * 3 // 2,
+        phases=[Phase.generate],
+        database=None,
+        deadline=None,
+        derandomize=False,
+        suppress_health_check=list(HealthCheck),
+    )
+    run_state_machine_as_test(seed(number)(lambda: LifeCycle(is_possible, sequences)), settings=options)
+    candidates = [[OnTime(count=3), *steps][:length] for steps in sequences]
+    return max(candidates, key=lambda steps: (len(steps), len(set(map(type, steps)))))

@@ -1,0 +1,286 @@
+"""What a cluster must answer, from lists of events. It follows the manual, and shares no code with the program.
+
+Times are whole seconds. Where the manual lets the program be careful, the model has a band in which a flag is neither
+due nor wrong. Each such band is a `Gap` whose two times differ, and has a comment.
+"""
+
+import itertools
+from dataclasses import dataclass, field, replace
+
+from .definitions import LATENESS, NEVER, Definitions
+
+USERS = ("ann", "bob", "eve")
+
+
+@dataclass(frozen=True)
+class Event:
+    id: str
+    user: str
+    amount: int
+    time: int
+
+
+@dataclass
+class Record:
+    """A record of the topic. `fate` is accepted, duplicate, late, before_import or invalid."""
+
+    event: Event | None
+    partition: int
+    offset: int
+    fate: str
+    arrival: int
+    is_replayed: bool = False
+
+
+@dataclass(frozen=True)
+class Interval:
+    """A part of the import. It replaces the events of its time that arrived before it."""
+
+    start: float
+    until: int
+    rows: tuple
+    arrival: int
+
+    def within(self, start, until):
+        start, until = max(start, self.start), min(until, self.until)
+        rows = tuple(row for row in self.rows if start <= row.time < until)
+        return [replace(self, start=start, until=until, rows=rows)] if start < until else []
+
+
+@dataclass(frozen=True)
+class Export:
+    """The files of an import, and its flags. With `start`, it replaces only the time from then on."""
+
+    rows: tuple
+    until: int
+    start: int | None = None
+    is_append: bool = False
+    is_complete: bool = False
+
+
+@dataclass(frozen=True)
+class Gap:
+    """A window that reaches back to `due` must be flagged, and one that does not reach `allowed` must not."""
+
+    due: float = NEVER
+    allowed: float = NEVER
+
+    def __or__(self, other):
+        return Gap(max(self.due, other.due), max(self.allowed, other.allowed))
+
+
+@dataclass(frozen=True)
+class Coverage:
+    """A column has the events from the arrival `since` on."""
+
+    since: int = 0
+    gap: Gap = Gap()
+
+
+@dataclass(frozen=True)
+class Expected:
+    """Without a flag, the value comes from `events`. With one, it is at least `least`."""
+
+    events: list
+    value: int | None
+    least: int | None
+    is_flag_due: bool
+    is_flag_allowed: bool
+
+
+def newest(events):
+    return max((event.time for event in events), default=NEVER)
+
+
+def oldest(events):
+    return min(event.time for event in events)
+
+
+@dataclass
+class Model:
+    now: int
+    definitions: Definitions = field(default_factory=Definitions)
+    records: list = field(default_factory=list)
+    intervals: list = field(default_factory=list)
+    # The `--until` of an import whose backfill runs.
+    importing_until: float = NEVER
+    # The events that neither the import nor the topic has.
+    gap: Gap = Gap()
+    # The columns that began with --from-now.
+    partial: dict = field(default_factory=dict)
+    # By partition, the first offset that `history.keep` has left.
+    history_starts: dict = field(default_factory=dict)
+    # The newest time of any record or imported row, also of those that do not count.
+    newest_seen: float = NEVER
+    counter: int = 0
+
+    def next_number(self):
+        """Orders arrivals, and makes ids unique."""
+        self.counter += 1
+        return self.counter
+
+    def new_event(self, user, time):
+        number = self.next_number()
+        return Event(f"e{number}", user, 10 + number * 137 % 890, time)
+
+    # --- the topic
+
+    def ends(self):
+        return {record.partition: record.offset + 1 for record in self.records}
+
+    def accepted(self):
+        return [record for record in self.records if record.fate == "accepted"]
+
+    def fate(self, event, partition):
+        earlier = [record.event for record in self.accepted() if record.partition == partition]
+        if event.time < max(self.until(), self.importing_until):
+            return "before_import"
+        if event.time < newest(earlier) - LATENESS:
+            return "late"
+        return "duplicate" if event in earlier else "accepted"
+
+    def append(self, event, partition, fate=None):
+        fate = fate or self.fate(event, partition)
+        self.records.append(Record(event, partition, self.ends().get(partition, 0), fate, self.next_number()))
+        self.newest_seen = max(self.newest_seen, event.time if event else NEVER)
+        return fate
+
+    def dead_letters(self, reason):
+        return [record for record in self.records if record.fate == reason and not record.is_replayed]
+
+    def replay(self, reason):
+        for record in self.dead_letters(reason):
+            record.is_replayed = True
+            self.append(record.event, record.partition, "accepted")
+
+    def counting(self):
+        """The accepted records that no import has replaced."""
+
+        def is_replaced(record):
+            return any(
+                it.start <= record.event.time < it.until and record.arrival < it.arrival for it in self.intervals
+            )
+
+        return list(itertools.filterfalse(is_replaced, self.accepted()))
+
+    # --- imports
+
+    def until(self):
+        return self.intervals[-1].until if self.intervals else NEVER
+
+    def imported(self):
+        return [row for interval in self.intervals for row in interval.rows]
+
+    def interval_of(self, export, arrival):
+        start = self.until() if export.is_append else NEVER if export.start is None else export.start
+        return Interval(
+            start, export.until, tuple(it for it in export.rows if start <= it.time < export.until), arrival
+        )
+
+    def is_impossible(self, export):
+        has_no_place = export.start is not None and export.start > self.until()
+        return has_no_place or not self.interval_of(export, 0).rows
+
+    def lost_by(self, export, records):
+        """The events among `records` that fall between the files and the topic, or between the files and the import."""
+        start, first, last = self.interval_of(export, 0).start, oldest(export.rows), newest(export.rows)
+        front = self.until() if start > NEVER else first
+        events = (record.event for record in records if start <= record.event.time < export.until)
+        return [event for event in events if event.time > last or front <= event.time < first]
+
+    def add_import(self, export, arrival):
+        new = self.interval_of(export, arrival)
+        replaced = [it for it in self.counting() if new.start <= it.event.time < new.until and it.arrival < arrival]
+        self.gap = self.gap_after(export, new)
+        if not (export.is_append and self.intervals and not replaced):
+            self.compute_again(max(new.until, self.until() if new.start == NEVER else NEVER))
+        earlier = self.intervals if new.start > NEVER else []
+        before = [part for it in earlier for part in it.within(NEVER, new.start)]
+        self.intervals = [*before, new, *(part for it in earlier for part in it.within(new.until, self.now))]
+        self.newest_seen = max(self.newest_seen, newest(new.rows))
+
+    def gap_after(self, export, new):
+        def arrived(records):
+            return [record for record in records if record.arrival < new.arrival]
+
+        first = oldest(new.rows)
+        counting, accepted = arrived(self.counting()), arrived(self.accepted())
+        if export.is_complete:
+            gap = Gap()
+        elif new.start > NEVER and any(row.time < new.start for row in self.imported()):
+            # Band: new files for the time of a gap may or may not close it.
+            gap = replace(self.gap, due=NEVER) if new.start <= self.gap.due < new.until else self.gap
+        else:
+            earlier = [record.event for record in counting] + (self.imported() if new.start == NEVER else [])
+            # Band: the events before the first row were replaced by an earlier import, or were missing already.
+            doubtful = [record.event for record in accepted] + self.imported()
+            is_due = any(event.time < first for event in earlier)
+            is_allowed = self.gap.allowed > NEVER or any(event.time < first for event in doubtful)
+            gap = Gap(first - 1 if is_due else NEVER, first - 1 if is_allowed else NEVER)
+            if new.start > NEVER:
+                gap |= Gap(allowed=self.gap.allowed)
+        # Band: with --allow-gap, the program need not know how far before --until the lost events are.
+        lost = Gap(newest(self.lost_by(export, counting)), new.until - 1)
+        return gap | lost if self.lost_by(export, accepted) else gap
+
+    def compute_again(self, until):
+        """An import computes the views again whose windows reach back before `until`."""
+        reaching = {it.view for it in self.definitions.columns().values() if it.feature.start(self.now) < until}
+        for column, coverage in list(self.partial.items()):
+            if column.view in reaching:
+                del self.partial[column]
+            else:
+                # Band: the state of a view may reach further back than its windows.
+                self.partial[column] = replace(coverage, gap=replace(coverage.gap, due=NEVER))
+
+    # --- definitions
+
+    def apply(self, definitions, from_now=False, rebuild=()):
+        before, self.definitions = self.definitions.columns(), definitions
+        partial = {}
+        for name, column in definitions.columns().items():
+            is_unchanged = before.get(name) == column and column.view not in rebuild
+            if from_now and column not in before.values():
+                # Band: the newest event of the source may be one that does not count.
+                gap = Gap(newest(event for event, _ in self.events()), self.newest_seen)
+                partial[column] = Coverage(self.next_number(), gap)
+            elif column in self.partial and (from_now or is_unchanged):
+                partial[column] = self.partial[column]
+        self.partial = partial
+
+    # --- values
+
+    def events(self):
+        """All events that count, each with its arrival."""
+        rows = {row: interval.arrival for interval in self.intervals for row in interval.rows}
+        return [*rows.items(), *((record.event, record.arrival) for record in self.counting())]
+
+    def expect(self, column, user, time, coverage):
+        start = column.feature.start(time)
+        events = [it for it in self.events() if it[0].user == user and start <= it[0].time < time]
+        events = [it for it in events if column.takes(it[0])]
+        gap = self.gap | coverage.gap
+        return Expected(
+            events=[event for event, _ in events],
+            value=column.feature.value([event.amount for event, _ in events]),
+            least=column.feature.value([event.amount for event, arrival in events if arrival >= coverage.since]),
+            is_flag_due=NEVER < gap.due >= start,
+            is_flag_allowed=NEVER < gap.allowed >= start,
+        )
+
+    def served(self, column, user):
+        return self.expect(column, user, self.now, self.partial.get(column, Coverage()))
+
+    def trained(self, column, user, time):
+        """The definitions apply to the whole past, but the history may have lost its beginning."""
+        return self.expect(column, user, time, self.history_coverage())
+
+    def history_coverage(self):
+        def trimmed(records):
+            return [it for it in records if it.offset < self.history_starts.get(it.partition, 0)]
+
+        lost = trimmed(self.counting())
+        # Band: the history knows how new its deleted events were, but not whether they counted.
+        seen = [record.event for record in trimmed(self.records) if record.event]
+        gap = Gap(newest(record.event for record in lost), newest(seen))
+        return Coverage(max((record.arrival + 1 for record in lost), default=0), gap)

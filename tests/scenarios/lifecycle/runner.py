@@ -1,0 +1,119 @@
+"""Runs steps against a deployment, and shrinks those that fail."""
+
+import dataclasses
+import re
+import time
+import traceback
+from collections import Counter
+
+from .actions.action import Action
+from .checks import check_definitions, check_reads, checks
+from .definitions import MINUTE
+from .world import Fault, World
+
+# The time of the model passes by this much with each step. A day has room for 60 steps before the nodes' noon.
+STEP_SECONDS = 10 * MINUTE
+
+
+@dataclasses.dataclass
+class Outcome:
+    """`steps` ends with the one that failed."""
+
+    steps: list
+    counts: Counter
+    fault: Fault | None = None
+    transcript: list = ()
+    log: str = ""
+
+    def __str__(self):
+        steps = ", ".join(map(repr, self.steps))
+        return "\n".join([str(self.fault), "", f"steps: [{steps}]", "", *self.transcript, "", self.log])
+
+
+@dataclasses.dataclass(frozen=True)
+class Runner:
+    """`deploy` returns a new deployment. Faults whose rules begin with a text in `ignored` are not reported."""
+
+    deploy: object
+    ignored: tuple = ()
+
+    def run(self, steps, checks_each_step=True):
+        """Without checks after each step, the last one gets all of them, for every feature and reply."""
+        with self.deploy() as deployment:
+            world, taken = World(deployment, self.ignored), []
+            try:
+                world.write_file(world.file)
+                deployment.start()
+                for turn, step in enumerate(steps):
+                    taken.append(step)
+                    take(world, step)
+                    if checks_each_step or turn == len(steps) - 1:
+                        check(world, checks(world, turn if checks_each_step else None))
+                    else:
+                        check(world, [lambda: check_reads(world)])
+                restore(world)
+                check(world, checks(world, len(steps)))
+            except Exception as error:
+                fault = error if isinstance(error, Fault) else Fault(type(error).__name__, traceback.format_exc(-4))
+                if not world.ignores(fault.rule):
+                    return Outcome(taken, world.counts, fault, deployment.transcript, problems(deployment))
+            return Outcome(taken, world.counts)
+
+    def shrink(self, failed, seconds):
+        """Tries simpler steps that break the same rule, until none is left or the time is over."""
+        deadline, tried = time.monotonic() + seconds, set()
+        while time.monotonic() < deadline:
+            steps = next((it for it in simpler(failed.steps) if tuple(it) not in tried), None)
+            if steps is None:
+                break
+            tried.add(tuple(steps))
+            outcome = self.run(steps, checks_each_step=False)
+            if outcome.fault and outcome.fault.rule == failed.fault.rule:
+                failed = outcome
+        return failed
+
+
+def take(world, step):
+    world.deployment.transcript.append(f"## {step}")
+    world.model.now += STEP_SECONDS
+    world.counts.update(type(part).__name__ for part in step.parts())
+    step.run(world)
+
+
+def check(world, comparisons):
+    check_definitions(world)
+    world.write_history()
+    for comparison in comparisons:
+        try:
+            comparison()
+        except Fault as fault:
+            if not world.ignores(fault.rule):
+                raise
+
+
+def restore(world):
+    """New nodes, which have only the store and the log."""
+    deployment = world.deployment
+    deployment.transcript.append("## the end: new nodes")
+    deployment.stop(kill=True, everywhere=True)
+    deployment.replace_data_folders()
+    deployment.start()
+
+
+def problems(deployment):
+    lines = [line for node in deployment.nodes for line in node.log().splitlines() if re.search("WARN|ERROR", line)]
+    return "\n".join(lines[-8:])
+
+
+def simpler(steps):
+    """Sequences without some steps, the shortest first; then those in which one step is simpler."""
+    size = len(steps) // 2
+    while size:
+        for start in range(0, len(steps) - 1, size):
+            yield steps[:start] + steps[min(start + size, len(steps) - 1) :]
+        size //= 2
+    for at, step in enumerate(steps):
+        inner = [part for part in vars(step).values() if isinstance(part, Action)]
+        for other in [*inner, type(step)()]:
+            if other != step:
+                yield [*steps[:at], other, *steps[at + 1 :]]

@@ -1,0 +1,47 @@
+"""Generated sequences of actions leave every value right or flagged."""
+
+from collections import Counter
+
+import pytest
+
+from .actions import ACTIONS
+from .generator import generate
+from .soak import Ledger, chosen_seeds, run_seeds
+
+STEPS = 25
+
+
+@pytest.mark.quick
+def test_short_life_cycles_of_one_node(one_node):
+    run_seeds(one_node, range(4), length=10, nodes=1, width=4)
+
+
+def test_life_cycles_of_one_node(one_node):
+    run_seeds(one_node, range(1000, 1012), length=STEPS, nodes=1, width=4)
+
+
+def test_life_cycles_of_three_nodes(three_nodes):
+    run_seeds(three_nodes, range(1000, 1002), length=15, nodes=3, width=2)
+
+
+def test_a_seed_always_has_the_same_steps_and_few_seeds_have_all_actions():
+    sequences = [generate(seed, STEPS, lambda _: True) for seed in range(16)]
+    assert sequences[3] == generate(3, STEPS, lambda _: True) and {len(it) for it in sequences} == {STEPS}
+    assert {type(part) for steps in sequences for step in steps for part in step.parts()} == set(ACTIONS)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize(
+    "form, nodes, seeds, width", [("one_node", 1, "0..300", 4), ("three_nodes", 3, "0..10", 2)], ids=["one", "three"]
+)
+def test_soak(request, capsys, form, nodes, seeds, width):
+    runner, ledger = request.getfixturevalue(form), Ledger(form)
+    left = [seed for seed in chosen_seeds(seeds) if seed not in ledger.passed()]
+    with capsys.disabled():
+        try:
+            run_seeds(runner, left, length=STEPS, nodes=nodes, width=width, on_pass=ledger.add)
+        finally:
+            passed = ledger.passed()
+            print(f"\n{len(passed)} seeds have passed in all runs of this program, with these counts:")
+            for name, count in sorted(sum(passed.values(), Counter()).items()):
+                print(f"{count:7} {name}")

@@ -1,0 +1,126 @@
+"""A deployment beside its model, and the faults that tell them apart."""
+
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from .definitions import HOUR, NEVER
+from .deployment import FIRST_RANGES
+from .model import Model
+
+
+class Fault(AssertionError):
+    """The program has broken the rule with this short name."""
+
+    def __init__(self, rule, details):
+        super().__init__(f"{rule}: {details}")
+        self.rule = rule
+
+
+def require(condition, rule, details):
+    if not condition:
+        raise Fault(rule, details)
+
+
+def said(done):
+    return f"exit code {done.returncode}: {done.stdout[-1500:]}{done.stderr[-1500:]}".strip()
+
+
+@dataclass(frozen=True)
+class Backfill:
+    """One that was begun with --detach. `commit` tells the model of its switch."""
+
+    index: int
+    commit: Callable
+    is_import: bool
+
+
+class World:
+    def __init__(self, deployment, ignored):
+        self.ignored = ignored
+        self.deployment = deployment
+        self.model = Model(now=deployment.first_day + HOUR)
+        self.counts = Counter()
+        self.replies = []
+        self.backfill = None
+        # While a node is being killed, a command may fail, and the user repeats it when this function has returned.
+        self.await_recovery = None
+        # All definitions that have been in force, and how many of them had ended before the last start.
+        self.versions = [self.model.definitions]
+        self.versions_before_start = 0
+        self.file = self.started_with = self.model.definitions
+        self.history_ends = {}
+        self.ranges = FIRST_RANGES
+
+    def expect(self, condition, rule, details):
+        """Like `require`, for a fault after which the sequence can continue if its rule is ignored."""
+        require(condition or self.ignores(rule), rule, details)
+
+    def ignores(self, rule):
+        return rule.startswith(tuple(self.ignored))
+
+    def text(self, definitions=None):
+        return (definitions or self.model.definitions).text(self.deployment.topic)
+
+    def write_file(self, definitions):
+        """Replaces the file with which the nodes start."""
+        self.file = definitions
+        self.deployment.file.write_text(self.text(definitions))
+
+    def activate(self, definitions, **options):
+        self.model.apply(definitions, **options)
+        self.versions.append(definitions)
+
+    def has_started(self, is_alone):
+        """A start without serving peers applies a file that was edited, unless it has been in force meanwhile."""
+        is_new = self.file != self.started_with and self.file not in self.versions[self.versions_before_start :]
+        if is_alone and is_new:
+            self.counts["start that applies its file"] += 1
+            self.activate(self.file)
+            if (backfill := self.deployment.call("GetStatus").backfill).state == "running":
+                self.deployment.await_backfill(backfill.control_index)
+        if is_alone:
+            self.started_with, self.versions_before_start = self.file, len(self.versions) - 1
+
+    def has_crashed(self, versions):
+        """The node has started at some time since there were this many versions. Its file had been in force."""
+        if self.deployment.size == 1:
+            self.started_with, self.versions_before_start = self.file, versions - 1
+
+    def restart(self, kill=False, everywhere=False):
+        self.deployment.restart(kill, everywhere)
+        self.has_started(is_alone=everywhere or self.deployment.size == 1)
+
+    def command(self, *arguments):
+        self.catch_up()
+        done = self.deployment.command(*arguments)
+        if done.returncode and self.await_recovery:
+            self.await_recovery()
+            done = self.deployment.command(*arguments)
+        require("panicked" not in done.stderr, "panic", said(done))
+        return done
+
+    def catch_up(self):
+        """Waits until the node has read what was produced to Kafka. A push has waited by itself."""
+        if self.deployment.size > 1:
+            self.deployment.call("GetDigest", at_log_end=True)
+
+    def settle(self):
+        """Waits for the end of the detached backfill, and returns that end."""
+        backfill, self.backfill = self.backfill, None
+        if not backfill:
+            return None
+        if self.await_recovery:
+            self.await_recovery()
+        end = self.deployment.await_backfill(backfill.index)
+        require(end != "failed", "backfill fails", self.deployment.call("GetBackfill").failure)
+        self.model.importing_until = NEVER
+        if end == "switched":
+            backfill.commit()
+        return end
+
+    def write_history(self):
+        if self.history_ends != (ends := self.model.ends()) or not self.replies:
+            self.catch_up()
+            self.deployment.write_history()
+            self.history_ends = ends

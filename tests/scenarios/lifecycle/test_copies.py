@@ -98,11 +98,8 @@ def test_copy_is_refreshed_continued_and_never_replaces_another_store(servers):
     interrupted.kill()
     interrupted.wait()
     saved.rename(index)
-    for said in (
-        verify(target).stdout,
-        complaint(shop.start_on(target), "copy"),
-        refusal(target, servers.path("copy")),
-    ):
+    started = complaint(shop.start_on(target), "interrupted")
+    for said in (verify(target).stdout, started, refusal(target, servers.path("copy"))):
         assert "is a copy that was interrupted" in said
     continued = copy(url(source), url(target))
     assert continued["damaged"] == 0 and continued["copied"] < continued["objects"]

@@ -82,7 +82,7 @@ def failures(shop, path, damage):
     store = shop.clone()
     damage(store / path)
     verified = verify(store)
-    failed = {"verify": verified.stdout} if verified.returncode else {}
+    failed = {"verify": verified.stdout.replace("manifest of range ", "manifest/")} if verified.returncode else {}
     trained, rows = shop.train(store, shop.rows)
     if rows is None:
         failed["training"] = trained.stderr

@@ -2,6 +2,7 @@
 
 import csv
 import json
+import re
 import shutil
 import time
 
@@ -56,7 +57,7 @@ def complaint(node, name):
         status, text = node.http("/readyz")
         if not node.is_alive():
             assert node.process.returncode == 1 and "panicked" not in node.log(), node.log()
-            return [node.log().splitlines()[-1]]
+            return ["\n".join(line for line in node.log().splitlines() if not re.search("INFO|WARN", line))]
         return [None] if status == 200 else [text] if name in text else None
 
     return until(f"the node serves, ends or waits for {name}", outcome)[0]
@@ -105,7 +106,18 @@ class StoredShop:
     def train(self, store, spine, *flags):
         """The command, and total and score of each user if it has succeeded."""
         output = self.servers.path("set.csv")
-        arguments = ["--events", url(store), "--spine", spine, "--no-status", "-o", output, *flags]
+        arguments = [
+            "--events",
+            url(store),
+            "--spine",
+            spine,
+            "--known",
+            "as-happened",
+            "--no-status",
+            "-o",
+            output,
+            *flags,
+        ]
         done = featuregrid("training-set", self.file, *arguments, check=False)
         if done.returncode:
             return done, None

@@ -99,7 +99,7 @@ impl LogOpening {
             self.progress.add(partition, first);
         }
         if self.log.is_embedded() {
-            require_records(&*self.log, &ends, samples, &self.objects).await?;
+            require_records(&*self.log, &plan, &ends, samples, &self.objects).await?;
         }
         watch::check_topic_ids(&mut KnownTopics::of(Arc::clone(&self.objects)), identities, &self.progress).await?;
         self.progress.record_log_ends(LogEndSample { at: inspected_at, ends: ends.clone() });
@@ -176,9 +176,10 @@ impl DeadLetterTopicName {
 }
 
 /// Checks that the log has every record that the store knows of. Otherwise new events would get the offsets of the lost
-/// ones, and be skipped.
+/// ones, and be skipped. Table logs are in the store, and were checked with it.
 async fn require_records(
     log: &dyn EventLog,
+    plan: &Plan,
     ends: &OffsetVector,
     samples: &[LogEndSample],
     objects: &Arc<dyn ObjectStore>,
@@ -188,7 +189,8 @@ async fn require_records(
         listed => listed?,
     };
     let known = snapshots.iter().map(RangeInventory::offsets).chain(samples.iter().map(|sample| sample.ends.clone()));
-    match known.flat_map(|offsets| offsets.0).find(|(partition, needed)| *needed > ends.get(*partition)) {
+    let mut known = known.flat_map(|offsets| offsets.0).filter(|(partition, _)| !plan.is_table(partition.source()));
+    match known.find(|(partition, needed)| *needed > ends.get(*partition)) {
         Some((partition, needed)) => {
             let file = log.name(partition).to_owned();
             Err(NodeStartError::ShortLog { file, partition, end: ends.get(partition), needed })

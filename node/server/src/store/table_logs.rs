@@ -36,10 +36,11 @@ impl NeededRecords {
             }
             let partition = PartitionId::of_table(source);
             let bookmark = get(store, &ObjectKey::Bookmark(partition), None).await?;
-            let history = bookmark.and_then(|object| codec::decode::<HistoryBookmark>(&object.bytes).ok());
+            let end_of = |bytes: &[u8]| codec::decode::<HistoryBookmark>(bytes).ok().map(|it| it.link.next);
+            let history = bookmark.map_or(Some(0), |object| end_of(&object.bytes));
             let snapshots = cluster.log.current(&cluster.manifests);
             let snapshots = snapshots.map(|manifest| manifest.positions.get(&partition).map_or(0, |at| at.next));
-            let offsets: Vec<Offset> = snapshots.chain(history.map(|bookmark| bookmark.link.next)).collect();
+            let offsets: Vec<Offset> = snapshots.chain(history).collect();
             tables.push(Self {
                 source,
                 table: plan.name.clone(),

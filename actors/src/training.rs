@@ -11,6 +11,8 @@
 //! *As known*, the shard gets the rows that were visible to each query, and the T that `clocks` finds for it. So tiling,
 //! rounding and rejections match those of the serving node. *As happened*, it gets all events before the evaluation
 //! time, regardless of arrival, and T is just before that time, so no read is out of range or rounded.
+//!
+//! `import_stages` tells which imported rows a reply has seen.
 
 mod clocks;
 mod drafts;
@@ -18,6 +20,7 @@ mod duplicates;
 mod facts;
 mod filter;
 mod history;
+mod import_stages;
 mod in_memory;
 mod queries;
 mod replay;
@@ -30,6 +33,7 @@ pub use drafts::{DraftBatch, RecordDrafter, RecordOrigin};
 pub use facts::{HistoryFacts, PartitionSpan, ViewEvents};
 pub use filter::KeyFilter;
 pub use history::{AcceptedDrafts, EventOrder, PartitionStart, TrainingHistory, TrainingHistoryError};
+pub use import_stages::{ImportStages, ServedImport, import_of};
 pub use in_memory::MemorySpillFile;
 pub use queries::{QueryHandler, QueryScope, TrainingMode, TrainingQueries, VisibilityCutoff};
 pub use replay::{ReplayCounts, ReplayShard, TrainingPart, TrainingReplay};

@@ -49,10 +49,10 @@ impl VisibilityCutoff {
     }
 }
 
-/// No token has the offsets of an import, whose events are visible from their own time on.
+/// Unless a token was given the number of imported rows, these are visible from their own time on.
 #[inline]
 pub(super) fn token_cutoff(token: &OffsetVector, as_of: Timestamp, partition: PartitionId) -> PartitionCutoff {
-    if partition.is_import() {
+    if partition.is_import() && !token.0.contains_key(&partition) {
         PartitionCutoff::AppliedBy(as_of)
     } else {
         PartitionCutoff::BeforeOffset(token.get(partition))
@@ -146,8 +146,9 @@ impl QueryScope {
     /// # Errors
     /// [`TrainingHistoryError::UnknownPartition`] if a token has records of a partition that was not read.
     pub fn check(&self, facts: &HistoryFacts) -> Result<(), TrainingHistoryError> {
-        let is_missing =
-            |(partition, offset): &(&PartitionId, &Offset)| **offset > 0 && !facts.partitions.contains_key(partition);
+        let is_missing = |(partition, offset): &(&PartitionId, &Offset)| {
+            **offset > 0 && !partition.is_import() && !facts.partitions.contains_key(partition)
+        };
         match self.token_ends.0.iter().find(is_missing) {
             Some((&partition, &offset)) => Err(TrainingHistoryError::UnknownPartition { partition, offset }),
             None => Ok(()),
@@ -284,7 +285,7 @@ impl TrainingQueries {
                 InternedCutoff::Token(token) => {
                     let token = &self.tokens[token as usize];
                     let source = self.view_of(query).source;
-                    let logs = token.0.keys().copied().filter(|partition| partition.source() == source);
+                    let logs = token.0.keys().copied().filter(|it| it.source() == source && !it.is_import());
                     for partition in
                         logs.chain(self.source_of(query).past.import.as_ref().map(|_| PartitionId::import(source)))
                     {

@@ -6,6 +6,7 @@
 
 use std::ops::Range;
 
+use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::row::Row;
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -104,9 +105,14 @@ impl<'a> ReplaySchedule<'a> {
 
     /// Puts each query into the first chain that it can continue.
     fn token_chains(&self, queries: &mut [(VisibleRows, u32)]) -> Vec<Vec<(VisibleRows, u32)>> {
-        let has_import = self.queries.source_of(&self.queries.list[queries[0].1 as usize]).past.import.is_some();
+        let view = self.queries.view_of(&self.queries.list[queries[0].1 as usize]);
+        let has_import = self.queries.plan.source_of(view).past.import.is_some();
+        let import = PartitionId::import(view.source);
         let parts = |(visible, _): &(VisibleRows, u32)| match *visible {
-            VisibleRows::Token(token, as_of) => (&self.queries.tokens[token as usize], has_import.then_some(as_of)),
+            VisibleRows::Token(token, as_of) => {
+                let token = &self.queries.tokens[token as usize];
+                (token, (has_import && !token.0.contains_key(&import)).then_some(as_of))
+            }
             _ => unreachable!("all are tokens"),
         };
         // Sorting by the sum of offsets orders all comparable vectors correctly.
@@ -117,7 +123,10 @@ impl<'a> ReplaySchedule<'a> {
         let mut chains: Vec<Vec<(VisibleRows, u32)>> = Vec::new();
         for query in queries.iter() {
             let (token, as_of) = parts(query);
-            let precedes = |(last, last_as_of)| last_as_of <= as_of && token.covers(last);
+            // A limit on the imported rows by time cannot be compared with one by number.
+            let precedes = |(last, last_as_of): (_, Option<Timestamp>)| {
+                last_as_of.is_some() == as_of.is_some() && last_as_of <= as_of && token.covers(last)
+            };
             match chains.iter_mut().find(|chain| chain.last().map(parts).is_some_and(precedes)) {
                 Some(chain) => chain.push(*query),
                 None => chains.push(vec![*query]),

@@ -3,9 +3,9 @@
 //!
 //! Parts: [`spine`] and [`events`] read the input, [`results`] holds the values, `queries` lists what is computed,
 //! `joins` adds joined views, [`table`] writes the output, [`compare`] checks it against served values. [`checks`]
-//! compares the spine with the event history, by means of [`completeness`], `versions` and `table_loads`.
-//! [`progress`] counts the work, `parallel` spreads it, and `spill` holds what memory cannot. [`report`], [`summary`]
-//! and `warnings` describe the input. [`steps`] splits the same work into tasks for Spark.
+//! compares the spine with the event history, by means of [`completeness`], `versions`, [`served_imports`] and
+//! `table_loads`. [`progress`] counts the work, `parallel` spreads it, and `spill` holds what memory cannot. [`report`],
+//! [`summary`] and `warnings` describe the input. [`steps`] splits the same work into tasks for Spark.
 
 pub mod checks;
 pub mod compare;
@@ -17,6 +17,7 @@ pub mod progress;
 mod queries;
 pub mod report;
 pub mod results;
+pub mod served_imports;
 mod spill;
 pub mod spine;
 pub mod steps;
@@ -47,7 +48,7 @@ use self::results::TrainingResults;
 use self::spill::TemporaryFile;
 use self::spine::Spine;
 use self::summary::SummaryBuilder;
-pub use self::versions::StoredPast;
+pub use self::versions::{EarlierPlan, StoredPast};
 pub use crate::input::{DateOrder, DecimalMark, TableNotation};
 use crate::schemas::RegistryClient;
 
@@ -90,18 +91,19 @@ pub fn build(
     events: &[EventInput],
     options: TrainingOptions,
 ) -> anyhow::Result<TrainingSet> {
-    build_with_progress(plan, spine, events, options, &TrainingProgress::default())
+    build_with_progress(plan, &[], spine, events, options, &TrainingProgress::default())
 }
 
-/// Like [`build`], and counts its work in `progress`.
+/// Like [`build`], and counts its work in `progress`. The rows of each of the `earlier` plans are computed with that one.
 pub fn build_with_progress(
     plan: &Arc<Plan>,
+    earlier: &[EarlierPlan],
     spine: Spine,
     events: &[EventInput],
     options: TrainingOptions,
     progress: &TrainingProgress,
 ) -> anyhow::Result<TrainingSet> {
-    let set = TrainingJob { plan, events, options, progress, counts_all_keys: false }.run(spine)?;
+    let set = TrainingJob { plan, earlier, events, options, progress, counts_all_keys: false }.run(spine)?;
     set.answers.check().with_context(|| set.spine.path().display().to_string())?;
     Ok(set)
 }
@@ -113,15 +115,26 @@ pub fn evaluate(
     events: &[EventInput],
     options: TrainingOptions,
 ) -> anyhow::Result<TrainingSet> {
-    TrainingJob { plan, events, options, progress: &TrainingProgress::default(), counts_all_keys: true }.run(spine)
+    let progress = &TrainingProgress::default();
+    TrainingJob { plan, earlier: &[], events, options, progress, counts_all_keys: true }.run(spine)
 }
 
 struct TrainingJob<'a> {
     plan: &'a Arc<Plan>,
+    earlier: &'a [EarlierPlan],
     events: &'a [EventInput],
     options: TrainingOptions,
     progress: &'a TrainingProgress,
     counts_all_keys: bool,
+}
+
+/// One reading of the events, for some rows of a round.
+struct EventPass<'a> {
+    /// Counts the passes of all rounds.
+    number: usize,
+    is_first_of_round: bool,
+    plan: &'a Arc<Plan>,
+    has_row: &'a dyn Fn(usize) -> bool,
 }
 
 impl TrainingJob<'_> {
@@ -134,14 +147,30 @@ impl TrainingJob<'_> {
         }
         let mut answers = TrainingResults::new(self.plan, &spine);
         let mut totals = TrainingTotals::default();
-        for (number, round) in rounds.iter().enumerate() {
-            let mut own = self.evaluate_round(round, number, memory, &mut answers)?;
-            if self.counts_all_keys {
-                // Each round sees the duplicates of all keys.
-                own.replay.duplicates =
-                    if number == 0 { own.replay.duplicates + own.replay.other_duplicates } else { 0 };
+        let mut plans: Vec<&Arc<Plan>> = self.earlier.iter().map(|earlier| &earlier.plan).collect();
+        let mut plan_of_row = vec![plans.len(); if plans.is_empty() { 0 } else { spine.rows.len() }];
+        for (at, earlier) in self.earlier.iter().enumerate() {
+            earlier.rows.iter().for_each(|row| plan_of_row[*row] = at);
+        }
+        if plans.is_empty() || plan_of_row.contains(&plans.len()) {
+            plans.push(self.plan);
+        }
+        let mut number = 0;
+        for round in &rounds {
+            // The present plan comes first, so that the report describes its events.
+            for (at, plan) in plans.iter().enumerate().rev() {
+                let has_row = &|row: usize| plan_of_row.get(row).is_none_or(|of| *of == at);
+                let pass = EventPass { number, is_first_of_round: at + 1 == plans.len(), plan, has_row };
+                let mut own = self.evaluate_pass(round, &pass, memory, &mut answers)?;
+                if self.counts_all_keys {
+                    // Each pass sees the duplicates of all keys.
+                    own.replay.duplicates =
+                        if number == 0 { own.replay.duplicates + own.replay.other_duplicates } else { 0 };
+                }
+                totals.add(own);
+                number += 1;
             }
-            totals.add(own);
+            answers.arrange(round.reads());
         }
         totals.summary.add_spine(self.plan, &spine);
         joins.evaluate(&mut answers)?;
@@ -149,20 +178,23 @@ impl TrainingJob<'_> {
         Ok(TrainingSet { spine, answers, report, threads: self.options.threads })
     }
 
-    /// Reads the events, and evaluates the queries of one round.
-    fn evaluate_round(
+    /// Reads the events, and evaluates the queries of a round for the rows of a pass.
+    fn evaluate_pass(
         &self,
         round: &QueryRound<'_>,
-        number: usize,
+        pass: &EventPass<'_>,
         memory: usize,
         answers: &mut TrainingResults,
     ) -> anyhow::Result<TrainingTotals> {
-        let Self { plan, progress, options: TrainingOptions { known, threads, .. }, .. } = *self;
+        let EventPass { number, plan, .. } = *pass;
+        let Self { progress, options: TrainingOptions { known, threads, .. }, .. } = *self;
         let mut queries = TrainingQueries::new(Arc::clone(plan), known);
         let mut places = Vec::new();
         round.for_each(plan, answers, |query| {
-            queries.push(query.view, query.key, query.as_of, query.cutoff);
-            places.push((query.row as u32, query.read as u16));
+            if (pass.has_row)(query.row) {
+                queries.push(query.view, query.key, query.as_of, query.cutoff);
+                places.push((query.row as u32, query.read as u16));
+            }
             Ok(())
         })?;
         progress.evaluated.set(0);
@@ -197,8 +229,9 @@ impl TrainingJob<'_> {
             progress,
             pending: Vec::new(),
         })?;
-        answers.arrange(round.reads());
-        summary.add_reads(plan, spine, &round.reads().collect::<Vec<_>>(), known, facts);
+        if pass.is_first_of_round {
+            summary.add_reads(plan, spine, &round.reads().collect::<Vec<_>>(), known, facts);
+        }
         Ok(TrainingTotals { events: [(number, events)].into(), replay, summary, spilled_bytes: file.len() })
     }
 }

@@ -20,9 +20,10 @@ use featuregrid_server::training::checks::{HistoryChecks, HistoryFindings, Incom
 use featuregrid_server::training::compare::{TrainingComparison, compare};
 use featuregrid_server::training::events::EventInput;
 use featuregrid_server::training::report::TrainingReport;
+use featuregrid_server::training::served_imports::PASSES_MAX;
 use featuregrid_server::training::spine::{AddedColumns, Spine};
 use featuregrid_server::training::steps::{StepOutcome, StepTask};
-use featuregrid_server::training::{StoredPast, TrainingOptions, build_with_progress, table};
+use featuregrid_server::training::{EarlierPlan, StoredPast, TrainingOptions, build_with_progress, table};
 use serde_json::json;
 
 use self::parent::{ParentProcessArguments, error_report};
@@ -115,14 +116,18 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
         return run_step(arguments, plan, options);
     }
     let build = |(spine, output): (&Path, &Path)| {
-        let rows = arguments.read_spine(&plan, &options, (spine, output))?;
+        let mut rows = arguments.read_spine(&plan, &options, (spine, output))?;
         let events = arguments.events()?;
         let inputs = [&arguments.definitions].into_iter().chain(&arguments.compare).map(PathBuf::as_path);
         table::check_is_no_input(output, inputs.chain([spine]).chain(events.iter().filter_map(|it| it.path(&plan))))?;
-        let findings = arguments.checks().find(&plan, &rows, &events, known)?;
+        let mut findings = arguments.checks().find(&plan, &rows, &events, known)?;
         print_warnings(&arguments.checks().judge(&findings, &events)?);
-        let plan = Arc::new(StoredPast::read(&plan, &events)?.apply(&plan));
-        let set = build_with_progress(&plan, rows, &events, options.clone(), &progress)?;
+        let past = StoredPast::read(&plan, &events)?;
+        past.limit_tokens(&mut rows, &findings.passes);
+        let plan = Arc::new(past.apply(&plan));
+        let earlier = findings.passes.drain(..).map(|pass| EarlierPlan::of(pass, &plan, &events));
+        let earlier = earlier.collect::<anyhow::Result<Vec<_>>>()?;
+        let set = build_with_progress(&plan, &earlier, rows, &events, options.clone(), &progress)?;
         table::write(&set, output)?;
         anyhow::Ok((set, findings))
     };
@@ -207,7 +212,13 @@ impl TrainingSetArguments {
 
     fn checks(&self) -> HistoryChecks {
         let wait = self.wait.unwrap_or_default();
-        HistoryChecks { incomplete: self.incomplete, wait, on_wait: |rows| eprintln!("waiting, because {rows}") }
+        let passes_max = if self.step.step.is_some() { 0 } else { PASSES_MAX };
+        HistoryChecks {
+            incomplete: self.incomplete,
+            wait,
+            passes_max,
+            on_wait: |rows| eprintln!("waiting, because {rows}"),
+        }
     }
 }
 
@@ -271,6 +282,7 @@ fn print(
     if let Some(incomplete) = &findings.incomplete {
         result["incomplete_rows"] = incomplete.count().into();
         result["rows_of_other_definitions"] = findings.other_definitions.values().sum::<usize>().into();
+        result["rows_of_other_imports"] = findings.other_imports.values().sum::<usize>().into();
     }
     say!("{result}");
 }

@@ -1,6 +1,7 @@
 """Training sets on Spark equal those of one machine. The tests share one cluster, because its start takes long."""
 
 import functools
+import json
 import random
 import shutil
 import sys
@@ -15,6 +16,7 @@ import pytest
 from basket_history import DEFINITIONS, HOURS, PARTITIONS, STRICT, VIEWS
 from servers import Servers, run
 from spark_lab import SparkLab, assert_same
+from stored_history import replies_between_imports
 
 pytestmark = pytest.mark.filterwarnings("ignore::UserWarning")
 
@@ -276,3 +278,25 @@ def test_kills_of_an_executor_in_each_step_and_of_the_program_change_nothing(lab
     due.append(lab.plant("program", "decode"))
     assert_same(lab.on_spark(STRICT, large.url, large.spine, buckets=7, **LARGE), wanted)
     assert not [file.name for file in due if file.exists()]
+
+
+def test_replies_see_the_appends_of_their_time_and_lost_files_are_flagged(lab):
+    history, replies = replies_between_imports(lab.servers)
+    spine = pa.Table.from_pylist(
+        [
+            {"row": number, "user": "u1", "as_of": datetime.fromisoformat(reply["effective_instant"])}
+            | {"tokens": json.dumps(reply["tokens"]), "control_index": reply["control_index"]}
+            for number, reply in enumerate(replies)
+        ]
+    )
+    train = functools.partial(lab.on_spark, history.definitions, f"file://{history.store}", spine, group_records=1)
+    with pytest.warns(UserWarning, match="4 rows were served before an import that replaced events"):
+        table, _ = train()
+    assert table["spend"].to_pylist() == [657_320] * 4 + [57_320, 657_320] and table["flags"].null_count == 6
+
+    (victim := history.files()[-1]).unlink()
+    with pytest.raises(lab.package.ProgramFailed, match=f"{victim.name} is gone"):
+        train()
+    table, _ = train(allow_gap=True)
+    assert table["spend"].to_pylist()[-2:] == [57_300, 657_300]
+    assert all("partial_coverage" in flags for flags in table["flags"].to_pylist())

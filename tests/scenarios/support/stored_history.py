@@ -60,6 +60,10 @@ class StoredHistory:
             self.node.command("push", "s", json.dumps(event(amount, age)))
             until("the file is written", lambda: len(self.files()) > before)  # noqa: B023
 
+    def import_events(self, events, until_age, *flags):
+        file = self.servers.write_lines("past.jsonl", events)
+        self.node.command("import", "s", file, "--until", iso(int(time.time()) - until_age), *flags)
+
     def served(self, feature="spend"):
         return self.node.json("get", "v", "user=u1")[0]["features"][feature]
 
@@ -69,3 +73,24 @@ class StoredHistory:
         done = featuregrid("training-set", *files, *wait, *flags, check=False, program=program)
         assert "panicked" not in done.stderr, done.stderr
         return Trained(done.returncode, json_lines(output.read_text()) if output.exists() else [], done.stderr)
+
+
+def replies_between_imports(servers):
+    """Replies from before and after a first import, two appends, a corrected day and a further append."""
+    history = StoredHistory(servers)
+    replies = []
+    history.push(1, age=7 * DAY)
+    history.push(20)
+    for events, until_age, *flags in (
+        ([], None),
+        ([event(300, 6.5 * DAY)], 6 * DAY, "--complete"),
+        ([event(4000, 5.5 * DAY)], 5 * DAY, "--append"),
+        ([event(50_000, 4.5 * DAY)], 4 * DAY, "--append"),
+        ([event(7000, 5.5 * DAY)], 5.25 * DAY, "--from", iso(time.time() - 5.75 * DAY)),
+        ([event(600_000, 3.5 * DAY)], 3 * DAY, "--append"),
+    ):
+        if events:
+            history.import_events(events, until_age, *flags)
+        replies += history.node.json("get", "v", "user=u1")
+    assert [it["features"]["spend"] for it in replies] == [21, 320, 4320, 54_320, 57_320, 657_320]
+    return history, replies

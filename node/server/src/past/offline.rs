@@ -1,8 +1,9 @@
 //! Reads the past in a command that runs without a node. Everything here blocks.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use anyhow::Context;
+use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::ports::ObjectKey;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::open::open;
@@ -23,6 +24,7 @@ use crate::state::control_log::read_control_log;
 pub struct HistoryReader {
     store: Arc<dyn ObjectStore>,
     runtime: Runtime,
+    activations: OnceLock<Option<ActivationHistory>>,
     /// Whether the reading continues without files that are gone.
     pub allow_gap: bool,
 }
@@ -31,7 +33,7 @@ impl HistoryReader {
     /// Opens the configured store. Must not be called within a tokio runtime.
     pub fn open(settings: &StoreSettings) -> anyhow::Result<Self> {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().context("starting threads")?;
-        Ok(Self { store: runtime.block_on(open(settings))?, runtime, allow_gap: false })
+        Ok(Self { store: runtime.block_on(open(settings))?, runtime, activations: OnceLock::new(), allow_gap: false })
     }
 
     /// The location of the store, for messages.
@@ -48,7 +50,7 @@ impl HistoryReader {
 
     /// Lists the history for reading it, with all that shows a lost file.
     pub(crate) fn listing(&self) -> anyhow::Result<HistoryListing> {
-        let listing = self.runtime.block_on(HistoryListing::read(&*self.store, self.served_plan()?.as_ref()))?;
+        let listing = self.runtime.block_on(HistoryListing::read(&*self.store, self.served_plan()?))?;
         listing.damaged.iter().try_for_each(|damaged| self.tolerate(damaged))?;
         Ok(listing)
     }
@@ -86,10 +88,19 @@ impl HistoryReader {
         self.record(ObjectKey::Control(index))
     }
 
-    /// The plan in force in that cluster; `None` if the store has no control log.
-    pub fn served_plan(&self) -> anyhow::Result<Option<Plan>> {
-        let cluster = self.runtime.block_on(read_control_log(&*self.store))?;
-        Ok(cluster.map(|cluster| Plan::clone(cluster.log.served())))
+    /// The plans of that cluster; `None` if the store has no control log. Later calls return the same, so that all parts
+    /// of a training set have one past.
+    pub(crate) fn activations(&self) -> anyhow::Result<Option<&ActivationHistory>> {
+        if let Some(known) = self.activations.get() {
+            return Ok(known.as_ref());
+        }
+        let history = self.runtime.block_on(read_control_log(&*self.store))?.map(|cluster| cluster.log.history);
+        Ok(self.activations.get_or_init(|| history).as_ref())
+    }
+
+    /// The plan in force.
+    pub(crate) fn served_plan(&self) -> anyhow::Result<Option<&Plan>> {
+        Ok(self.activations()?.map(|history| &*history.latest().plan))
     }
 
     fn record<T: StoredRecord>(&self, key: ObjectKey) -> Result<Option<T>, PastError> {

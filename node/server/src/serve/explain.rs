@@ -312,8 +312,7 @@ impl Explainer<'_> {
 
     fn verdict(&self, is_partial: bool, lack: Option<String>, difference: Option<String>) -> v1::ExplainCheck {
         let report = self.report.as_ref();
-        let partial =
-            is_partial.then(|| "the feature has partial_coverage: it lacks the events before it was added".to_owned());
+        let partial = is_partial.then(|| "the feature has partial_coverage: it lacks older events".to_owned());
         let redefined = difference.as_ref().filter(|_| report.is_some_and(|it| it.has_other_plans));
         let redefined = redefined.map(|why| format!("{why}; some events were counted under earlier definitions"));
         let (verdict, reason) = match report.and_then(|it| it.gap.clone()).or(partial).or(lack).or(redefined) {

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::completeness::{CompletenessCheck, IncompleteRows};
 use super::events::{EventInput, histories, replaced_tables};
+use super::served_imports::{ImportPass, OtherImportCause, ServedImports};
 use super::spine::Spine;
 use super::table_loads::{TableFindings, TableLoads};
 use super::versions::rows_of_other_definitions;
@@ -33,6 +34,8 @@ pub struct HistoryChecks {
     pub incomplete: IncompletePolicy,
     /// How long to wait until the event history covers all rows.
     pub wait: Duration,
+    /// How many further passes over the events may reproduce the rows whose imports were replaced.
+    pub passes_max: usize,
     /// Called when the waiting begins.
     pub on_wait: fn(&IncompleteRows),
 }
@@ -44,6 +47,11 @@ pub struct HistoryFindings {
     pub incomplete: Option<IncompleteRows>,
     /// The rows by the control index that served them.
     pub other_definitions: BTreeMap<u64, usize>,
+    /// The rows that are computed with other imports than they may have been served with.
+    pub other_imports: BTreeMap<OtherImportCause, usize>,
+    /// Only a single process has some.
+    #[serde(skip)]
+    pub passes: Vec<ImportPass>,
     tables: TableFindings,
 }
 
@@ -56,6 +64,7 @@ impl HistoryFindings {
             .other_definitions
             .into_iter()
             .for_each(|(index, rows)| *self.other_definitions.entry(index).or_default() += rows);
+        other.other_imports.into_iter().for_each(|(cause, rows)| *self.other_imports.entry(cause).or_default() += rows);
         self.tables.add(other.tables);
     }
 }
@@ -77,6 +86,11 @@ impl HistoryChecks {
                 findings.incomplete =
                     Some(self.wait_for(CompletenessCheck::new(plan, spine, mode, reader, &replaced))?);
                 findings.other_definitions = rows_of_other_definitions(plan, spine, reader)?;
+                if mode == TrainingMode::AsKnown {
+                    let ServedImports { passes, other_imports } =
+                        ServedImports::find(plan, spine, reader, self.passes_max)?;
+                    findings = HistoryFindings { other_imports, passes, ..findings };
+                }
             }
             findings.tables.add(TableLoads::read(plan, reader, &replaced)?.find(plan, spine));
         }
@@ -112,6 +126,7 @@ impl HistoryChecks {
         warnings.extend(findings.other_definitions.iter().map(|(index, rows)| {
             format!("{rows} rows were served under other definitions (control index {index}); their values may differ from the served ones")
         }));
+        warnings.extend(findings.other_imports.iter().map(|(cause, rows)| cause.warning(*rows)));
         let expired = findings.tables.expired_lines();
         if !expired.is_empty() && self.incomplete != IncompletePolicy::Allow {
             bail!("{}, or --incomplete allow", expired.join("\n"));

@@ -48,7 +48,7 @@ impl EventTotals {
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct TrainingTotals {
-    /// By round.
+    /// By the number of the reading.
     pub(super) events: BTreeMap<usize, EventTotals>,
     pub(super) replay: ReplayCounts,
     pub(super) summary: SummaryBuilder,

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use featuregrid_actors::training::VisibilityCutoff;
-use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::plan::sink::SinkPlan;
 use featuregrid_protocol::plan::{JoinedViewPlan, ReadableView};
 use featuregrid_protocol::plan::{Plan, ViewPlan};
@@ -32,6 +32,8 @@ pub const TOKEN: &str = "token";
 /// A time on the node's clock.
 pub const KNOWN_AT: &str = "known_at";
 
+/// The version of the definitions that served a row.
+const CONTROL_INDEX: &str = "control_index";
 /// The evaluation time in the output of `get -o json`, which serves if there is no `as_of`.
 const EFFECTIVE_INSTANT: &str = "effective_instant";
 /// The members of that output whose names a training set needs for its own results.
@@ -215,6 +217,12 @@ impl Spine {
     #[must_use]
     pub fn location(&self, row: usize) -> String {
         self.origin.location(row).to_string()
+    }
+
+    /// That of each row, if it has one.
+    pub(super) fn control_indexes(&self) -> impl Iterator<Item = Option<ControlIndex>> {
+        let column = self.columns.iter().find(|column| column.name == CONTROL_INDEX);
+        (0..self.rows.len()).map(move |row| column?.cells.json(row)?.as_u64().map(ControlIndex))
     }
 
     pub(super) fn warnings(&self) -> &[String] {

@@ -88,11 +88,19 @@ impl StepTask<'_> {
     ///
     /// # Errors
     /// As [`build`](super::build).
-    pub fn run(mut self, step: TrainingStep, inbox: &Path, outbox: &Path) -> anyhow::Result<StepOutcome> {
+    pub fn run(self, step: TrainingStep, inbox: &Path, outbox: &Path) -> anyhow::Result<StepOutcome> {
         let inbox = StepInbox::open(inbox)?;
-        if let Some(past) = &inbox.past {
-            self.plan = Arc::new(past.apply(&self.plan));
-        }
+        let Some(past) = inbox.past.clone() else { return self.run_with(step, inbox, outbox) };
+        let read_spine = self.spine;
+        let spine = |plan: &Plan| {
+            let mut spine = read_spine(plan)?;
+            past.limit_tokens(&mut spine, &[]);
+            Ok(spine)
+        };
+        StepTask { plan: Arc::new(past.apply(&self.plan)), spine: &spine, ..self }.run_with(step, inbox, outbox)
+    }
+
+    fn run_with(&self, step: TrainingStep, inbox: StepInbox, outbox: &Path) -> anyhow::Result<StepOutcome> {
         let mut outbox = StepOutbox::create(outbox)?;
         let sent = |()| StepOutcome::Sent;
         let outcome = match step {

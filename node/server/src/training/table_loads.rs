@@ -24,7 +24,7 @@ impl TableLoads {
         let (store, runtime) = reader.store();
         for table in tables {
             // The cluster may have added its sources in another order.
-            if let Some(id) = served.as_ref().and_then(|served| served.source_id(&table.name)) {
+            if let Some(id) = served.and_then(|served| served.source_id(&table.name)) {
                 cursors.insert(table.source, runtime.block_on(TableLog::new(Arc::clone(store), id).refresh())?.cursor);
             }
         }

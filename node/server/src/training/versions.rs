@@ -2,7 +2,9 @@
 //! served under other definitions, by their column `control_index`.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use featuregrid_actors::training::{ImportStages, import_of};
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, Offset, SourceId};
 use featuregrid_protocol::import::ImportedPast;
@@ -11,11 +13,10 @@ use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::events::{EventInput, histories, replaced_tables};
+use super::served_imports::ImportPass;
 use super::spine::Spine;
 use super::table_loads::TableLoads;
 use crate::past::HistoryReader;
-
-const CONTROL_INDEX: &str = "control_index";
 
 /// The number of rows for each control index whose sources or views differ from those of `plan`. Indexes that the store
 /// does not have are left out: a copy of the history may lack the control log.
@@ -25,9 +26,8 @@ pub(super) fn rows_of_other_definitions(
     reader: &HistoryReader,
 ) -> anyhow::Result<BTreeMap<u64, usize>> {
     let mut rows: BTreeMap<u64, usize> = BTreeMap::new();
-    let Some(column) = spine.columns.iter().find(|column| column.name == CONTROL_INDEX) else { return Ok(rows) };
-    for index in (0..spine.rows.len()).filter_map(|row| column.cells.json(row)?.as_u64()) {
-        *rows.entry(index).or_default() += 1;
+    for index in spine.control_indexes().flatten() {
+        *rows.entry(index.0).or_default() += 1;
     }
     let mut other = BTreeMap::new();
     for (index, count) in rows {
@@ -44,8 +44,20 @@ pub(super) fn rows_of_other_definitions(
 }
 
 /// What the cluster knows of the past of each source. It is empty without an event history.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub struct StoredPast(BTreeMap<SourceId, StoredSourcePast>);
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct StoredPast {
+    sources: BTreeMap<SourceId, StoredSourcePast>,
+    imports: BTreeMap<SourceId, ImportStages>,
+    /// The last entry of the control log that is active.
+    latest: Option<ControlIndex>,
+}
+
+/// Rows of the spine, and the plan with the imports that they were served with.
+#[derive(Debug)]
+pub struct EarlierPlan {
+    pub(super) plan: Arc<Plan>,
+    pub(super) rows: Vec<usize>,
+}
 
 /// The fields of [`SourcePast`] that a training set uses.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -62,17 +74,20 @@ impl StoredPast {
     pub fn read(plan: &Plan, events: &[EventInput]) -> anyhow::Result<Self> {
         let mut past = Self::default();
         for reader in histories(events) {
+            let Some(history) = reader.activations()? else { continue };
+            past.latest = Some(history.latest().index);
             let loads = TableLoads::read(plan, reader, &replaced_tables(plan, events))?;
             let mut backlog = reader.first_backlog()?;
-            for served in reader.served_plan()?.map(|served| served.sources).unwrap_or_default() {
+            for served in &history.latest().plan.sources {
                 let Some(id) = plan.source_id(&served.name) else { continue };
                 let stored = StoredSourcePast {
-                    import: served.past.import,
+                    import: served.past.import.clone(),
                     newest_deleted: served.past.newest_deleted,
                     first_load_end: loads.first_load_end(id),
                     backlog_ends: backlog.sources.remove(&served.name).unwrap_or_default(),
                 };
-                past.0.insert(id, stored);
+                past.sources.insert(id, stored);
+                past.imports.insert(id, ImportStages::of(history, &served.name));
             }
         }
         Ok(past)
@@ -82,14 +97,50 @@ impl StoredPast {
     #[must_use]
     pub fn apply(&self, plan: &Plan) -> Plan {
         let mut plan = plan.clone();
-        for (id, stored) in &self.0 {
+        for (id, stored) in &self.sources {
             let StoredSourcePast { import, newest_deleted, first_load_end, backlog_ends } = stored.clone();
             let past = &mut plan.sources[usize::from(id.0)].past;
             *past = SourcePast { import, newest_deleted, first_load_end, backlog_ends, ..past.clone() };
         }
-        if !self.0.is_empty() {
+        if !self.sources.is_empty() {
             plan.cover_from_start();
         }
         plan
+    }
+
+    /// Lets each row with a token and a control index see the imported rows that its reply has seen. If these were
+    /// replaced, it must be in one of the `passes`.
+    pub fn limit_tokens(&self, spine: &mut Spine, passes: &[ImportPass]) {
+        let indexes: Vec<Option<ControlIndex>> = spine.control_indexes().collect();
+        for (number, (row, index)) in spine.rows.iter_mut().zip(indexes).enumerate() {
+            let Some(index) = index.filter(|index| Some(*index) <= self.latest) else { continue };
+            let pass = passes.iter().find(|pass| pass.rows.binary_search(&number).is_ok());
+            for (source, stages) in &self.imports {
+                let has_pass = pass.is_some_and(|pass| pass.entries.contains_key(source));
+                if let Some(served) = stages.served_at(index).filter(|it| it.replaced_at.is_none() || has_pass) {
+                    row.see_imported_rows(*source, served.rows);
+                }
+            }
+        }
+    }
+}
+
+impl EarlierPlan {
+    /// `plan` has the present past.
+    ///
+    /// # Errors
+    /// As [`StoredPast::read`].
+    pub fn of(pass: ImportPass, plan: &Plan, events: &[EventInput]) -> anyhow::Result<Self> {
+        let mut plan = plan.clone();
+        for reader in histories(events) {
+            let Some(history) = reader.activations()? else { continue };
+            for (id, index) in &pass.entries {
+                let source = &mut plan.sources[usize::from(id.0)];
+                let import = history.plan(*index).and_then(|then| import_of(then, &source.name));
+                source.past.import = import.cloned();
+            }
+        }
+        plan.cover_from_start();
+        Ok(Self { plan: Arc::new(plan), rows: pass.rows })
     }
 }

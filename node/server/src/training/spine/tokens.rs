@@ -3,6 +3,7 @@
 
 use anyhow::{Context, ensure};
 use featuregrid_actors::training::VisibilityCutoff;
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
 use serde_json::Value as Json;
@@ -28,6 +29,15 @@ impl SpineRow {
             return Some((self.as_of, &self.knowledge));
         }
         self.served.iter().find(|served| served.view == view).map(|served| (served.as_of, &served.cutoff))
+    }
+
+    /// Lets its tokens see this many imported rows of a source.
+    pub(in crate::training) fn see_imported_rows(&mut self, source: SourceId, rows: Offset) {
+        for cutoff in self.served.iter_mut().map(|served| &mut served.cutoff).chain([&mut self.knowledge]) {
+            if let VisibilityCutoff::Token(token) = cutoff {
+                token.0.insert(PartitionId::import(source), rows);
+            }
+        }
     }
 }
 

@@ -339,8 +339,10 @@ impl BackfillDraft<'_> {
             )));
         }
         self.check_coverage(target)?;
-        let is_backfilled =
-            |source| target.views.iter().any(|it| it.source == source && it.is_backfilled_at(target.index));
+        let is_backfilled = |source| {
+            self.request.import.as_ref().is_some_and(|import| import.source == source)
+                || target.views.iter().any(|it| it.source == source && it.is_backfilled_at(target.index))
+        };
         for sink in target
             .sinks
             .iter()

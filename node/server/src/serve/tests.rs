@@ -204,7 +204,8 @@ async fn push_returns_features_before_and_after_the_event() {
     assert_eq!(refused.code(), Code::InvalidArgument);
     assert!(refused.message().contains("undecodable"), "{}", refused.message());
     let unknown = PushRequest { source: "payment".to_owned(), ..event("12:00:01") };
-    assert_eq!(client.push(unknown).await.unwrap_err().message(), "there is no source `payment`; available: payments");
+    let expected = "the event was not appended: there is no source `payment`; available: payments";
+    assert_eq!(client.push(unknown).await.unwrap_err().message(), expected);
     let records = |status: &GetStatusResponse| status.partitions.iter().map(|at| at.records).sum::<u64>();
     assert_eq!(records(&operator.get_status(GetStatusRequest {}).await.unwrap().into_inner()), 4);
     server.stop().await;

@@ -163,7 +163,7 @@ def check_tokens(world):
     replies = [reply for reply in world.replies if spine_row(reply)["tokens"]]
     rows, report = train(world, "as-known", map(spine_row, replies))
     trimmed = model.history_coverage().gap.allowed
-    is_warned = any("import" in warning for warning in report["warnings"])
+    is_warned = report.get("rows_of_other_imports", 0) > 0
     for reply, row in zip(replies, rows, strict=True):
         if reply.intervals != model.intervals and is_warned:
             world.counts["row from before an import, with a warning"] += 1

@@ -121,10 +121,6 @@ class Deployment(contextlib.ExitStack):
         for node in self.nodes if everywhere else self.nodes[-1:]:
             node.kill() if kill else node.stop()
 
-    def restart(self, kill=False, everywhere=False):
-        self.stop(kill, everywhere)
-        self.start()
-
     def replace_data_folders(self):
         """Leaves the stopped nodes nothing but the log."""
         self.note("rm", "-r", "DATA")

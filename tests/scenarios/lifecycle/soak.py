@@ -38,6 +38,8 @@ class Ledger:
     def __init__(self, form):
         digest = hashlib.sha256(repr(IGNORED).encode())
         for path in [Path(PROGRAM), *sorted(Path(__file__).parent.rglob("*.py"))]:
+            if path.name.startswith("test_"):
+                continue
             with path.open("rb") as file:
                 digest.update(hashlib.file_digest(file, "sha256").digest())
         self.file = ROOT / f"target/lifecycle/{form}-{digest.hexdigest()[:12]}.jsonl"

@@ -49,6 +49,8 @@ class World:
         self.versions = [self.model.definitions]
         self.versions_before_start = 0
         self.file = self.started_with = self.model.definitions
+        # Band: a start may or may not apply these, because it is unknown when the last one was.
+        self.doubtful_files = []
         self.history_ends = {}
         self.ranges = FIRST_RANGES
 
@@ -71,25 +73,31 @@ class World:
         self.model.apply(definitions, **options)
         self.versions.append(definitions)
 
-    def has_started(self, is_alone):
-        """A start without serving peers applies a file that was edited, unless it has been in force meanwhile."""
-        is_new = self.file != self.started_with and self.file not in self.versions[self.versions_before_start :]
-        if is_alone and is_new:
+    def has_started(self):
+        """All nodes have. They apply a file that was edited since their last start, and not in force meanwhile."""
+        is_applied = self.file != self.started_with and self.file not in self.versions[self.versions_before_start :]
+        if (backfill := self.deployment.call("GetStatus").backfill).state == "running":
+            self.deployment.await_backfill(backfill.control_index)
+        if self.file in self.doubtful_files and self.file != self.model.definitions:
+            is_applied = self.deployment.call("GetDefinitions").versions[-1].text == self.text(self.file)
+        if is_applied:
             self.counts["start that applies its file"] += 1
             self.activate(self.file)
-            if (backfill := self.deployment.call("GetStatus").backfill).state == "running":
-                self.deployment.await_backfill(backfill.control_index)
-        if is_alone:
+        self.started_with, self.versions_before_start, self.doubtful_files = self.file, len(self.versions) - 1, []
+
+    def has_started_during_a_change(self, versions):
+        """A node has, at some time since there were this many versions. Its file had been in force before."""
+        self.settle()
+        if self.deployment.size > 1:
+            self.doubtful_files += [self.started_with, self.file, *self.versions[self.versions_before_start : -1]]
+        else:
+            self.doubtful_files = self.versions[versions - 1 : -1]
             self.started_with, self.versions_before_start = self.file, len(self.versions) - 1
 
-    def has_crashed(self, versions):
-        """The node has started at some time since there were this many versions. Its file had been in force."""
-        if self.deployment.size == 1:
-            self.started_with, self.versions_before_start = self.file, versions - 1
-
-    def restart(self, kill=False, everywhere=False):
-        self.deployment.restart(kill, everywhere)
-        self.has_started(is_alone=everywhere or self.deployment.size == 1)
+    def restart(self, kill=False):
+        self.deployment.stop(kill, everywhere=True)
+        self.deployment.start()
+        self.has_started()
 
     def command(self, *arguments):
         self.catch_up()

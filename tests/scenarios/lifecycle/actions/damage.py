@@ -53,7 +53,7 @@ class Damage(Action):
             except Fault as fault:
                 raise Fault(f"{self.how} {key.split('/')[0]}: {fault.rule}", f"{key}; {fault}") from fault
         deployment.start()
-        world.has_started(is_alone=True)
+        world.has_started()
 
     def damage(self, path):
         content = bytearray(path.read_bytes())
@@ -94,7 +94,8 @@ def observe(world, key):
         require(name in error, "not named", error)
     if any(errors):
         world.counts["damage that is named"] += 1
-        require(verified.returncode == 1 and name in verified.stdout + verified.stderr, "not verified", said(verified))
+        listed = (verified.stdout + verified.stderr).replace("manifest of range ", "manifest/")
+        require(verified.returncode == 1 and name in listed, "not verified", said(verified))
 
 
 def training_error(world):

@@ -29,7 +29,7 @@ class Restart(Action):
         if self.file != "same":
             world.write_file(edit(world, "undo" if self.file == "older" else self.verb, "feature", self.which))
         world.counts[f"start with the {self.file} file"] += 1
-        world.restart(self.kill, everywhere=True)
+        world.restart(self.kill)
 
 
 class Split(Action):
@@ -50,7 +50,7 @@ class Evict(Action):
     def run(self, world):
         deployment, model = world.deployment, world.model
         deployment.settings["--memory-budget"] = "48KiB"
-        world.restart(everywhere=True)
+        world.restart()
 
         # The index stays in memory and must fit the budget. So few entities with long keys displace the others.
         def has_evicted():
@@ -76,7 +76,7 @@ class KeepHistory(Action):
         deployment = world.deployment
         before = history_files(deployment)
         deployment.settings["--history-keep"] = "1d"
-        world.restart(everywhere=True)
+        world.restart()
         del deployment.settings["--history-keep"]
         kept = iso(deployment.today - DAY)[:10]
 
@@ -114,5 +114,5 @@ class CopyStore(Action):
         deployment.stop(everywhere=True)
         deployment.store = copy
         deployment.start()
-        world.has_started(is_alone=True)
+        world.has_started_during_a_change(len(world.versions))
         world.history_ends = None

@@ -40,7 +40,7 @@ class Crash(Action):
             self.during.run(world)
             await_recovery()
         world.await_recovery = None
-        world.has_crashed(versions)
+        world.has_started_during_a_change(versions)
 
 
 class Detach(Action):

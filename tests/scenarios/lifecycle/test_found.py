@@ -1,0 +1,25 @@
+"""Sequences in which the generator has found a fault."""
+
+import pytest
+
+from .actions import Apply, ApplyOwnFile, Damage, Import, KeepHistory, Late, Midnight, OnTime, Rebuild, Replay, Restart
+
+FOUND = {
+    "tokens_after_an_import": [OnTime(), Import()],
+    "reply_of_a_view_from_now": [OnTime(), Apply(subject="view", from_now=True), OnTime()],
+    "backfill_after_a_quiet_midnight": [OnTime(), Midnight(), OnTime(), Rebuild()],
+    "lost_file_of_the_history": [OnTime(), Damage()],
+    "damaged_control_entry": [OnTime(), Damage(kind="control", how="flip")],
+    "trimmed_history": [OnTime(), Midnight(days=3), KeepHistory()],
+    "import_that_drops_older_events": [OnTime(), Midnight(), Import(hours=1)],
+    "event_after_its_import": [Import(), Late(), Replay()],
+    "start_with_a_file_that_was_applied": [ApplyOwnFile(), Apply(), Restart()],
+    "duplicate_in_an_import": [Import(flaw="duplicate")],
+    "second_import_that_is_shorter": [Import(), Import(hours=24)],
+}
+
+
+@pytest.mark.parametrize("name", FOUND)
+def test_sequence_that_once_failed(one_node, name):
+    outcome = one_node.run(FOUND[name], checks_each_step=False)
+    assert not outcome.fault, str(outcome)

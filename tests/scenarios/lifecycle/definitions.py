@@ -106,8 +106,8 @@ class Definitions:
         return json.dumps(document | ({"sinks": sinks} if sinks else {}), sort_keys=True)
 
     def edited(self, verb, subject, which):
-        """Returns the new definitions, and the verb that was used: the first that is possible, from `verb` on."""
-        for attempt in (verb, "add", "change"):
+        """Returns the new definitions, and the verb that was used: another one if `verb` is impossible."""
+        for attempt in (verb, "add", "remove"):
             definitions = copy.deepcopy(self)
             if EDITS[subject](definitions, attempt, which):
                 return definitions, attempt

@@ -53,14 +53,16 @@ class OnTime(Action):
 
 
 class Late(Action):
-    """An older event. Whether it is late depends on its partition, and on the import."""
+    """An event from before the newest one of its user. Whether it is late depends on its partition, and on the import."""
 
     weight = 2
     minutes: int = choice(180, 12, 35, 26 * 60, 5 * 24 * 60)
     user: int = choice(0, 1, 2)
 
     def run(self, world):
-        send(world, world.model.new_event(USERS[self.user], world.model.now - self.minutes * MINUTE))
+        model, user = world.model, USERS[self.user]
+        newest = max((it.event.time for it in model.accepted() if it.event.user == user), default=model.now)
+        send(world, model.new_event(user, newest - self.minutes * MINUTE))
 
 
 class Repeat(Action):

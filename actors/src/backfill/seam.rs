@@ -132,25 +132,21 @@ impl ImportSeam {
             && self.newest_missing < from
     }
 
-    /// The new [`ImportedPast::missing_before`]. An import only moves that time, unless it drops older events.
+    /// The time before which events are missing, apart from what an interval fills. A plain import only moves that
+    /// time, unless it drops older events.
     #[must_use]
     pub fn missing_before(&self, earlier: Option<&ImportedPast>) -> Timestamp {
-        let ImportProposal { until, oldest, is_complete, .. } = self.proposal;
-        let before_files = oldest - Span::TICK;
-        let drops_older = match earlier {
-            None => self.files_begin_late,
-            Some(earlier) => self.proposal.replaces_all() && earlier.oldest.is_some_and(|it| it < oldest),
-        };
+        let ImportProposal { oldest, is_complete, .. } = self.proposal;
+        let drops_older = earlier.map_or(self.files_begin_late, |earlier| earlier.oldest.is_some_and(|it| it < oldest));
         let missing = earlier.map_or(self.newest_missing, |earlier| earlier.missing_before);
         if is_complete {
             Timestamp::MIN
-        } else if drops_older {
-            before_files
-        } else if until <= missing && !self.proposal.replaces_all() {
-            // No import has the time between the two.
+        } else if !self.proposal.replaces_all() {
             missing
+        } else if drops_older {
+            oldest - Span::TICK
         } else {
-            missing.min(before_files)
+            missing.min(oldest - Span::TICK)
         }
     }
 
@@ -241,7 +237,6 @@ mod tests {
         assert_eq!([NONE, 49].map(|before| missing(files(NONE, [70, 90], 100), before)), [69, 69]);
         assert_eq!([NONE, 49].map(|before| missing(files(NONE, [10, 90], 100), before)), [NONE, 9]);
         assert_eq!([NONE, 49].map(|before| missing(files(100, [110, 190], 200), before)), [NONE, 49]);
-        assert_eq!([40, 50].map(|until| missing(files(0, [10, 30], until), 49)), [49, 9]);
     }
 
     #[test]

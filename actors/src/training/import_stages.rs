@@ -50,8 +50,8 @@ impl ImportStages {
         let mut stages = Self::default();
         for (before, activation) in history.iter().zip(history.iter().skip(1)) {
             let Some(import) = import_of(&activation.plan, source) else { continue };
-            let files = |import: &ImportedPast| Vec::from_iter(import.intervals().map(|it| (it.id, it.until)));
-            if import_of(&before.plan, source).map(files) != Some(files(import)) {
+            let was_running = before.plan.running_import().is_some_and(|imported| imported.name == source);
+            if was_running && activation.plan.backfills.switched.contains(&before.index) {
                 let is_addition = before.plan.backfill().is_some_and(BackfillPlan::is_addition);
                 stages.changes.push(ImportStep { index: activation.index, rows: import.rows(), is_addition });
                 let id = activation.plan.source_id(source);

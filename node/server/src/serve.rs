@@ -21,6 +21,7 @@ mod named_keys;
 pub mod monitoring;
 mod push;
 mod reexamine;
+mod replay;
 mod response;
 mod security;
 mod service;

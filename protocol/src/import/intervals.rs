@@ -20,6 +20,9 @@ use crate::ids::{Offset, PartitionId, SourceId};
 use crate::position::OffsetVector;
 use crate::time::{Span, Timestamp};
 
+/// A shorter time without events is an ordinary pause, such as a night.
+pub const HOLE_MIN: Span = Span::seconds(86_400);
+
 /// What a source has from files. It has at least one interval.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "OwnedPast", into = "OwnedPast")]
@@ -72,7 +75,7 @@ pub struct ImportChange {
     pub newest: Timestamp,
     /// See [`ImportInterval::has_gap`].
     pub has_gap: bool,
-    /// The new [`ImportedPast::missing_before`].
+    /// The new [`ImportedPast::missing_before`], unless its interval fills that time.
     pub missing_before: Timestamp,
     /// The ends of the log when the import was checked. Nodes may not have read that far.
     pub log_ends: OffsetVector,
@@ -180,6 +183,20 @@ impl ImportedPast {
         cutovers.map(|cutover| cutover.reached).fold(self.until(), Timestamp::min).max(from)
     }
 
+    /// Moves [`Self::missing_before`] back through the intervals that were imported for that time, of which the latest
+    /// begins at `latest`. Less than a hole may lie between them.
+    fn unfilled_before(&self, latest: Timestamp) -> Timestamp {
+        let mut missing = self.missing_before;
+        for interval in self.intervals().rev().filter(|interval| interval.from <= self.missing_before) {
+            let is_filled = interval.from == latest || interval.rows() > 0 && interval.newest <= missing;
+            if !is_filled && missing >= interval.from + HOLE_MIN {
+                break;
+            }
+            missing = interval.from - Span::TICK;
+        }
+        missing.max(self.oldest.map_or(Timestamp::MIN, |oldest| oldest - Span::TICK)).min(self.missing_before)
+    }
+
     /// Gives a cutover to the intervals that have none.
     #[must_use]
     pub fn cut_over(&self, cutover: &LogCutover) -> Self {
@@ -264,7 +281,12 @@ impl ImportChange {
             })
         });
         let oldest = earlier.filter(|_| first_row > 0).map_or(self.oldest, |earlier| earlier.oldest);
-        ImportedPast { intervals: before.chain([Arc::new(own)]).chain(after).collect(), oldest, missing_before }
+        let past =
+            ImportedPast { intervals: before.chain([Arc::new(own)]).chain(after).collect(), oldest, missing_before };
+        match self.scope {
+            ImportScope::Interval { .. } => ImportedPast { missing_before: past.unfilled_before(from), ..past },
+            ImportScope::All | ImportScope::Addition => past,
+        }
     }
 }
 
@@ -364,6 +386,31 @@ mod tests {
         assert_eq!([0, 100, 300].map(|from| both.log_needed_from(Timestamp(from)).0), [40, 170, 300]);
         let precede = |offset| both.intervals().map(|it| it.precedes(partition, offset)).collect::<Vec<_>>();
         assert_eq!([2, 3, 9].map(precede), [[false, false], [true, false], [true, true]]);
+    }
+
+    #[test]
+    fn missing_time_moves_back_as_far_as_the_intervals_fill_it() {
+        let day = |number: i64| number * HOLE_MIN.0;
+        // Each import has an event just after its first midnight.
+        let fill = |past: &ImportedPast, from: i64, until: i64| {
+            let row = past.intervals().filter(|it| it.newest.0 < day(from)).map(ImportInterval::rows).sum();
+            let scope = ImportScope::Interval {
+                from: Timestamp(day(from)),
+                rows: row..row,
+                newest_before: Timestamp(day(from) - 1),
+            };
+            ImportChange { missing_before: past.missing_before, ..change(1, scope, day(until), &[day(from) + 9]) }
+                .apply(Some(past))
+        };
+        let missing_before = Timestamp(day(29) + 8);
+        let first = ImportChange { missing_before, ..change(0, ImportScope::All, day(30), &[day(29) + 9]) }.apply(None);
+        let adjacent = fill(&first, 28, 29);
+        let apart = fill(&adjacent, 15, 16);
+        let joined = fill(&apart, 16, 28);
+        assert_eq!(
+            [adjacent, apart, joined].map(|past| past.missing_before.0),
+            [day(28) + 8, day(28) - 1, day(15) + 8]
+        );
     }
 
     #[test]

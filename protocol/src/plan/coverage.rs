@@ -61,7 +61,7 @@ impl Plan {
     #[must_use]
     pub fn whole_from(&self, view: &ViewPlan, feature: &FeaturePlan) -> Timestamp {
         let since = view.ladders[feature.ladder].columns[feature.column].since;
-        first_whole_time(self.newest_missing(view.source, since), feature.operator, feature.window, feature.shift)
+        feature.whole_after(self.newest_missing(view.source, since))
     }
 
     /// The time of the newest event that the columns of a source lack that began at `since`: [`Timestamp::MIN`] if they
@@ -92,7 +92,7 @@ impl Plan {
     ) -> impl Iterator<Item = (&ViewPlan, &FeaturePlan)> {
         let views = self.views.iter().filter(move |view| view.source == source);
         let features = views.flat_map(|view| view.features.iter().map(move |feature| (view, feature)));
-        features.filter(move |(_, it)| first_whole_time(time, it.operator, it.window, it.shift) > now)
+        features.filter(move |(_, it)| it.whole_after(time) > now)
     }
 
     /// Records what the columns of the first entry lack, by the past of their sources.
@@ -104,6 +104,14 @@ impl Plan {
         };
         let starts = (0..).map(SourceId).zip(&self.sources).map(start);
         self.coverage = starts.filter(|start| start.newest_missing > Timestamp::MIN).collect();
+    }
+}
+
+impl FeaturePlan {
+    /// The first evaluation time at which it is whole without the events up to `missing`.
+    #[must_use]
+    pub fn whole_after(&self, missing: Timestamp) -> Timestamp {
+        first_whole_time(missing, self.operator, self.window, self.shift)
     }
 }
 

@@ -174,6 +174,12 @@ impl Plan {
         imports.map(ImportedPast::until).fold(Timestamp::MIN, Timestamp::max)
     }
 
+    /// Like [`SourcePlan::is_replaced`], also for an import that is running.
+    #[must_use]
+    pub fn is_replaced(&self, partition: PartitionId, offset: Offset, ts: Timestamp) -> bool {
+        self.import_stages(partition.source()).any(|source| source.is_replaced(partition, offset, ts))
+    }
+
     /// Like [`SourcePlan::arrives_after_import`], also for an import that is running.
     #[must_use]
     pub fn arrives_after_import(&self, partition: PartitionId, offset: Offset, ts: Timestamp) -> bool {

@@ -3,6 +3,7 @@
 import json
 import os
 import pty
+import shutil
 import subprocess
 import time
 
@@ -183,7 +184,8 @@ def test_mistaken_intervals_are_refused_or_named(servers):
     skipped = node.command("import", "payments", file, other, "--append", *interval[2:]).stderr
     assert f"no event between {iso(payments.ago(7))} and" in skipped and "are not imported" in skipped
     cut, _ = day(payments, 5, payments.between(payments.ago(6), payments.ago(5))[:9])
-    assert "check that the export is whole" in node.command("import", "payments", cut, *interval).stderr
+    warnings = node.command("import", "payments", cut, *interval).stderr
+    assert "check that the export is whole" in warnings and f"and {interval[3]}; if the source had some" in warnings
 
 
 def test_plain_second_import_names_its_loss_and_asks_on_a_terminal(servers):
@@ -291,3 +293,56 @@ def test_apply_names_the_import_that_it_cancels(servers, flags):
     assert node.status()["backfill"]["imported_source"] == "payments"
     assert node.command("apply", fewer, *flags).stderr.count("cancels the running import of `payments`") == 1
     assert node.status()["imports"] == []
+
+
+def test_importing_a_day_again_settles_the_events_that_arrived_after_it(servers):
+    payments = PastPayments(servers, 200, 2)
+    node, file = start(servers, payments, first_days=1)
+    append(node, payments, 0)
+    again, interval = day(payments, 0)
+    for copy in payments.events[-30:-28]:
+        node.command("push", "payments", json.dumps(copy))
+    first, _ = until("both are stored", lambda: len(found := node.json("dlq", "ls")) == 2 and found)
+    node.command("dlq", "replay", "--partition", first["partition"], "--offset", first["offset"])
+    assert payments.differing([node], file) > 0
+    assert append(node, payments, 0)["in_force"]
+    assert "also replace 1 events" in node.command("import", "payments", again, *interval).stderr
+    assert "1 records are left out" in node.command("dlq", "replay").stderr
+    assert payments.differing([node], file) == 0
+    assert node.json("import", "payments", again, *interval)[-1]["in_force"]
+
+
+def test_older_days_move_the_flag_once_they_reach_the_rest(servers):
+    payments = PastPayments(servers, 400, 20)
+    node, _ = start(servers, payments, {"week": {"count": True, "window": "7d"}}, first_days=1)
+    last, interval = day(payments, 0)
+    node.command("import", "payments", last, *interval[2:])
+    for start_days, end_days, partial in [(2, 1, {"week"}), (20, 15, {"week"}), (15, 2, set())]:
+        older = servers.write_lines("older.jsonl", payments.between(payments.ago(start_days), payments.ago(end_days)))
+        node.command("import", "payments", older, "--from", iso(payments.ago(start_days)), "--until", iso(payments.ago(end_days)))
+        assert payments.partial(node, ["users"]) == partial
+
+
+def test_lost_file_of_a_divided_import_is_replaced_as_advised(servers):
+    payments = PastPayments(servers, 600, 6)
+    node, file = start(servers, payments, first_days=1)
+    append(node, payments, 0)
+    again, interval = day(payments, 3)
+    node.command("import", "payments", again, *interval)
+    first = node.status()["imports"][0]["files"]
+    shutil.rmtree(f"{payments.store.removeprefix('file://')}/import/source=payments/{first}")
+    message = refused(node, "apply", file, "--rebuild", "users")
+    assert first in message and "--from and --until" in message
+    older = servers.write_lines("older.jsonl", payments.between(end=payments.ago(1))[1:])
+    node.command("import", "payments", older, "--from", iso(payments.ago(7)), "--until", iso(payments.ago(1)))
+    assert payments.differing([node], file, events=payments.events[1:]) == 0
+
+
+def test_rows_that_were_served_with_a_partial_feature_are_counted_in_a_warning(servers):
+    payments = PastPayments(servers, 600, 2)
+    node, _ = start(servers, payments, first_days=0)
+    more = payments.file({"users": view(LONG | {"most": {"max": "amount", "window": "20d"}})})
+    node.command("apply", more, "--from-now")
+    spine = servers.write("reply.jsonl", node.command("get", "users", f"user={payments.events[0]['user']}", "-o", "json").stdout)
+    flags = ["--events", payments.store, "--spine", spine, "-o", servers.path("training.jsonl"), "--wait", "5m"]
+    assert "1 rows were served while a new feature had partial coverage" in featuregrid("training-set", more, *flags).stderr

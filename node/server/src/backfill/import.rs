@@ -82,7 +82,7 @@ impl BackfillContext {
             log_ends,
         };
         let warnings = [
-            draft.about_beginning(missing_before),
+            draft.about_beginning(change.apply(earlier.as_ref()).missing_before),
             draft.about_lateness(past.reached.max_event_time(id) != Some(Timestamp::MIN)),
             draft.about_shrinking(replaced_rows),
         ];
@@ -157,7 +157,7 @@ impl ImportDraft<'_> {
 
     fn about_beginning(&self, missing_before: Timestamp) -> Option<String> {
         let ImportProposal { oldest, is_complete, .. } = self.proposal;
-        let is_oldest = self.proposal.replaces_all() || oldest <= missing_before + Span::TICK;
+        let is_oldest = self.proposal.replaces_all() || self.proposal.from <= missing_before;
         let missing = if missing_before == Timestamp::MIN { oldest - Span::TICK } else { missing_before };
         let longer = self.served.features_reaching(self.id, missing, clock::wall());
         let mut names: Vec<String> = longer.map(|(view, it)| format!("`{}:{}`", view.name, it.name)).collect();

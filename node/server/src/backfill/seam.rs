@@ -4,7 +4,8 @@ use std::ops::{ControlFlow, Range};
 
 use featuregrid_actors::backfill::{ImportProposal, ImportSeam, SeamPass};
 use featuregrid_protocol::ids::SourceId;
-use featuregrid_protocol::plan::{BackfillPlan, Plan};
+use featuregrid_protocol::import::ImportedPast;
+use featuregrid_protocol::plan::{BackfillPlan, Plan, SourcePlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::{Span, Timestamp};
 
@@ -32,6 +33,23 @@ impl BackfillContext {
             seam = self.scan_event_times(served, id, from, allow_gap, scan).await?.seam;
         }
         Ok(seam)
+    }
+
+    /// The events of some times that count beside the import of these times, because they were replayed after it.
+    pub async fn count_replayed(
+        &self,
+        served: &Plan,
+        id: SourceId,
+        times: Range<Timestamp>,
+    ) -> Result<u64, ChangeError> {
+        let source = &served.sources[usize::from(id.0)];
+        let imported_until = source.past.import.as_ref().map_or(Timestamp::MIN, ImportedPast::until);
+        if times.start >= imported_until {
+            return Ok(0);
+        }
+        let from = source.log_needed_from(times.start);
+        let count = ReplayCount { source: source.clone(), times, events: 0 };
+        Ok(self.scan_event_times(served, id, from, true, count).await?.events)
     }
 
     /// Refuses the switch of an addition if the topic got an event of its interval between its check and its entry
@@ -64,6 +82,20 @@ struct SeamScan {
 impl TopicEventVisitor for SeamScan {
     fn visit(&mut self, event: TopicEvent) -> ControlFlow<()> {
         self.seam.observe(self.pass, event.time, event.max - self.lateness)
+    }
+}
+
+struct ReplayCount {
+    source: SourcePlan,
+    times: Range<Timestamp>,
+    events: u64,
+}
+
+impl TopicEventVisitor for ReplayCount {
+    fn visit(&mut self, TopicEvent { partition, offset, time, .. }: TopicEvent) -> ControlFlow<()> {
+        self.events +=
+            u64::from(self.times.contains(&time) && self.source.arrives_after_import(partition, offset, time));
+        ControlFlow::Continue(())
     }
 }
 

@@ -1,27 +1,33 @@
 //! Finds a time without events in an export that is too long to be a pause, such as a month that a query left out.
 
+use featuregrid_protocol::import::HOLE_MIN;
 use featuregrid_protocol::time::{Span, Timestamp};
 
-/// Nights and weekends are ordinary, and a missing day is not; the two cannot be told apart.
-const HOLE_MIN: Span = Span::seconds(86_400);
 /// Random arrivals do not leave a gap of so many times their mean distance.
 const MEAN_GAPS_MIN: i64 = 20;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct HoleFinder {
+    length_min: Span,
     first: Option<Timestamp>,
     last: Timestamp,
     gaps: i64,
-    /// The start and the end of those of at least [`HOLE_MIN`].
+    /// The start and the end of those of at least `length_min`.
     long_gaps: Vec<[Timestamp; 2]>,
 }
 
 impl HoleFinder {
+    /// In an interval of one day, half of it is a hole: that is how a file looks that was cut off.
+    pub(super) fn new(interval: Option<Span>) -> Self {
+        let length_min = interval.map_or(HOLE_MIN, |interval| Span(interval.0 / 2).min(HOLE_MIN));
+        Self { length_min, first: None, last: Timestamp::MIN, gaps: 0, long_gaps: Vec::new() }
+    }
+
     /// Takes the times in order.
     pub(super) fn add(&mut self, time: Timestamp) {
         if self.first.is_some() {
             self.gaps += 1;
-            self.long_gaps.extend((time - self.last >= HOLE_MIN).then_some([self.last, time]));
+            self.long_gaps.extend((time - self.last >= self.length_min).then_some([self.last, time]));
         }
         self.first.get_or_insert(time);
         self.last = time;
@@ -50,9 +56,19 @@ mod tests {
     use super::*;
 
     fn warning(hours: impl IntoIterator<Item = i64>) -> Option<String> {
-        let mut finder = HoleFinder::default();
+        let mut finder = HoleFinder::new(None);
         hours.into_iter().for_each(|hour| finder.add(Timestamp(hour * 3_600_000_000)));
         finder.warning()
+    }
+
+    #[test]
+    fn daily_file_that_ends_in_the_morning_has_a_hole() {
+        let is_cut = |last_minute: i64| {
+            let mut finder = HoleFinder::new(Some(HOLE_MIN));
+            (0..last_minute).chain([24 * 60]).for_each(|minute| finder.add(Timestamp(minute * 60_000_000)));
+            finder.warning().is_some()
+        };
+        assert_eq!([5 * 60, 18 * 60].map(is_cut), [true, false]);
     }
 
     #[test]

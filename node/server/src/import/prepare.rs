@@ -88,8 +88,8 @@ impl PreparedImport {
         let mut import = Self { index, counts: checker.counts, warnings, content, bounds: vec![0] };
         let mut frames = Vec::new();
         let mut rows = 0;
-        let mut holes = HoleFinder::default();
         let is_interval = options.from > Timestamp::MIN;
+        let mut holes = HoleFinder::new(is_interval.then(|| options.until - options.from));
         if is_interval {
             holes.add(options.from);
         }
@@ -138,7 +138,7 @@ fn nothing_to_import(counts: &ImportCounts, options: &ImportOptions) -> Option<S
         ),
         (None, Timestamp::MIN) => "the files have no rows with events; check the export".to_owned(),
         (None, _) => {
-            "the files have no rows with events; check the export, or let the next --append cover this time".to_owned()
+            "the files have no rows with events; check the export; a new day without events needs no import, because the next --append covers it".to_owned()
         }
     })
 }

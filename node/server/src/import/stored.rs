@@ -118,7 +118,7 @@ impl StoredImport {
             return Ok(ImportCut { newest_before: import.newest(), ..cut });
         };
         cut.row = interval.first_row;
-        if Timestamp::MIN < time && time <= interval.from {
+        if import.oldest.is_some_and(|oldest| time <= oldest) || Timestamp::MIN < time && time <= interval.from {
             return Ok(cut);
         }
         let stored = Self::open_intervals(store, &source.name, vec![interval], None).await?;
@@ -172,11 +172,12 @@ async fn read_index(
 }
 
 async fn read_checked(store: &dyn ObjectStore, key: ObjectKey, checksum: u64) -> anyhow::Result<Vec<u8>> {
-    let (problem, remedy) = match get(store, &key, None).await? {
+    let problem = match get(store, &key, None).await? {
         Some(object) if xxh3_64(&object.bytes) == checksum => return Ok(object.bytes.to_vec()),
-        Some(_) => ("is damaged", "restore it from a copy of the object store, or delete it and repeat the import"),
-        None => ("is gone", "restore it from a copy of the object store, or repeat the import"),
+        Some(_) => "is damaged",
+        None => "is gone",
     };
+    let remedy = "restore it from a copy of the object store, or delete what is left of it and repeat the import; if the source has several intervals, cover all of this import with --from and --until (`featuregrid status` lists them)";
     Err(DamagedObject::new(store, key, problem.to_owned(), remedy).into())
 }
 

@@ -5,7 +5,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use featuregrid_access::{AccessRole, CallerIdentity};
-use featuregrid_actors::decode::DeadReason;
 use featuregrid_base::log::LogError;
 use featuregrid_base::log::backoff::OutagePolicy;
 use featuregrid_base::{clock, obstacles};
@@ -14,7 +13,6 @@ use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::position::OffsetVector;
-use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1;
 use featuregrid_protocol::wire::v1::admin_server::Admin;
 use tokio::sync::Semaphore;
@@ -23,6 +21,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::reexamine::DeadLetterExaminer;
+use super::replay::replay;
 use super::service::{deadline, event_micros, read_status};
 use super::{actor, apply, explain, health, members, split, upgrade};
 use super::{backfill, import};
@@ -43,8 +42,6 @@ use crate::telemetry::names::MEMORY_USES;
 const STREAM_BUFFER: usize = 16;
 /// The number of dead letters that are held in memory to be sorted.
 const NEWEST_MAX: u64 = 10_000;
-/// The number of dead letters replayed per batch.
-const REPLAY_RECORDS: usize = 256;
 
 pub(super) struct AdminService {
     node: Arc<Node>,
@@ -414,69 +411,11 @@ impl Admin for AdminService {
     }
 }
 
-/// Appends the matching dead letters that were not replayed yet. A batch is marked as replayed after it is appended, so
-/// a crash between the two steps replays at most one batch twice.
-fn replay(
-    node: &Node,
-    filter: &v1::DeadLetterFilter,
-    dry_run: bool,
-) -> Result<v1::ReplayDeadLettersResponse, DeadLetterError> {
-    let mut matched = 0;
-    let mut replayed = 0;
-    let mut before_import = 0;
-    let mut batch = Vec::new();
-    let mut failed = None;
-    let level = node.plans.format_level();
-    let mut flush = |batch: &mut Vec<DeadLetter>| -> Result<(), DeadLetterError> {
-        let places: Vec<_> = batch.iter().map(|dead_letter| (dead_letter.partition, dead_letter.offset)).collect();
-        let records: Vec<_> =
-            batch.drain(..).map(|dead_letter| dead_letter.into_replay(clock::wall(), level)).collect();
-        node.log.append(&records)?;
-        replayed += places.len() as u64;
-        node.dead_letter_file.set_replayed(&places)
-    };
-    node.dead_letters.for_each(&mut |dead_letter| {
-        let fresh =
-            node.dead_letter_file.is_replayed(dead_letter.partition, dead_letter.offset).map(|replayed| !replayed);
-        let step = || -> Result<(), DeadLetterError> {
-            // An old row would replace a newer one.
-            let is_row = node.plans.latest().is_table(dead_letter.partition.source());
-            if is_row || dead_letter.payload.is_none() || !matches(node, filter, &dead_letter) || !fresh? {
-                return Ok(());
-            }
-            matched += 1;
-            // One that was late may be just as old.
-            let has_import = node.plans.latest().imported_until(dead_letter.partition.source()) > Timestamp::MIN;
-            before_import +=
-                u64::from(has_import && [DeadReason::BeforeImport.name(), "late"].contains(&&*dead_letter.reason));
-            if !dry_run {
-                batch.push(dead_letter);
-                if batch.len() >= REPLAY_RECORDS {
-                    flush(&mut batch)?;
-                }
-            }
-            Ok(())
-        };
-        failed = step().err();
-        failed.is_none()
-    })?;
-    if let Some(error) = failed {
-        return Err(error);
-    }
-    if !batch.is_empty() {
-        flush(&mut batch)?;
-    }
-    let warning = (before_import > 0).then(|| format!(
-        "{before_import} of the records may lie in the time of an import; if its files have them too, they count twice, even with an `event_id`; to avoid that, import their time again instead"
-    ));
-    Ok(v1::ReplayDeadLettersResponse { matched, replayed, warnings: warning.into_iter().collect() })
-}
-
 fn source_name(node: &Node, partition: PartitionId) -> String {
     node.router.plan().source(partition.source()).map_or_else(String::new, |source| source.name.clone())
 }
 
-fn matches(node: &Node, filter: &v1::DeadLetterFilter, dead_letter: &DeadLetter) -> bool {
+pub(super) fn matches(node: &Node, filter: &v1::DeadLetterFilter, dead_letter: &DeadLetter) -> bool {
     filter.source.as_ref().is_none_or(|source| *source == source_name(node, dead_letter.partition))
         && filter.reason.as_ref().is_none_or(|reason| *reason == dead_letter.reason)
         && filter.partition.is_none_or(|number| number == dead_letter.partition.number())

@@ -78,12 +78,23 @@ pub(super) async fn import(node: &Node, request: v1::ImportRequest) -> Result<v1
         response.change = Some(v1::ApplyResponse { backfills: true, ..in_force(node, &served, &running.target) });
         return Ok(response);
     }
-    if has_it(earlier) {
+    let context = &node.backfills.context;
+    // The same rows replace the events that were replayed since, unless they are appended.
+    let replayed = match request.append {
+        true => 0,
+        false => context.count_replayed(&served, source, proposal.from..proposal.until).await.map_err(change_status)?,
+    };
+    if has_it(earlier) && replayed == 0 {
         let change = Some(in_force(node, &served, &served));
         return Ok(v1::ImportResponse { is_in_force: true, change, ..response });
     }
-    let planned = node.backfills.context.plan_import(Arc::clone(&served), source, proposal, index, request.allow_gap);
-    let PlannedImport { seam, replaced_rows, change } = planned.await.map_err(change_status)?;
+    let planned = context.plan_import(Arc::clone(&served), source, proposal, index, request.allow_gap);
+    let PlannedImport { seam, replaced_rows, mut change } = planned.await.map_err(change_status)?;
+    if let Some(change) = change.as_mut().ok().filter(|_| replayed > 0) {
+        change.warnings.push(format!(
+            "the files also replace {replayed} events that were replayed since the last import of their time; those that they lack no longer count"
+        ));
+    }
     response.safe_after_micros = event_micros(seam.newest_missing).filter(|_| proposal.replaces_all());
     response.safe_until_micros = seam.safe_until().map(|time| time.0);
     response.last_hour_events = seam.last_hour_events;
@@ -154,6 +165,7 @@ pub(super) fn intervals(plan: &Plan) -> Vec<v1::ImportedInterval> {
         rows: interval.rows(),
         newest_micros: event_micros(interval.newest).filter(|_| interval.rows() > 0),
         has_gap: interval.has_gap,
+        import: interval.id.0,
     };
     let imports = plan.sources.iter().filter_map(|source| Some((source, source.past.import.as_ref()?)));
     imports.flat_map(|(source, import)| import.intervals().map(move |it| describe(source, it))).collect()

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_actors::decode::{RawRecord, RecordDecoder, RecordHeaders};
+use featuregrid_actors::decode::{RawRecord, RecordDecoder, RecordHeaders, RecordOutcome};
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
+use featuregrid_protocol::time::Timestamp;
 
 use crate::ingest::dead_letters::DeadLetter;
 use crate::schemas::OfflineSchemas;
@@ -17,16 +18,30 @@ pub(super) struct DeadLetterExaminer {
     schemas: OfflineSchemas,
 }
 
+/// How a dead letter relates to the import of its event time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ImportOverlap {
+    /// The topic had it when the import began, so the files take its place.
+    Replaced,
+    /// It arrived later, and the files may lack it.
+    Later,
+}
+
+/// A dead letter as its replay would be decoded.
+struct DecodedLetter<'a> {
+    record: RawRecord<'a>,
+    outcome: RecordOutcome,
+    decoder: &'a RecordDecoder,
+}
+
 impl DeadLetterExaminer {
     pub(super) fn new(plan: Arc<Plan>, schemas: OfflineSchemas) -> Self {
         Self { plan, decoders: BTreeMap::new(), schemas }
     }
 
-    /// `None` if there is nothing to add to the general text of its reason.
-    pub(super) fn explain(&mut self, dead_letter: &DeadLetter) -> Option<String> {
+    fn decode<'a>(&'a mut self, dead_letter: &'a DeadLetter) -> Option<DecodedLetter<'a>> {
         let partition = dead_letter.partition;
-        let allowed = self.plan.source(partition.source())?.allowed_lateness;
-        let is_table = self.plan.is_table(partition.source());
+        let is_table = self.plan.source(partition.source())?.table.is_some();
         let create = || RecordDecoder::new(Arc::clone(&self.plan), partition, PartitionPosition::start(0)).of_log();
         let decoder = self.decoders.entry(partition).or_insert_with(create);
         let record = RawRecord {
@@ -46,6 +61,27 @@ impl DeadLetterExaminer {
         }
         let outcome = decoder.record(&record)?;
         decoder.cut();
+        Some(DecodedLetter { record, outcome, decoder })
+    }
+
+    /// `None` unless its replay would be an event of a time that is imported, or is being imported.
+    pub(super) fn import_overlap(&mut self, dead_letter: &DeadLetter) -> Option<ImportOverlap> {
+        let DeadLetter { partition, offset, .. } = *dead_letter;
+        let until = Some(self.plan.imported_until(partition.source())).filter(|until| *until > Timestamp::MIN)?;
+        let decoded = self.decode(dead_letter).filter(|decoded| decoded.outcome.is_accepted())?;
+        let time = decoded.decoder.last_event_time();
+        let is_replaced = self.plan.is_replaced(partition, offset, time);
+        (time < until).then_some(if is_replaced { ImportOverlap::Replaced } else { ImportOverlap::Later })
+    }
+
+    /// `None` if there is nothing to add to the general text of its reason.
+    pub(super) fn explain(&mut self, dead_letter: &DeadLetter) -> Option<String> {
+        if self.import_overlap(dead_letter) == Some(ImportOverlap::Replaced) {
+            return Some("its time was imported after it had arrived, so the files take its place".to_owned());
+        }
+        let DecodedLetter { record, outcome, decoder } = self.decode(dead_letter)?;
+        let allowed = decoder.source_plan().allowed_lateness;
+        let is_table = decoder.source_plan().table.is_some();
         match &*dead_letter.reason {
             "late" if outcome.is_accepted() => {
                 let time = decoder.last_event_time();
@@ -54,7 +90,7 @@ impl DeadLetterExaminer {
                 ))
             }
             _ if outcome.refusal().is_some() => decoder.explain(&record, outcome),
-            "undated" => None,
+            "undated" | "before_import" => None,
             _ if is_table => Some("the definitions in force accept the record".to_owned()),
             _ => Some("the definitions in force accept the record; `featuregrid dlq replay` applies it".to_owned()),
         }

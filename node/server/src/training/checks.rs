@@ -13,7 +13,7 @@ use super::events::{EventInput, histories, replaced_tables};
 use super::served_imports::{ImportPass, OtherImportCause, ServedImports};
 use super::spine::Spine;
 use super::table_loads::{TableFindings, TableLoads};
-use super::versions::rows_of_other_definitions;
+use super::versions::{rows_of_other_definitions, rows_served_partial};
 
 /// The pause between checks doubles within these bounds. A check may list the whole history.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
@@ -49,6 +49,8 @@ pub struct HistoryFindings {
     pub other_definitions: BTreeMap<u64, usize>,
     /// The rows that are computed with other imports than they may have been served with.
     pub other_imports: BTreeMap<OtherImportCause, usize>,
+    /// The rows with a feature that was served with partial coverage, and has all events here.
+    served_partial: usize,
     /// Only a single process has some.
     #[serde(skip)]
     pub passes: Vec<ImportPass>,
@@ -65,6 +67,7 @@ impl HistoryFindings {
             .into_iter()
             .for_each(|(index, rows)| *self.other_definitions.entry(index).or_default() += rows);
         other.other_imports.into_iter().for_each(|(cause, rows)| *self.other_imports.entry(cause).or_default() += rows);
+        self.served_partial += other.served_partial;
         self.tables.add(other.tables);
     }
 }
@@ -89,7 +92,8 @@ impl HistoryChecks {
                 if mode == TrainingMode::AsKnown {
                     let ServedImports { passes, other_imports } =
                         ServedImports::find(plan, spine, reader, self.passes_max)?;
-                    findings = HistoryFindings { other_imports, passes, ..findings };
+                    let served_partial = rows_served_partial(plan, spine, reader)?;
+                    findings = HistoryFindings { other_imports, served_partial, passes, ..findings };
                 }
             }
             findings.tables.add(TableLoads::read(plan, reader, &replaced)?.find(plan, spine));
@@ -127,6 +131,10 @@ impl HistoryChecks {
             format!("{rows} rows were served under other definitions (control index {index}); their values may differ from the served ones")
         }));
         warnings.extend(findings.other_imports.iter().map(|(cause, rows)| cause.warning(*rows)));
+        warnings.extend((findings.served_partial > 0).then(|| format!(
+            "{} rows were served while a new feature had partial coverage; here it has the earlier events too, so their values may differ from the served ones",
+            findings.served_partial
+        )));
         let expired = findings.tables.expired_lines();
         if !expired.is_empty() && self.incomplete != IncompletePolicy::Allow {
             bail!("{}, or --incomplete allow", expired.join("\n"));

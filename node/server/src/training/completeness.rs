@@ -69,7 +69,10 @@ impl fmt::Display for IncompleteRows {
         match self.complete_until() {
             Some(time) => write!(f, "it is complete until {time}"),
             None if self.is_unwritten => write!(f, "there is none yet; {NO_HISTORY_ADVICE}"),
-            None => write!(f, "it has no time of completeness yet, which nodes store from format level 2 on"),
+            None => write!(
+                f,
+                "`ends/history` does not say how far it is complete; a running node writes that within `history.every`, unless the format level is 1"
+            ),
         }
     }
 }

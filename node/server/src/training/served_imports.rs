@@ -42,7 +42,9 @@ impl OtherImportCause {
                 "{rows} rows may have been served before the last import, {consequence}; add the column `control_index` of their replies"
             ),
             Self::Deleted => {
-                format!("{rows} rows were served with an import that was replaced and is deleted, {consequence}")
+                format!(
+                    "{rows} rows were served with an import that was replaced since, and whose files are deleted or damaged, {consequence}"
+                )
             }
             Self::NoPass => format!(
                 "{rows} rows were served before an import that replaced events, {consequence}; `featuregrid training-set` reproduces them on one machine, for up to {PASSES_MAX} such imports"

@@ -2,13 +2,14 @@
 //! served under other definitions, by their column `control_index`.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use featuregrid_actors::training::{ImportStages, import_of};
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, Offset, SourceId};
 use featuregrid_protocol::import::ImportedPast;
-use featuregrid_protocol::plan::{Plan, SourcePast};
+use featuregrid_protocol::plan::{FeaturePlan, Plan, SourcePast};
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -41,6 +42,33 @@ pub(super) fn rows_of_other_definitions(
         }
     }
     Ok(other)
+}
+
+/// The number of rows that were served while a feature lacked events that it has in `plan`, as after `--from-now`.
+pub(super) fn rows_served_partial(plan: &Plan, spine: &Spine, reader: &HistoryReader) -> anyhow::Result<usize> {
+    let Some(history) = reader.activations()? else { return Ok(0) };
+    let reads = spine.reads(plan);
+    let mut whole_from = BTreeMap::new();
+    let mut is_partial = |index: ControlIndex, view: usize, as_of: Timestamp| {
+        let view = &plan.views[view];
+        let times: &Vec<Range<Timestamp>> = whole_from.entry((index, view.id)).or_insert_with(|| {
+            let served = history.plan(index).and_then(|served| Some((served, served.view(&view.name)?)));
+            let partial_times = |feature: &FeaturePlan| {
+                let (served, then) = served?;
+                let same = then.features.iter().find(|it| it.name == feature.name)?;
+                // What its source lacked, it also lacks with the import of that time.
+                let lacked = served.source_of(then).newest_missing(Timestamp::MIN);
+                Some(same.whole_after(lacked)..served.whole_from(then, same))
+            };
+            view.features.iter().filter_map(partial_times).collect()
+        });
+        times.iter().any(|times| times.contains(&as_of))
+    };
+    let rows = spine.rows.iter().zip(spine.control_indexes()).filter_map(|(row, index)| Some((row, index?)));
+    let partial = rows.filter(|(row, index)| {
+        reads.iter().any(|(read, view)| row.query(*read).is_some_and(|(as_of, _)| is_partial(*index, *view, as_of)))
+    });
+    Ok(partial.count())
 }
 
 /// What the cluster knows of the past of each source. It is empty without an event history.

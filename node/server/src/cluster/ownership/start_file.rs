@@ -89,9 +89,9 @@ impl DifferingFile<'_> {
         let start = LastStart::new(self.text, self.active);
         match self.last_start {
             _ if self.has_serving_peer => Some("other nodes are serving"),
-            Some(last) if last.file_hash != start.file_hash => {
-                self.was_applied_since_start.then_some("the file was applied, and the definitions have changed since")
-            }
+            Some(last) if last.file_hash != start.file_hash => self
+                .was_applied_since_start
+                .then_some("the file was given to `apply` since the last start of this node"),
             // Below format level 3 only a start can add a source, so that request stays open until the next change.
             Some(last) if self.adds_source && last.active_hash == start.active_hash => None,
             Some(_) => Some("the file was not edited since the last start of this node"),

@@ -1,0 +1,114 @@
+//! The `ReplayDeadLetters` call: appends dead letters to their topics again.
+
+use std::sync::Arc;
+
+use featuregrid_base::clock;
+use featuregrid_protocol::wire::v1;
+
+use super::admin::matches;
+use super::reexamine::{DeadLetterExaminer, ImportOverlap};
+use crate::ingest::dead_letters::{DeadLetter, DeadLetterError};
+use crate::node::Node;
+use crate::schemas::OfflineSchemas;
+
+/// The number of dead letters replayed per batch.
+const REPLAY_RECORDS: usize = 256;
+
+struct DeadLetterReplay<'a> {
+    node: &'a Node,
+    filter: &'a v1::DeadLetterFilter,
+    dry_run: bool,
+    examiner: DeadLetterExaminer,
+    batch: Vec<DeadLetter>,
+    matched: u64,
+    replayed: u64,
+    /// Of the matched records, those whose time an import has.
+    after_import: u64,
+    /// The records that were left out, because a later import has replaced them.
+    replaced: u64,
+}
+
+/// Appends the matching dead letters that were not replayed yet. A batch is marked as replayed after it is appended, so
+/// a crash between the two steps replays at most one batch twice.
+pub(super) fn replay(
+    node: &Node,
+    filter: &v1::DeadLetterFilter,
+    dry_run: bool,
+) -> Result<v1::ReplayDeadLettersResponse, DeadLetterError> {
+    let examiner =
+        DeadLetterExaminer::new(node.plans.latest(), OfflineSchemas::new(Some(Arc::clone(&node.objects)), None));
+    let mut replay = DeadLetterReplay {
+        node,
+        filter,
+        dry_run,
+        examiner,
+        batch: Vec::new(),
+        matched: 0,
+        replayed: 0,
+        after_import: 0,
+        replaced: 0,
+    };
+    let mut added = Ok(());
+    node.dead_letters.for_each(&mut |dead_letter| {
+        added = replay.add(dead_letter);
+        added.is_ok()
+    })?;
+    added?;
+    replay.flush()?;
+    Ok(v1::ReplayDeadLettersResponse {
+        matched: replay.matched,
+        replayed: replay.replayed,
+        warnings: replay.warnings(),
+    })
+}
+
+impl DeadLetterReplay<'_> {
+    fn add(&mut self, dead_letter: DeadLetter) -> Result<(), DeadLetterError> {
+        let node = self.node;
+        // An old row would replace a newer one.
+        let is_row = node.plans.latest().is_table(dead_letter.partition.source());
+        if is_row
+            || dead_letter.payload.is_none()
+            || !matches(node, self.filter, &dead_letter)
+            || node.dead_letter_file.is_replayed(dead_letter.partition, dead_letter.offset)?
+        {
+            return Ok(());
+        }
+        match self.examiner.import_overlap(&dead_letter) {
+            Some(ImportOverlap::Replaced) if self.filter.offset.is_none() => {
+                self.replaced += 1;
+                return Ok(());
+            }
+            Some(_) => self.after_import += 1,
+            None => {}
+        }
+        self.matched += 1;
+        if !self.dry_run {
+            self.batch.push(dead_letter);
+        }
+        if self.batch.len() >= REPLAY_RECORDS { self.flush() } else { Ok(()) }
+    }
+
+    fn flush(&mut self) -> Result<(), DeadLetterError> {
+        if self.batch.is_empty() {
+            return Ok(());
+        }
+        let level = self.node.plans.format_level();
+        let places: Vec<_> = self.batch.iter().map(|dead_letter| (dead_letter.partition, dead_letter.offset)).collect();
+        let records: Vec<_> = self.batch.drain(..).map(|it| it.into_replay(clock::wall(), level)).collect();
+        self.node.log.append(&records)?;
+        self.replayed += places.len() as u64;
+        self.node.dead_letter_file.set_replayed(&places)
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let Self { after_import, replaced, .. } = *self;
+        let twice = (after_import > 0).then(|| format!(
+            "{after_import} of the records lie in the time of an import; if its files have them too, they count twice, even with an `event_id`, until you import that time again with --from and --until"
+        ));
+        let left_out = (replaced > 0).then(|| format!(
+            "{replaced} records are left out, because their time was imported after they had arrived; if the files lack one, select it with --partition and --offset"
+        ));
+        twice.into_iter().chain(left_out).collect()
+    }
+}

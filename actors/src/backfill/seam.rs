@@ -1,6 +1,6 @@
 //! Compares an import with the events of the topic, so that none falls between the two, and decides what it lacks.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 
 use featuregrid_protocol::import::{ImportId, ImportedPast};
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -57,9 +57,10 @@ pub struct ImportSeam {
     replaces_from: Timestamp,
     /// No event that the topic and the event history lack is newer.
     pub newest_missing: Timestamp,
-    /// Whether the topic has such an event at all, one before the oldest row, and one after the newest.
+    /// Whether the topic has such an event at all.
     replaces_events: bool,
-    files_begin_late: bool,
+    /// The time of the newest one before the files, and whether there is one after them.
+    newest_before_files: Option<Timestamp>,
     files_end_early: bool,
     /// Events of the topic in the hour before `until`. Incomplete if the files end early.
     pub last_hour_events: u64,
@@ -74,7 +75,7 @@ impl ImportSeam {
             replaces_from: earlier.filter(|_| !proposal.replaces_all()).map_or(Timestamp::MIN, ImportedPast::until),
             newest_missing,
             replaces_events: false,
-            files_begin_late: false,
+            newest_before_files: None,
             files_end_early: false,
             last_hour_events: 0,
         }
@@ -97,14 +98,14 @@ impl ImportSeam {
         let ImportProposal { until, oldest_in_files, newest_in_files, .. } = self.proposal;
         if (self.replaces_from..until).contains(&time) {
             self.replaces_events = true;
-            self.files_begin_late |= time < oldest_in_files;
+            self.newest_before_files = self.newest_before_files.max(Some(time).filter(|time| *time < oldest_in_files));
             self.files_end_early |= time > newest_in_files;
             self.last_hour_events += u64::from(pass == SeamPass::End && time >= until - HOUR);
         }
         // An addition must not miss a late event that was replayed, however far behind it is.
         let may_be_addition = !self.proposal.replaces_all() && !self.replaces_events;
         let is_done = match pass {
-            SeamPass::Beginning => self.files_begin_late || late_before >= oldest_in_files,
+            SeamPass::Beginning => self.newest_before_files.is_some() || late_before >= oldest_in_files,
             SeamPass::End => self.files_end_early || late_before >= until && !may_be_addition,
         };
         if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
@@ -116,10 +117,18 @@ impl ImportSeam {
         self.files_end_early.then(|| self.proposal.newest_in_files + Span::TICK)
     }
 
-    /// Whether events of the topic would be missing within the interval.
+    /// The times within the interval at which events of the topic would be missing.
     #[must_use]
-    pub fn has_gap(&self) -> bool {
-        self.files_end_early || self.files_begin_late && !self.proposal.replaces_all()
+    pub fn gap(&self) -> Option<Range<Timestamp>> {
+        let ImportProposal { until, newest_in_files, .. } = self.proposal;
+        if self.proposal.replaces_all() {
+            self.files_end_early.then_some(newest_in_files..until)
+        } else if self.files_end_early {
+            // The scan has ended there, so it may have missed a delayed event from before the files.
+            Some(self.replaces_from..until)
+        } else {
+            self.newest_before_files.map(|newest| self.replaces_from..newest + Span::TICK)
+        }
     }
 
     /// Whether it follows the last interval, and the state has no event of its own.
@@ -137,7 +146,8 @@ impl ImportSeam {
     #[must_use]
     pub fn missing_before(&self, earlier: Option<&ImportedPast>) -> Timestamp {
         let ImportProposal { oldest, is_complete, .. } = self.proposal;
-        let drops_older = earlier.map_or(self.files_begin_late, |earlier| earlier.oldest.is_some_and(|it| it < oldest));
+        let drops_older =
+            earlier.map_or(self.newest_before_files.is_some(), |earlier| earlier.oldest.is_some_and(|it| it < oldest));
         let missing = earlier.map_or(self.newest_missing, |earlier| earlier.missing_before);
         if is_complete {
             Timestamp::MIN
@@ -166,7 +176,7 @@ impl ImportSeam {
             Some(_) => Some(format!(
                 "events from {newest} to {until} would be missing, because the files end there and the topic has more; export files that reach beyond {newest_missing}, {advice}"
             )),
-            None => self.has_gap().then(|| format!(
+            None => self.gap().map(|_| format!(
                 "events from {replaces_from} to {oldest} would be missing, because the files begin there and the topic has earlier ones; export files that reach back to {replaces_from}, {advice}"
             )),
         }

@@ -48,8 +48,8 @@ pub struct ImportInterval {
     pub stored: Range<Offset>,
     /// No event of it is newer.
     pub newest: Timestamp,
-    /// It replaces events of the log that it lacks.
-    pub has_gap: bool,
+    /// The times of the events of the log that it replaces and lacks.
+    pub gap: Option<Range<Timestamp>>,
     /// `None` below format level 4, where it also replaces the records that arrive later.
     pub cutover: Option<LogCutover>,
 }
@@ -73,8 +73,8 @@ pub struct ImportChange {
     pub rows: u64,
     pub oldest: Option<Timestamp>,
     pub newest: Timestamp,
-    /// See [`ImportInterval::has_gap`].
-    pub has_gap: bool,
+    /// See [`ImportInterval::gap`].
+    pub gap: Option<Range<Timestamp>>,
     /// The new [`ImportedPast::missing_before`], unless its interval fills that time.
     pub missing_before: Timestamp,
     /// The ends of the log when the import was checked. Nodes may not have read that far.
@@ -159,7 +159,7 @@ impl ImportedPast {
     /// The time of the newest event before [`Self::until`] that it lacks; [`Timestamp::MIN`] if it lacks none.
     #[must_use]
     pub fn newest_missing(&self) -> Timestamp {
-        let gap = self.intervals().rfind(|interval| interval.has_gap).map(|interval| interval.until - Span::TICK);
+        let gap = self.intervals().rev().find_map(|interval| interval.gap.as_ref()).map(|gap| gap.end - Span::TICK);
         gap.map_or(self.missing_before, |gap| gap.max(self.missing_before))
     }
 
@@ -225,7 +225,7 @@ impl ImportChange {
             rows,
             oldest: None,
             newest,
-            has_gap,
+            gap: has_gap.then_some(newest..until),
             missing_before: if has_gap { Timestamp::MIN } else { newest_missing },
             log_ends: OffsetVector::default(),
         }
@@ -235,7 +235,7 @@ impl ImportChange {
     #[must_use]
     pub fn at_level_three(&self) -> SourceImport {
         let Self { id, until, rows, newest, .. } = *self;
-        let newest_missing = if self.has_gap { until - Span::TICK } else { self.missing_before };
+        let newest_missing = if self.gap.is_some() { until - Span::TICK } else { self.missing_before };
         SourceImport { id, until, rows, newest, newest_missing }
     }
 
@@ -252,7 +252,7 @@ impl ImportChange {
     /// What the source has after it. The new interval has no cutover yet.
     #[must_use]
     pub fn apply(&self, earlier: Option<&ImportedPast>) -> ImportedPast {
-        let Self { id, until, newest, has_gap, missing_before, .. } = *self;
+        let Self { id, until, newest, missing_before, .. } = *self;
         let from = self.from(earlier);
         let earlier = earlier.filter(|_| self.scope != ImportScope::All);
         let kept = earlier.map_or(&[][..], |earlier| &earlier.intervals[..]);
@@ -267,16 +267,19 @@ impl ImportChange {
                 until: from,
                 stored: it.stored.start..it.stored_row(replaced.start),
                 newest: it.newest.min(newest_before),
+                gap: it.gap.as_ref().map(|gap| gap.start..gap.end.min(from)).filter(|gap| !gap.is_empty()),
                 ..ImportInterval::clone(it)
             }),
         });
         let first_row = replaced.start;
-        let own = ImportInterval { id, from, until, first_row, stored: 0..self.rows, newest, has_gap, cutover: None };
+        let gap = self.gap.clone();
+        let own = ImportInterval { id, from, until, first_row, stored: 0..self.rows, newest, gap, cutover: None };
         let after = kept.iter().filter(|it| it.until > until).map(|it| {
             Arc::new(ImportInterval {
                 from: it.from.max(until),
                 first_row: first_row + self.rows + it.first_row.saturating_sub(replaced.end),
                 stored: it.stored_row(replaced.end)..it.stored.end,
+                gap: it.gap.as_ref().map(|gap| gap.start.max(until)..gap.end).filter(|gap| !gap.is_empty()),
                 ..ImportInterval::clone(it)
             })
         });

@@ -138,6 +138,18 @@ def test_append_replaces_the_events_that_the_topic_has_of_its_time(servers):
     assert payments.differing([node], file) == 0
 
 
+def test_skipped_day_that_the_topic_had_is_flagged_until_it_is_imported(servers):
+    payments = PastPayments(servers, 30, 3)
+    node, file = start(servers, payments, first_days=2)
+    for event in payments.between(payments.ago(2), payments.ago(1)):
+        node.command("push", "payments", json.dumps(event))
+    append(node, payments, 0, "--allow-gap")
+    assert payments.partial(node, ["users"]) == {"spend", "payments", "latest"}
+    skipped, interval = day(payments, 1)
+    node.command("import", "payments", skipped, *interval)
+    assert payments.differing([node], file) == 0
+
+
 def test_retry_across_midnight_counts_once(servers):
     payments = PastPayments(servers, 20, 2)
     event = payments.events[0] | {"id": "twice"}
@@ -319,7 +331,9 @@ def test_older_days_move_the_flag_once_they_reach_the_rest(servers):
     node.command("import", "payments", last, *interval[2:])
     for start_days, end_days, partial in [(2, 1, {"week"}), (20, 15, {"week"}), (15, 2, set())]:
         older = servers.write_lines("older.jsonl", payments.between(payments.ago(start_days), payments.ago(end_days)))
-        node.command("import", "payments", older, "--from", iso(payments.ago(start_days)), "--until", iso(payments.ago(end_days)))
+        node.command(
+            "import", "payments", older, "--from", iso(payments.ago(start_days)), "--until", iso(payments.ago(end_days))
+        )
         assert payments.partial(node, ["users"]) == partial
 
 
@@ -343,6 +357,11 @@ def test_rows_that_were_served_with_a_partial_feature_are_counted_in_a_warning(s
     node, _ = start(servers, payments, first_days=0)
     more = payments.file({"users": view(LONG | {"most": {"max": "amount", "window": "20d"}})})
     node.command("apply", more, "--from-now")
-    spine = servers.write("reply.jsonl", node.command("get", "users", f"user={payments.events[0]['user']}", "-o", "json").stdout)
+    spine = servers.write(
+        "reply.jsonl", node.command("get", "users", f"user={payments.events[0]['user']}", "-o", "json").stdout
+    )
     flags = ["--events", payments.store, "--spine", spine, "-o", servers.path("training.jsonl"), "--wait", "5m"]
-    assert "1 rows were served while a new feature had partial coverage" in featuregrid("training-set", more, *flags).stderr
+    assert (
+        "1 rows were served while a new feature had partial coverage"
+        in featuregrid("training-set", more, *flags).stderr
+    )

@@ -4,7 +4,6 @@ Times are whole seconds. Where the manual lets the program be careful, the model
 due nor wrong. Each such band is a `Gap` whose two times differ, and has a comment.
 """
 
-import itertools
 from dataclasses import dataclass, field, replace
 
 from .definitions import LATENESS, NEVER, Definitions
@@ -40,6 +39,9 @@ class Interval:
     until: int
     rows: tuple
     arrival: int
+
+    def replaces(self, record):
+        return self.start <= record.event.time < self.until and record.arrival < self.arrival
 
     def within(self, start, until):
         start, until = max(start, self.start), min(until, self.until)
@@ -102,10 +104,12 @@ class Model:
     definitions: Definitions = field(default_factory=Definitions)
     records: list = field(default_factory=list)
     intervals: list = field(default_factory=list)
-    # The `--until` of an import whose backfill runs.
-    importing_until: float = NEVER
+    # The interval of an import whose backfill runs.
+    importing: Interval | None = None
     # The events that neither the import nor the topic has.
     gap: Gap = Gap()
+    # The part of it that --allow-gap has accepted, and that --complete says nothing about.
+    accepted_gap: Gap = Gap()
     # The columns that began with --from-now.
     partial: dict = field(default_factory=dict)
     # By partition, the first offset that `history.keep` has left.
@@ -133,7 +137,7 @@ class Model:
 
     def fate(self, event, partition):
         earlier = [record.event for record in self.accepted() if record.partition == partition]
-        if event.time < max(self.until(), self.importing_until):
+        if self.is_imported(event.time):
             return "before_import"
         if event.time < newest(earlier) - LATENESS:
             return "late"
@@ -146,7 +150,10 @@ class Model:
         return fate
 
     def dead_letters(self, reason):
-        return [record for record in self.records if record.fate == reason and not record.is_replayed]
+        """Those that a replay takes: not the ones whose time was imported after they had arrived."""
+        letters = [record for record in self.records if record.fate == reason and not record.is_replayed]
+        intervals = [*self.intervals, *filter(None, [self.importing])]
+        return [record for record in letters if not any(it.replaces(record) for it in intervals)]
 
     def replay(self, reason):
         for record in self.dead_letters(reason):
@@ -155,18 +162,15 @@ class Model:
 
     def counting(self):
         """The accepted records that no import has replaced."""
-
-        def is_replaced(record):
-            return any(
-                it.start <= record.event.time < it.until and record.arrival < it.arrival for it in self.intervals
-            )
-
-        return list(itertools.filterfalse(is_replaced, self.accepted()))
+        return [record for record in self.accepted() if not any(it.replaces(record) for it in self.intervals)]
 
     # --- imports
 
     def until(self):
         return self.intervals[-1].until if self.intervals else NEVER
+
+    def is_imported(self, time):
+        return time < max(self.until(), self.importing.until if self.importing else NEVER)
 
     def imported(self):
         return [row for interval in self.intervals for row in interval.rows]
@@ -190,7 +194,7 @@ class Model:
 
     def add_import(self, export, arrival):
         new = self.interval_of(export, arrival)
-        replaced = [it for it in self.counting() if new.start <= it.event.time < new.until and it.arrival < arrival]
+        replaced = [it for it in self.counting() if new.replaces(it)]
         self.gap = self.gap_after(export, new)
         if not (export.is_append and self.intervals and not replaced):
             self.compute_again(max(new.until, self.until() if new.start == NEVER else NEVER))
@@ -206,7 +210,8 @@ class Model:
         first = oldest(new.rows)
         counting, accepted = arrived(self.counting()), arrived(self.accepted())
         if export.is_complete:
-            gap = Gap()
+            # Band: a later interval may have closed an accepted gap.
+            gap = Gap(allowed=self.accepted_gap.allowed if new.start > NEVER else NEVER)
         elif new.start > NEVER and any(row.time < new.start for row in self.imported()):
             # Band: new files for the time of a gap may or may not close it.
             gap = replace(self.gap, due=NEVER) if new.start <= self.gap.due < new.until else self.gap
@@ -221,7 +226,10 @@ class Model:
                 gap |= Gap(allowed=self.gap.allowed)
         # Band: with --allow-gap, the program need not know how far before --until the lost events are.
         lost = Gap(newest(self.lost_by(export, counting)), new.until - 1)
-        return gap | lost if self.lost_by(export, accepted) else gap
+        if not self.lost_by(export, accepted):
+            return gap
+        self.accepted_gap |= lost
+        return gap | lost
 
     def compute_again(self, until):
         """An import computes the views again whose windows reach back before `until`."""

@@ -10,6 +10,7 @@ FOUND = {
     "backfill_after_a_quiet_midnight": [OnTime(), Midnight(), OnTime(), Rebuild()],
     "lost_file_of_the_history": [OnTime(), Damage()],
     "damaged_control_entry": [OnTime(), Damage(kind="control", how="flip")],
+    "lost_end_of_the_history": [OnTime(), Damage(kind="ends", which=0.99)],
     "trimmed_history": [OnTime(), Midnight(days=3), KeepHistory()],
     "import_that_drops_older_events": [OnTime(), Midnight(), Import(hours=1)],
     "event_after_its_import": [Import(), Late(), Replay()],

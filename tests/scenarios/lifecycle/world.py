@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from .definitions import HOUR, NEVER
+from .definitions import HOUR
 from .deployment import FIRST_RANGES
 from .model import Model
 
@@ -122,7 +122,7 @@ class World:
             self.await_recovery()
         end = self.deployment.await_backfill(backfill.index)
         require(end != "failed", "backfill fails", self.deployment.call("GetBackfill").failure)
-        self.model.importing_until = NEVER
+        self.model.importing = None
         if end == "switched":
             backfill.commit()
         return end

@@ -77,7 +77,7 @@ impl BackfillContext {
             rows,
             oldest: Some(oldest),
             newest,
-            has_gap: seam.has_gap(),
+            gap: seam.gap(),
             missing_before,
             log_ends,
         };

@@ -164,7 +164,7 @@ pub(super) fn intervals(plan: &Plan) -> Vec<v1::ImportedInterval> {
         until_micros: interval.until.0,
         rows: interval.rows(),
         newest_micros: event_micros(interval.newest).filter(|_| interval.rows() > 0),
-        has_gap: interval.has_gap,
+        has_gap: interval.gap.is_some(),
         import: interval.id.0,
     };
     let imports = plan.sources.iter().filter_map(|source| Some((source, source.past.import.as_ref()?)));

@@ -2,7 +2,7 @@
 
 from servers import json_lines
 
-from ..definitions import DAY, HOUR, MINUTE, NEVER, SOURCE, pick
+from ..definitions import DAY, HOUR, MINUTE, SOURCE, pick
 from ..deployment import iso, payload
 from ..model import USERS, Export
 from ..world import Backfill, require, said
@@ -165,8 +165,9 @@ class Import(Action):
         world.counts[f"import of {self.mode}" if model.intervals else "first import"] += 1
         is_loss = self.mode == "all" and any(row.time < export.rows[0].time for row in model.imported())
         arrival = model.next_number()
+        interval = model.interval_of(export, arrival)
         finish(world, done, lambda: model.add_import(export, arrival), is_import=True)
-        model.importing_until = export.until if world.backfill else NEVER
+        model.importing = interval if world.backfill else None
         # A repeated command finds its import in force.
         if is_loss and not world.await_recovery:
             warnings = "".join(json_lines(done.stdout)[-1]["warnings"]) + done.stderr

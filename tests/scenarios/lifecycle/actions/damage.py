@@ -88,11 +88,13 @@ def trial(world):
 def observe(world, key):
     deployment = world.deployment
     name = key.rsplit("/", 1)[1] if key.startswith(("history/", "part/")) else key
+    # The first files precede their end in any store, so the lack of it is no damage. The next start writes it.
+    is_rewritten = key == "ends/history" and not (deployment.objects() / key).exists()
     verified = deployment.offline("snapshot", "verify", "--store", deployment.store)
     errors = [training_error(world), start_error(world, name) or backfill_error(world)]
     for error in filter(None, errors):
         require(name in error, "not named", error)
-    if any(errors):
+    if any(errors) and not is_rewritten:
         world.counts["damage that is named"] += 1
         listed = (verified.stdout + verified.stderr).replace("manifest of range ", "manifest/")
         require(verified.returncode == 1 and name in listed, "not verified", said(verified))

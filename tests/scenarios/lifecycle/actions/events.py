@@ -121,7 +121,7 @@ class Replay(Action):
             until(f"{count} dead letters are stored as {reason}", are_stored)
             done = world.command("dlq", "replay", "--reason", reason, "-o", "json")
             require(done.returncode == 0 and json_lines(done.stdout)[-1]["replayed"] == count, "replay", said(done))
-            if reason == "before_import":
+            if any(model.is_imported(record.event.time) for record in model.dead_letters(reason)):
                 require("files" in done.stdout + done.stderr, "replay: no warning", said(done))
             world.counts[f"replay of {reason}"] += 1
             model.replay(reason)

@@ -124,10 +124,9 @@ def test_node_without_kafka_and_store_imports_and_backfills(servers):
     node.kill()
     assert payments.differing([node.start().ready()], more) == 0
 
-    # A second import replaces the first.
-    node.command(
-        "import", "payments", servers.write_lines("half.jsonl", payments.events[1_500:-2]), "--until", dry["safe_until"]
-    )
+    # A second import replaces the first. Without --complete, the windows that have lost events would be flagged.
+    half = servers.write_lines("half.jsonl", payments.events[1_500:-2])
+    node.command("import", "payments", half, "--until", dry["safe_until"], "--complete")
     assert payments.differing([node], more, events=payments.events[1_500:]) == 0
 
 

@@ -16,7 +16,7 @@ import pytest
 from basket_history import DEFINITIONS, HOURS, PARTITIONS, STRICT, VIEWS
 from servers import Servers, run
 from spark_lab import SparkLab, assert_same
-from stored_history import replies_between_imports
+from stored_history import StoredHistory, replies_between_imports
 
 pytestmark = pytest.mark.filterwarnings("ignore::UserWarning")
 
@@ -300,3 +300,18 @@ def test_replies_see_the_appends_of_their_time_and_lost_files_are_flagged(lab):
     table, _ = train(allow_gap=True)
     assert table["spend"].to_pylist()[-2:] == [57_300, 657_300]
     assert all("partial_coverage" in flags for flags in table["flags"].to_pylist())
+
+
+def test_file_that_is_lost_between_two_groups_is_named(lab):
+    history = StoredHistory(lab.servers)
+    history.push(1, 20, 300)
+    spine = pa.Table.from_pylist([{"row": 0, "user": "u1", "as_of": (now := datetime.now(UTC))}])
+    store = f"file://{history.store}"
+    train = functools.partial(lab.on_spark, history.definitions, store, spine, known="as-happened", group_records=1)
+    assert history.train([{"user": "u1", "as_of": now.isoformat()}], "--known", "as-happened").values() == [321]
+
+    (victim := history.files()[-2]).unlink()
+    with pytest.raises(lab.package.ProgramFailed, match=f"{victim.name} is gone"):
+        train()
+    table, _ = train(allow_gap=True)
+    assert table["spend"].to_pylist() == [301] and "partial_coverage" in table["flags"].to_pylist()[0]

@@ -14,16 +14,18 @@ use serde::{Deserialize, Serialize};
 use crate::event_files::EventFeed;
 use crate::past::{HistoryReader, ListedHistoryFile, PartitionHistory, PastError};
 
-/// Consecutive files of one partition. A group checks the gap before each of its files, and the last one also the end.
+/// Consecutive files of one partition. A group checks the gap after each of its files, and the first one also the start.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct HistoryGroup {
     partition: PartitionId,
     /// With the files of the group.
     history: PartitionHistory,
+    /// The file before the first group, which is skipped.
     previous: Option<ListedHistoryFile>,
     /// If earlier files are read too, the offset at which the first of them begins.
     first_offset: Option<Offset>,
-    is_last: bool,
+    /// The first file of the next group.
+    next: Option<ListedHistoryFile>,
     /// No query needs an event before this time.
     needed_from: Timestamp,
 }
@@ -69,9 +71,9 @@ impl HistoryGroup {
         let all = &history.files;
         Self {
             partition,
-            previous: all[..files.start].last().cloned(),
+            previous: all[..first].last().filter(|_| files.start == first).cloned(),
             first_offset: (files.start > first).then(|| all[first].name.from),
-            is_last: files.end == all.len(),
+            next: all.get(files.end).cloned(),
             history: history.with_files(&all[files]),
             needed_from,
         }
@@ -89,8 +91,9 @@ impl HistoryGroup {
             if at == 0 && first_offset.is_some() {
                 let cursor = LogCursor { next: footer.from.next, max: footer.from.max };
                 feed.start_partition(partition, PartitionStart { cursor, first_offset })?;
+            } else {
+                self.check_gap(reader, before.as_ref(), Some(&footer.from), feed)?;
             }
-            self.check_gap(reader, before.as_ref(), Some(&footer.from), feed)?;
             if footer.is_missing {
                 let cause = "the topic deleted records before they were written to the event history";
                 self.report_missing(Path::new(&file.location), footer.to.max, cause, feed)?;
@@ -98,7 +101,13 @@ impl HistoryGroup {
             before = Some(footer.to);
             file.send(partition.source(), feed)?;
         }
-        if self.is_last { self.check_gap(reader, before.as_ref(), None, feed) } else { Ok(()) }
+        // A name shows where its file begins, so the file of another group is fetched only to describe a gap.
+        let after = match &self.next {
+            Some(next) if before.is_some_and(|before| before.next == next.name.from) => return Ok(()),
+            Some(next) => Some(reader.footer(next)?.from),
+            None => None,
+        };
+        self.check_gap(reader, before.as_ref(), after.as_ref(), feed)
     }
 
     fn check_gap(

@@ -87,5 +87,7 @@ def test_reads_and_training_sets_need_only_read(connect: Connect, folder: Path) 
 def test_import_gives_the_token_to_the_program(connect: Connect) -> None:
     until = datetime.now(timezone.utc) - timedelta(minutes=10)
     past = [payment(ts=until - timedelta(minutes=1))]
-    connect(token=lambda: TOKENS["definer"]).import_events("payments", past, until=until, allow_gap=True, complete=True)
+    definer = connect(token=lambda: TOKENS["definer"])
+    with pytest.warns(fg.DataWarning, match="allowed_lateness is 1m"):
+        definer.import_events("payments", past, until=until, allow_gap=True, complete=True)
     assert connect(token=TOKENS["reader"]).get("user_spend", past[0])["spend_1h"] == 12.5

@@ -122,7 +122,7 @@ fn released_folder_stays_at_level_1_until_upgrade_and_then_coverage_clears() {
     }
     assert_eq!(node.json(&["status"])["format_level"], 1);
     let digest = node.json(&["state", "digest"])["sha256"].take();
-    for previous in [1, 3] {
+    for previous in [1, 4] {
         assert_eq!(node.json(&["upgrade"]), json!({ "format_level": 4, "previous_format_level": previous }));
     }
     assert_eq!(node.json(&["state", "digest"])["sha256"], digest);
@@ -167,5 +167,6 @@ fn node_refuses_to_start_in_a_cluster_at_a_newer_level() {
     std::fs::write(path, object).expect("the folder is writable");
     let refused = node.serve(&released_definitions(), FinishedCommand::of);
     assert_eq!(refused.code, Some(1));
-    assert!(refused.stderr.contains(&format!("the cluster is at format level {newer}")), "{}", refused.stderr);
+    let expected = format!("1.decision is of format level {newer}, which this release cannot read; use the release");
+    assert!(refused.stderr.contains(&expected), "{}", refused.stderr);
 }

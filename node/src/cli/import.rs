@@ -267,7 +267,8 @@ fn show_safe_times(counts: &ImportCounts, checked: &ImportResponse, lateness: Sp
 fn show_effects(counts: &ImportCounts, checked: &ImportResponse) {
     let Some(change) = &checked.change else { return };
     // Very different counts reveal a wrong time zone.
-    let (files, topic) = (counts.last_hour, checked.last_hour_events);
+    let files = counts.last_hour;
+    let topic = checked.last_hour_events;
     say!("in the hour before --until, the files have {files} events and the topic has {topic}");
     say!("");
     show_changes(change);

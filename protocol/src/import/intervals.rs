@@ -15,7 +15,6 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{ImportId, SourceImport};
-use crate::control::ActivationPoint;
 use crate::ids::{Offset, PartitionId, SourceId};
 use crate::position::OffsetVector;
 use crate::time::{Span, Timestamp};
@@ -120,13 +119,19 @@ impl ImportInterval {
 }
 
 impl LogCutover {
-    /// For an import of `source` that begins at `at`, or at `log_ends` where these are further.
+    /// For an import of `source` that begins at the offsets `at` with these `maxima`, or at `log_ends` where these are
+    /// further.
     #[must_use]
-    pub fn new(source: SourceId, at: &ActivationPoint, log_ends: &OffsetVector) -> Self {
-        let mut offsets = at.offsets.clone();
+    pub fn new(
+        source: SourceId,
+        at: &OffsetVector,
+        maxima: &BTreeMap<PartitionId, Timestamp>,
+        log_ends: &OffsetVector,
+    ) -> Self {
+        let mut offsets = at.clone();
         offsets.raise(log_ends);
         offsets.0.retain(|partition, _| partition.source() == source);
-        let maxima = offsets.0.keys().map(|partition| at.maxima.get(partition).copied().unwrap_or(Timestamp::MIN));
+        let maxima = offsets.0.keys().map(|partition| maxima.get(partition).copied().unwrap_or(Timestamp::MIN));
         let reached = maxima.min().unwrap_or(Timestamp::MIN);
         Self { offsets: offsets.0.iter().map(|(partition, end)| (partition.number(), *end)).collect(), reached }
     }
@@ -255,13 +260,13 @@ impl ImportChange {
         let Self { id, until, newest, missing_before, .. } = *self;
         let from = self.from(earlier);
         let earlier = earlier.filter(|_| self.scope != ImportScope::All);
-        let kept = earlier.map_or(&[][..], |earlier| &earlier.intervals[..]);
+        let intervals = earlier.map_or(&[][..], |earlier| &earlier.intervals[..]);
         let end = earlier.map_or(0, ImportedPast::rows);
         let (replaced, newest_before) = match &self.scope {
             ImportScope::Interval { rows, newest_before, .. } => (rows.clone(), *newest_before),
             ImportScope::All | ImportScope::Addition => (end..end, Timestamp::MAX),
         };
-        let before = kept.iter().filter(|it| it.from < from).map(|it| match it.until <= from {
+        let before = intervals.iter().filter(|it| it.from < from).map(|it| match it.until <= from {
             true => Arc::clone(it),
             false => Arc::new(ImportInterval {
                 until: from,
@@ -274,7 +279,7 @@ impl ImportChange {
         let first_row = replaced.start;
         let gap = self.gap.clone();
         let own = ImportInterval { id, from, until, first_row, stored: 0..self.rows, newest, gap, cutover: None };
-        let after = kept.iter().filter(|it| it.until > until).map(|it| {
+        let after = intervals.iter().filter(|it| it.until > until).map(|it| {
             Arc::new(ImportInterval {
                 from: it.from.max(until),
                 first_row: first_row + self.rows + it.first_row.saturating_sub(replaced.end),
@@ -328,7 +333,8 @@ mod tests {
 
     fn change(id: usize, scope: ImportScope, until: i64, times: &[i64]) -> ImportChange {
         let newest = Timestamp(*times.last().unwrap());
-        let (id, rows) = (ImportId(id as u64), times.len() as u64);
+        let id = ImportId(id as u64);
+        let rows = times.len() as u64;
         let import = SourceImport { id, until: Timestamp(until), rows, newest, newest_missing: Timestamp::MIN };
         ImportChange { scope, oldest: Some(Timestamp(times[0])), ..ImportChange::replacing_all(SourceId(0), import) }
     }
@@ -379,8 +385,8 @@ mod tests {
         let partition = PartitionId(0);
         let cutover = |offset, max| {
             let offsets = OffsetVector([(partition, offset)].into());
-            let at = ActivationPoint { offsets, maxima: [(partition, Timestamp(max))].into() };
-            LogCutover::new(SourceId(0), &at, &OffsetVector::default())
+            let maxima = BTreeMap::from([(partition, Timestamp(max))]);
+            LogCutover::new(SourceId(0), &offsets, &maxima, &OffsetVector::default())
         };
         let first = change(0, ImportScope::All, 100, &[1]).apply(None);
         assert_eq!(first.log_needed_from(Timestamp(0)), Timestamp(100));

@@ -370,7 +370,8 @@ impl BackfillDraft<'_> {
                 target.source_of(view).name,
                 target.newest_missing(view.source, target.index)
             );
-            let (view, feature) = (&view.name, &feature.name);
+            let view = &view.name;
+            let feature = &feature.name;
             let Some(before) = renamed_from else {
                 return Err(ChangeError::Refused(format!(
                     "`{view}:{feature}` is whole, and would become partial: {why}; import them, or add --allow-gap"

@@ -1,4 +1,4 @@
-//! Copies the store of a running cluster (PROTOCOLS B10).
+//! Makes a copy of the store of a running cluster (PROTOCOLS B10).
 //!
 //! Invariant: the objects of a complete copy are from a time without a new control entry or decision, and each is at
 //! least as new as those that refer to it. A round therefore takes them in this order:

@@ -60,6 +60,8 @@ impl KafkaCluster {
     }
 
     fn with_defaults(&self, defaults: &[(&str, &str)]) -> ClientConfig {
+        // Left to librdkafka, OpenSSL would free its tables at exit, under the threads of clients that are still closing.
+        openssl_sys::init();
         let mut config = ClientConfig::new();
         config.set("client.id", "featuregrid");
         // The built-in path of a static OpenSSL is not that of this system. Its variables would be ignored with `probe`.

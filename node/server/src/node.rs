@@ -421,9 +421,8 @@ impl Node {
         if let Some(health_task) = health_task {
             health_task.flush().await;
         }
-        self.stop.store(true, Ordering::Relaxed);
-        // Readers check the flag after each poll. Stopping the supervisor stops its children.
-        wait_for_stop(|| self.running_readers.load(Ordering::Relaxed) == 0).await;
+        self.stop_readers().await;
+        // Stopping the supervisor stops its children.
         if self.supervisor.stop_and_wait(Some("shutdown".to_owned()), Some(STOP_TIMEOUT)).await.is_err() {
             tracing::warn!("actors did not stop in time");
         }
@@ -441,6 +440,21 @@ impl Node {
         if !wait_for_stop(|| Arc::strong_count(&file) == 1 && !is_writing()).await {
             tracing::warn!("the writers of dead letters and event history did not stop in time");
         }
+    }
+
+    /// Like [`Self::stop`]. If a call that has outlived its server still holds the node, only the readers stop, because
+    /// their threads must end before the runtime does.
+    pub async fn stop_shared(self: Arc<Self>) {
+        match Arc::try_unwrap(self) {
+            Ok(node) => node.stop().await,
+            Err(node) => node.stop_readers().await,
+        }
+    }
+
+    async fn stop_readers(&self) {
+        self.stop.store(true, Ordering::Relaxed);
+        // They check the flag after each poll.
+        wait_for_stop(|| self.running_readers.load(Ordering::Relaxed) == 0).await;
     }
 }
 

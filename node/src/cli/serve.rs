@@ -13,7 +13,7 @@ use featuregrid_server::config::{EffectiveSettings, FlagGroup, ListenAddress, No
 use featuregrid_server::node::Node;
 use featuregrid_server::node::offset_commit::commit_durable_offsets;
 use featuregrid_server::serve::monitoring::MonitoringServer;
-use featuregrid_server::serve::{ConsoleServer, FeastServer, GrpcServer, PortSecurity};
+use featuregrid_server::serve::{ConsoleServer, FeastServer, GrpcServer, PortSecurity, ServeError};
 use featuregrid_server::telemetry::traces::TraceExporter;
 
 use super::huge_pages::HugePages;
@@ -90,9 +90,7 @@ pub(super) async fn run(
     }
     security.flush().await;
     // After an error, too: the threads of the node use the runtime, which ends with this command.
-    if let Ok(node) = Arc::try_unwrap(node) {
-        node.stop().await;
-    }
+    node.stop_shared().await;
     if let Some(collector) = collector {
         collector.stop().await;
     }
@@ -107,31 +105,61 @@ async fn serve(
     monitoring: Option<&MonitoringServer>,
 ) -> anyhow::Result<ExitCode> {
     let server = GrpcServer::start_secured(Arc::clone(node), &config.listen, security).await?;
-    let feast = match &config.feast {
-        None => Ok(None),
-        Some(listen) => optional_server(listen, FeastServer::start(Arc::clone(node), &listen.address, security).await),
+    let mut servers = ClientServers { server, feast: None, console: None };
+    let served = match servers.start_optional(config, node, security).await {
+        Ok(()) => serve_until_stopped(node, &servers, monitoring).await,
+        Err(error) => Err(error.into()),
     };
-    let console = match &config.console {
-        None => Ok(None),
-        Some(listen) => {
-            let nodes = (server.channel(), security.dialer());
-            optional_server(
-                listen,
-                ConsoleServer::start(&listen.address, config.console_options.clone(), nodes, security).await,
-            )
+    servers.stop().await;
+    served
+}
+
+/// Each holds the node until it is stopped.
+struct ClientServers {
+    server: GrpcServer,
+    feast: Option<FeastServer>,
+    console: Option<ConsoleServer>,
+}
+
+impl ClientServers {
+    async fn start_optional(
+        &mut self,
+        config: &NodeConfig,
+        node: &Arc<Node>,
+        security: &PortSecurity,
+    ) -> Result<(), ServeError> {
+        if let Some(listen) = &config.feast {
+            let started = FeastServer::start(Arc::clone(node), &listen.address, security).await;
+            self.feast = optional_server(listen, started)?;
         }
-    };
-    let (feast, console) = match feast.and_then(|feast| Ok((feast, console?))) {
-        Ok(servers) => servers,
-        Err(error) => {
-            server.stop().await;
-            return Err(error.into());
+        if let Some(listen) = &config.console {
+            let nodes = (self.server.channel(), security.dialer());
+            let started = ConsoleServer::start(&listen.address, config.console_options.clone(), nodes, security).await;
+            self.console = optional_server(listen, started)?;
         }
-    };
+        Ok(())
+    }
+
+    async fn stop(self) {
+        if let Some(console) = self.console {
+            console.stop().await;
+        }
+        if let Some(feast) = self.feast {
+            feast.stop().await;
+        }
+        self.server.stop().await;
+    }
+}
+
+async fn serve_until_stopped(
+    node: &Arc<Node>,
+    ClientServers { server, feast, .. }: &ClientServers,
+    monitoring: Option<&MonitoringServer>,
+) -> anyhow::Result<ExitCode> {
     let fatal_error = node.take_fatal_error();
     let set_leaving = async |is_leaving| {
         server.set_leaving(is_leaving).await;
-        if let Some(feast) = &feast {
+        if let Some(feast) = feast {
             feast.set_leaving(is_leaving);
         }
     };
@@ -157,7 +185,7 @@ async fn serve(
         if let Some(cluster_members) = &node.cluster_members {
             cluster_members.set_serving(server.address());
         }
-        if let Some(feast) = &feast {
+        if let Some(feast) = feast {
             feast.set_serving();
         }
         if let Some(monitoring) = monitoring {
@@ -176,7 +204,7 @@ async fn serve(
             }
         }
     };
-    let served = tokio::select! {
+    tokio::select! {
         () = shutdown_signal() => {
             set_leaving(true).await;
             node.leave().await;
@@ -188,15 +216,7 @@ async fn serve(
         }
         ended = serving => ended.map(|()| ExitCode::SUCCESS),
         () = commit_durable_offsets(node) => Ok(ExitCode::SUCCESS),
-    };
-    if let Some(console) = console {
-        console.stop().await;
     }
-    if let Some(feast) = feast {
-        feast.stop().await;
-    }
-    server.stop().await;
-    served
 }
 
 /// An error for a configured address; for a default address that is in use, a warning and no server.

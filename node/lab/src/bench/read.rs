@@ -78,9 +78,7 @@ pub async fn read(plan: ReadBenchSettings) -> anyhow::Result<Value> {
     let server = GrpcServer::start(Arc::clone(&node), "127.0.0.1:0").await?;
     let measured = measure(&node, &server, redis.as_mut(), log_name, events, rounds, duration).await;
     server.stop().await;
-    if let Ok(node) = Arc::try_unwrap(node) {
-        node.stop().await;
-    }
+    node.stop_shared().await;
     measured
 }
 

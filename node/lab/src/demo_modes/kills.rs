@@ -78,9 +78,7 @@ pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, kills
     let mut outcome = verified.outcome(speed);
     add_kill_results(&mut outcome.report, &schedule, &results);
     outcome.has_passed &= results.regressions == 0;
-    if let Ok(node) = Arc::try_unwrap(node) {
-        node.stop().await;
-    }
+    node.stop_shared().await;
     Ok(outcome)
 }
 

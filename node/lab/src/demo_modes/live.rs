@@ -83,9 +83,7 @@ pub(super) async fn run(
     producer.stop().result?;
     showcase.stop().await;
     server.stop().await;
-    if let Ok(node) = Arc::try_unwrap(node) {
-        node.stop().await;
-    }
+    node.stop_shared().await;
     Ok(())
 }
 

@@ -41,9 +41,7 @@ pub(super) async fn run(settings: &DemoSettings, resources: DemoResources) -> an
     let speed = bulk(events) as f64 / begin.elapsed().as_secs_f64();
     let verified = DemoVerification::of(&node, records, settings.deadline).await?;
     let outcome = verified.outcome(speed);
-    if let Ok(node) = Arc::try_unwrap(node) {
-        node.stop().await;
-    }
+    node.stop_shared().await;
     Ok(outcome)
 }
 

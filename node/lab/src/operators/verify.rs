@@ -84,9 +84,7 @@ pub async fn verify(seed: u64, events: u64) -> anyhow::Result<OperatorVerificati
         let server = GrpcServer::start(Arc::clone(&node), "127.0.0.1:0").await?;
         compare(&node, &server, &mut verified, &mut present).await?;
         server.stop().await;
-        if let Ok(node) = Arc::try_unwrap(node) {
-            node.stop().await;
-        }
+        node.stop_shared().await;
         verified.restarts = part;
     }
     // A series has several results for one combination.

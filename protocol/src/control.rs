@@ -1,18 +1,16 @@
 //! Stored formats of the control log: entries, decisions, and start offsets of partitions discovered later. Each object
 //! is written once.
 
-mod point;
-
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::point::ActivationPoint;
 use crate::backfill::{BackfillEnd, BackfillRequest, SourceBackfill};
 use crate::format_level::FormatLevel;
 use crate::ids::SourceId;
 use crate::ids::{ControlIndex, Incarnation, Nonce, Offset, PartitionId};
 use crate::import::ImportChange;
+pub use crate::position::ActivationPoint;
 use crate::position::OffsetVector;
 use crate::time::Timestamp;
 

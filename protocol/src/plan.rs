@@ -48,7 +48,7 @@ pub use undated::UndatedPolicy;
 
 use crate::expression::{Expression, ValueType};
 use crate::format_level::FormatLevel;
-use crate::ids::{ColumnId, ControlIndex, SourceId, ViewId};
+use crate::ids::{ColumnId, ControlIndex, PartitionId, SourceId, ViewId};
 use crate::limits;
 use crate::number::NumericDomain;
 pub use crate::path::{PathStep, folded_name};
@@ -121,6 +121,12 @@ impl Plan {
     #[must_use]
     pub fn source(&self, id: SourceId) -> Option<&SourcePlan> {
         self.sources.get(usize::from(id.0))
+    }
+
+    /// Names a partition of the log in a message.
+    #[must_use]
+    pub fn partition_name(&self, partition: PartitionId) -> String {
+        self.source(partition.source()).map_or_else(|| partition.to_string(), |source| source.partition_name(partition))
     }
 
     #[must_use]
@@ -256,6 +262,12 @@ impl LatePolicy {
 }
 
 impl SourcePlan {
+    /// Names one of its partitions in a message.
+    #[must_use]
+    pub fn partition_name(&self, partition: PartitionId) -> String {
+        format!("partition {} of `{}`", partition.number(), self.name)
+    }
+
     /// What is read from a record, by slot: the declared fields, the event timestamp, and the event id if there is one.
     pub fn slots(&self) -> impl Iterator<Item = &FieldPlan> + Clone {
         self.fields.iter().chain([&self.event_timestamp]).chain(&self.event_id)

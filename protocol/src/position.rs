@@ -1,11 +1,14 @@
 //! Positions in partitions: next offset, maximum event time, record counters and the last record.
 
+mod point;
+
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+pub use self::point::ActivationPoint;
 use crate::ids::{Offset, PartitionId, SourceId, ViewId};
 use crate::range::RangeId;
 use crate::time::Timestamp;

@@ -24,7 +24,7 @@ use super::rows::{DuplicateRule, RowBuckets, RowOrigin};
 use super::timeline::EventTimeline;
 use crate::decode::{DraftTimes, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome, RoundingTally};
 
-/// An error in reading the history or evaluating its queries.
+/// An error in reading the history or evaluating its queries. A `partition` is a [`Plan::partition_name`].
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum TrainingHistoryError {
     /// A partition of a source that the definitions do not have.
@@ -33,22 +33,22 @@ pub enum TrainingHistoryError {
     /// Records of a partition must come in the order of the log.
     #[error("{partition}: offset {offset} follows {next_less_one}; sort the records of each partition by offset, without duplicates, or add `--order time`", next_less_one = next.saturating_sub(1))]
     OutOfOrder {
-        partition: PartitionId,
+        partition: String,
         offset: Offset,
         /// The smallest acceptable offset.
         next: Offset,
     },
     /// An as-known query by time needs the record's visibility time, which is missing.
     #[error(
-        "{partition} offset {offset}: `applied_at` is missing, and `--known as-known` needs it; add it to the events or a `token` to every row of the spine, or use `--known as-happened`"
+        "{partition}, offset {offset}: `applied_at` is missing, and `--known as-known` needs it; add it to the events or a `token` to every row of the spine, or use `--known as-happened`"
     )]
-    NoAppliedAt { partition: PartitionId, offset: Offset },
+    NoAppliedAt { partition: String, offset: Offset },
     /// A partition is applied in order of offset, so later records are visible later.
     #[error(
-        "{partition} offset {offset}: `applied_at` is {applied_at}, before that of the previous record ({before}); records of a partition are applied in order of offset"
+        "{partition}, offset {offset}: `applied_at` is {applied_at}, before that of the previous record ({before}); records of a partition are applied in order of offset"
     )]
     AppliedOutOfOrder {
-        partition: PartitionId,
+        partition: String,
         offset: Offset,
         applied_at: Timestamp,
         /// The visibility time of the previous record.
@@ -57,7 +57,7 @@ pub enum TrainingHistoryError {
     /// A token names offsets of a partition without any event.
     #[error("a token contains {partition} up to offset {offset}, but there are no events of that partition; add them")]
     UnknownPartition {
-        partition: PartitionId,
+        partition: String,
         /// The largest offset that a token names.
         offset: Offset,
     },
@@ -116,6 +116,11 @@ struct HistoryPartition {
 }
 
 impl HistoryPartition {
+    #[cold]
+    fn name(&self) -> String {
+        self.decoder.source_plan().partition_name(self.decoder.partition())
+    }
+
     /// Checks the offset and the visibility time of the next record, and returns that time.
     #[inline]
     fn check(
@@ -124,14 +129,15 @@ impl HistoryPartition {
         applied_at: Option<Timestamp>,
         is_needed: bool,
     ) -> Result<Timestamp, TrainingHistoryError> {
-        let partition = self.decoder.partition();
         let next = self.decoder.position().next;
         let before = self.span.last_applied_at;
         match applied_at.unwrap_or(Timestamp::MIN) {
-            _ if offset < next => Err(TrainingHistoryError::OutOfOrder { partition, offset, next }),
-            _ if applied_at.is_none() && is_needed => Err(TrainingHistoryError::NoAppliedAt { partition, offset }),
+            _ if offset < next => Err(TrainingHistoryError::OutOfOrder { partition: self.name(), offset, next }),
+            _ if applied_at.is_none() && is_needed => {
+                Err(TrainingHistoryError::NoAppliedAt { partition: self.name(), offset })
+            }
             applied_at if applied_at < before => {
-                Err(TrainingHistoryError::AppliedOutOfOrder { partition, offset, applied_at, before })
+                Err(TrainingHistoryError::AppliedOutOfOrder { partition: self.name(), offset, applied_at, before })
             }
             applied_at => Ok(applied_at),
         }
@@ -380,7 +386,8 @@ impl TrainingHistory {
             let known = times.get_or_insert(DraftTimes { oldest: time, newest: time });
             *known = DraftTimes { oldest: known.oldest.min(time), newest: known.newest.max(time) };
         });
-        let outcome = outcome.ok_or(TrainingHistoryError::OutOfOrder { partition: id, offset, next })?;
+        let outcome =
+            outcome.ok_or_else(|| TrainingHistoryError::OutOfOrder { partition: partition.name(), offset, next })?;
         partition.note(offset, applied_at, self.known);
         if let Some(times) = times {
             partition.note_times(offset, times, self.retention.order);

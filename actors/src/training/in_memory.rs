@@ -46,7 +46,7 @@ impl TrainingHistory {
         let mut clocks = queries.clocks();
         self.take_advances().for_each(|(partition, advances)| clocks.observe(partition, &advances));
         let (rows, facts) = self.finish()?;
-        queries.scope().check(&facts)?;
+        queries.scope().check(&queries.plan, &facts)?;
         queries.resolve(clocks.finish(), &facts);
         let replay = TrainingReplay::new(&queries, &rows, 1);
         let mut shard = replay.new_shard();

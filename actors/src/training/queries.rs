@@ -145,12 +145,14 @@ impl QueryScope {
 
     /// # Errors
     /// [`TrainingHistoryError::UnknownPartition`] if a token has records of a partition that was not read.
-    pub fn check(&self, facts: &HistoryFacts) -> Result<(), TrainingHistoryError> {
+    pub fn check(&self, plan: &Plan, facts: &HistoryFacts) -> Result<(), TrainingHistoryError> {
         let is_missing = |(partition, offset): &(&PartitionId, &Offset)| {
             **offset > 0 && !partition.is_import() && !facts.partitions.contains_key(partition)
         };
         match self.token_ends.0.iter().find(is_missing) {
-            Some((&partition, &offset)) => Err(TrainingHistoryError::UnknownPartition { partition, offset }),
+            Some((&partition, &offset)) => {
+                Err(TrainingHistoryError::UnknownPartition { partition: plan.partition_name(partition), offset })
+            }
             None => Ok(()),
         }
     }

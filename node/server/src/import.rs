@@ -1,8 +1,8 @@
 //! Imports: events from files that replace the log of a source before a time.
 //!
 //! `featuregrid import` checks the rows (`rows`), orders them by event time on the local disk (`sort`), and packs them
-//! into files (`prepare`), while `holes` looks for missing times. A node writes these to the object store, where backfills and training sets read them
-//! (`stored`). Their format is in [`crate::event_files`].
+//! into files (`prepare`), while `holes` looks for missing times. A node writes these to the object store, where
+//! backfills and training sets read them (`stored`). Their format is in [`crate::event_files`].
 
 mod holes;
 mod prepare;
@@ -13,4 +13,4 @@ mod stored;
 pub use self::prepare::PreparedImport;
 pub use self::rows::{ImportCounts, ImportOptions};
 pub(crate) use self::sort::RowSorter;
-pub(crate) use self::stored::{ImportCleaner, ImportCut, StoredImport, put_file, stored_rows};
+pub(crate) use self::stored::{ImportCleaner, ImportCut, StoredImport, damaged_imports, put_file, stored_rows};

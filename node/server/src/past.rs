@@ -22,7 +22,7 @@ pub use self::history_file::{CheckedHistoryFile, ListedHistoryFile};
 pub(crate) use self::import::{fetch_import_file, open_import};
 pub(crate) use self::listing::HistoryListing;
 pub use self::offline::HistoryReader;
-pub(crate) use self::partition::{NewestFiles, PartitionHistory, partition_name};
+pub(crate) use self::partition::{NewestFiles, PartitionHistory};
 pub(crate) use self::reader::{PastReader, read_in_background};
 pub(crate) use self::record::PastRecord;
 pub use self::verify::verify_past;

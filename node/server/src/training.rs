@@ -213,7 +213,7 @@ impl TrainingJob<'_> {
         events::read(plan, (self.events, &groups), &self.options, &mut sink)?;
         let (rows, events) = sink.finish()?;
         let EventTotals { facts, .. } = &events;
-        queries.scope().check(facts)?;
+        queries.scope().check(plan, facts)?;
         queries.resolve(clocks.finish(), facts);
 
         let mut summary = SummaryBuilder::default();

@@ -66,10 +66,7 @@ fn begin(
     target.sources.iter_mut().for_each(|source| source.level = level);
     if let Some(import) = request.import.as_ref().filter(|_| level >= FormatLevel::FOUR) {
         let past = &mut target.sources[usize::from(import.source.0)].past;
-        past.import = past
-            .import
-            .as_ref()
-            .map(|it| it.cut_over(&LogCutover::new(import.source, &at.offsets, &at.maxima, &import.log_ends)));
+        past.import = past.import.as_ref().map(|it| it.cut_over(&LogCutover::new(import.source, at, &import.log_ends)));
     }
     let mut partitions = request.partitions.clone();
     let views = match request.import.as_ref().filter(|import| import.scope == ImportScope::Addition) {

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ImportId, SourceImport};
 use crate::ids::{Offset, PartitionId, SourceId};
-use crate::position::OffsetVector;
+use crate::position::{ActivationPoint, OffsetVector};
 use crate::time::{Span, Timestamp};
 
 /// A shorter time without events is an ordinary pause, such as a night.
@@ -104,6 +104,12 @@ impl ImportInterval {
         self.stored.end - self.stored.start
     }
 
+    /// The number that follows its last row among those of all intervals.
+    #[must_use]
+    pub fn end_row(&self) -> Offset {
+        self.first_row + self.rows()
+    }
+
     /// Whether a record was appended to the log after this import had begun.
     #[must_use]
     pub fn precedes(&self, partition: PartitionId, offset: Offset) -> bool {
@@ -119,19 +125,13 @@ impl ImportInterval {
 }
 
 impl LogCutover {
-    /// For an import of `source` that begins at the offsets `at` with these `maxima`, or at `log_ends` where these are
-    /// further.
+    /// For an import of `source` that begins at `at`, or at `log_ends` where these are further.
     #[must_use]
-    pub fn new(
-        source: SourceId,
-        at: &OffsetVector,
-        maxima: &BTreeMap<PartitionId, Timestamp>,
-        log_ends: &OffsetVector,
-    ) -> Self {
-        let mut offsets = at.clone();
+    pub fn new(source: SourceId, at: &ActivationPoint, log_ends: &OffsetVector) -> Self {
+        let mut offsets = at.offsets.clone();
         offsets.raise(log_ends);
         offsets.0.retain(|partition, _| partition.source() == source);
-        let maxima = offsets.0.keys().map(|partition| maxima.get(partition).copied().unwrap_or(Timestamp::MIN));
+        let maxima = offsets.0.keys().map(|partition| at.maxima.get(partition).copied().unwrap_or(Timestamp::MIN));
         let reached = maxima.min().unwrap_or(Timestamp::MIN);
         Self { offsets: offsets.0.iter().map(|(partition, end)| (partition.number(), *end)).collect(), reached }
     }
@@ -152,7 +152,7 @@ impl ImportedPast {
 
     #[must_use]
     pub fn rows(&self) -> u64 {
-        self.intervals.last().map_or(0, |last| last.first_row + last.rows())
+        self.intervals.last().map_or(0, |last| last.end_row())
     }
 
     /// The time of its newest event.
@@ -177,7 +177,7 @@ impl ImportedPast {
     /// Whether an event of this row lies in the row's interval. Those of an exploded record may lie on both sides.
     #[must_use]
     pub fn counts(&self, row: Offset, time: Timestamp) -> bool {
-        self.interval_at(time).is_some_and(|it| (it.first_row..it.first_row + it.rows()).contains(&row))
+        self.interval_at(time).is_some_and(|it| (it.first_row..it.end_row()).contains(&row))
     }
 
     /// A maximum event time before which no partition of the log has a record that counts from `from` on. A dead letter
@@ -386,7 +386,7 @@ mod tests {
         let cutover = |offset, max| {
             let offsets = OffsetVector([(partition, offset)].into());
             let maxima = BTreeMap::from([(partition, Timestamp(max))]);
-            LogCutover::new(SourceId(0), &offsets, &maxima, &OffsetVector::default())
+            LogCutover::new(SourceId(0), &ActivationPoint { offsets, maxima }, &OffsetVector::default())
         };
         let first = change(0, ImportScope::All, 100, &[1]).apply(None);
         assert_eq!(first.log_needed_from(Timestamp(0)), Timestamp(100));

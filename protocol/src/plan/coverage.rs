@@ -33,7 +33,7 @@ impl Plan {
         if level >= FormatLevel::FOUR {
             // The imports of level 3 are cut over at the upgrade.
             for (id, SourcePlan { past, .. }) in (0..).map(SourceId).zip(&mut self.sources) {
-                let cutover = || LogCutover::new(id, &at.offsets, &at.maxima, &OffsetVector::default());
+                let cutover = || LogCutover::new(id, at, &OffsetVector::default());
                 past.import = past.import.as_ref().map(|import| import.cut_over(&cutover()));
             }
         }

@@ -6,11 +6,12 @@ import pty
 import shutil
 import subprocess
 import time
+from pathlib import Path
 
 import pytest
 
 from past_payments import DAY, LONG, PastPayments, iso, refused, seconds_of, view
-from servers import PROGRAM, featuregrid, json_lines, until
+from servers import PROGRAM, featuregrid, json_lines, run, until
 
 # Sums, sketches, lists and the rows of exact windows are all merged in their own way.
 WIDE = LONG | {
@@ -350,6 +351,27 @@ def test_lost_file_of_a_divided_import_is_replaced_as_advised(servers):
     older = servers.write_lines("older.jsonl", payments.between(end=payments.ago(1))[1:])
     node.command("import", "payments", older, "--from", iso(payments.ago(7)), "--until", iso(payments.ago(1)))
     assert payments.differing([node], file, events=payments.events[1:]) == 0
+
+
+@pytest.mark.parametrize("which", ["index", "rows"])
+def test_verify_names_damage_in_a_replaced_import_but_not_its_deletion(servers, which):
+    payments = PastPayments(servers, 600, 6)
+    node, definitions = start(servers, payments, first_days=1)
+    append(node, payments, 0)
+    spine = servers.write_lines("spine.jsonl", node.json("get", "users", "user=k1"))
+    replaced = node.status()["imports"][1]["files"]
+    again, interval = day(payments, 0, payments.between(payments.ago(1), payments.ago(0))[1:])
+    node.command("import", "payments", again, *interval)
+    folder = Path(payments.store.removeprefix("file://"), "import/source=payments", replaced)
+    [file] = [file for file in folder.iterdir() if (file.name == "index") == (which == "index")]
+    file.write_bytes(file.read_bytes()[:-1])
+    verified = run(PROGRAM, "snapshot", "verify", "--store", payments.store, check=False)
+    assert verified.returncode == 1 and f"{replaced}/{file.name} is damaged" in verified.stdout
+    assert "damaged=1" in verified.stdout
+    file.unlink()
+    featuregrid("snapshot", "verify", "--store", payments.store)
+    flags = ["--events", payments.store, "--spine", spine, "-o", servers.path("training.jsonl"), "--wait", "5m"]
+    assert "whose files are deleted or damaged" in featuregrid("training-set", definitions, *flags).stderr
 
 
 def test_rows_that_were_served_with_a_partial_feature_are_counted_in_a_warning(servers):

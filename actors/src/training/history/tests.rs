@@ -120,14 +120,15 @@ fn incomparable_tokens_are_evaluated_correctly() {
 
 #[test]
 fn invalid_input_is_rejected() {
+    let name = "partition 0 of `payments`";
     let at = [VisibilityCutoff::At(Timestamp(10))];
     assert_eq!(
         event(&mut history_with_queries(TrainingMode::AsKnown, &at).0, "u1", 3, None),
-        Err(TrainingHistoryError::NoAppliedAt { partition: P0, offset: 3 })
+        Err(TrainingHistoryError::NoAppliedAt { partition: name.to_owned(), offset: 3 })
     );
     let (mut history, _) = history_with_queries(TrainingMode::AsKnown, &at);
     event(&mut history, "u1", 3, Some(9)).unwrap();
-    let again = TrainingHistoryError::OutOfOrder { partition: P0, offset: 3, next: 4 };
+    let again = TrainingHistoryError::OutOfOrder { partition: name.to_owned(), offset: 3, next: 4 };
     assert_eq!(event(&mut history, "u1", 3, Some(9)), Err(again));
     let early = event(&mut history, "u1", 4, Some(8)).unwrap_err();
     assert!(matches!(early, TrainingHistoryError::AppliedOutOfOrder { offset: 4, .. }), "{early}");

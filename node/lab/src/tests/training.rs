@@ -277,7 +277,7 @@ fn errors_name_file_row_and_column() {
     );
     assert_contains(
         known(r#"{"user_id":"u1","as_of":1,"token":{"payments":{"3":1}}}"#),
-        &["p3", "no events of that partition"],
+        &["partition 3 of `payments`", "no events of that partition"],
     );
     let log = files.write("log.jsonl", "{\"offset\":4,\"payload\":null}\n{\"offset\":4,\"payload\":null}");
     assert_contains(error_text(SPINE, &log, TrainingMode::AsHappened), &["log.jsonl:2", "offset 4"]);

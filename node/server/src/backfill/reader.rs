@@ -176,7 +176,7 @@ impl BackfillReader<'_> {
             Entry::Vacant(unknown) => {
                 let start = self.backfill.partitions.get(&stretch.partition).map_or(0, |read| read.start.next);
                 let intervals = source.past.import.as_ref().ok_or_else(lacks_rows)?.intervals();
-                let needed = intervals.filter(|interval| interval.first_row + interval.rows() > start).collect();
+                let needed = intervals.filter(|interval| interval.end_row() > start).collect();
                 let opened = StoredImport::open_intervals(&**objects, &source.name, needed, None);
                 unknown.insert(ingest.runtime.block_on(opened).map_err(PastError::of)?)
             }

@@ -19,7 +19,6 @@ use super::context::{BackfillContext, ChangeError, RETRY_INTERVAL};
 use super::reader;
 use super::sender::{PAUSE, ReaderState};
 use crate::import::ImportCleaner;
-use crate::past::partition_name;
 
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(3600);
 
@@ -131,7 +130,7 @@ async fn publish_progress(context: &BackfillContext, backfill: &BackfillPlan, st
             ingest.partitions().into_iter().find(|it| backfill.reads(it.source()) && ingest.halted(*it).is_some());
         progress.is_complete &= halted.is_none() && context.router.replicas().view().has_started;
         progress.waiting_for = match halted {
-            Some(partition) => format!("{}, which is halted", partition_name(&served, partition)),
+            Some(partition) => format!("{}, which is halted", served.partition_name(partition)),
             None if let Some(table) = loading => {
                 format!("the first load of `{}`; see `featuregrid tables`", table.name)
             }

@@ -17,7 +17,7 @@ use super::stretches::{ScanStretch, StretchContent, limit_reason};
 use super::{ScanBounds, ScanReport};
 use crate::backfill::BackfillContext;
 use crate::event_files::SharedSchemas;
-use crate::past::{PastError, PastReader, PastRecord, partition_name};
+use crate::past::{PastError, PastReader, PastRecord};
 use crate::schemas::OfflineSchemas;
 
 /// What is damaged or gone becomes the gap of the report.
@@ -105,7 +105,7 @@ impl StretchReader<'_> {
     fn read_log(&mut self, past: &mut PastReader<'_>, first: Offset) -> Result<ControlFlow<()>, PastError> {
         let log = &self.context.ingest.log;
         let ScanStretch { partition, ref cursors, .. } = *self.stretch;
-        let name = partition_name(&self.bounds.plan, partition);
+        let name = self.bounds.plan.partition_name(partition);
         let retained = OutagePolicy::Fail.request(|| log.bounds(partition));
         let retained = retained.map_err(|error| PastError::Unreadable(error.to_string()))?;
         let end = cursors.end.next;

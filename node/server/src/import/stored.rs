@@ -124,7 +124,7 @@ impl StoredImport {
         let stored = Self::open_intervals(store, &source.name, vec![interval], None).await?;
         let (before, after) = stored.index.split_at(time);
         cut.newest_before = before.last().map_or(cut.newest_before, |file| file.newest);
-        let Some(file) = after.first() else { return Ok(ImportCut { row: cut.row + interval.rows(), ..cut }) };
+        let Some(file) = after.first() else { return Ok(ImportCut { row: interval.end_row(), ..cut }) };
         cut.row = file.first_row;
         for row in stored.block(plan, id, file, &stored.read(store, file).await?)?.times() {
             if row >= time {
@@ -177,8 +177,43 @@ async fn read_checked(store: &dyn ObjectStore, key: ObjectKey, checksum: u64) ->
         Some(_) => "is damaged",
         None => "is gone",
     };
-    let remedy = "restore it from a copy of the object store, or delete what is left of it and repeat the import; if the source has several intervals, cover all of this import with --from and --until (`featuregrid status` lists them)";
+    let remedy = "restore it from a copy of the object store, or delete what is left of it and repeat the import; if the source has several intervals, import the current files of all its time in one command, with --from and --until (`featuregrid status` lists the intervals)";
     Err(DamagedObject::new(store, key, problem.to_owned(), remedy).into())
+}
+
+/// The stored objects of imports that differ from their checksums, apart from those that are `checked`. Training sets
+/// from tokens read replaced imports while they exist. One that is gone is no damage, because [`ImportCleaner`] deletes
+/// them.
+pub(crate) async fn damaged_imports(
+    store: &dyn ObjectStore,
+    checked: &BTreeSet<ObjectKey>,
+) -> Result<Vec<DamagedObject>, StoreTimeoutError> {
+    let remedy = "restore it from a copy of the object store, or delete it if its rows were replaced";
+    let mut damaged = Vec::new();
+    let mut read = async |key: ObjectKey, checksum: u64| {
+        let Some(object) = get(store, &key, None).await? else { return Ok(None) };
+        if xxh3_64(&object.bytes) != checksum {
+            damaged.push(DamagedObject::new(store, key, "is damaged".to_owned(), remedy));
+            return Ok(None);
+        }
+        Ok::<_, StoreTimeoutError>(Some(object.bytes))
+    };
+    let listed = list(store, ObjectPrefix::Imports).await?;
+    let unchecked = listed.into_iter().filter(|it| !checked.contains(&it.key)).filter_map(|it| match it.key {
+        ObjectKey::Import(source, id, _) => Some((source, id)),
+        _ => None,
+    });
+    for (source, id) in unchecked.collect::<BTreeSet<_>>() {
+        let index = read(ObjectKey::Import(source.clone(), id, None), id.0).await?;
+        let index = index.and_then(|bytes| codec::decode::<ImportIndex>(&bytes).ok());
+        for file in index.map(|index| index.files).unwrap_or_default() {
+            let key = ObjectKey::Import(source.clone(), id, Some(file.first_row));
+            if !checked.contains(&key) {
+                read(key, file.checksum).await?;
+            }
+        }
+    }
+    Ok(damaged)
 }
 
 /// Writes a file or the index. Its name follows from its content, so an existing one stays.

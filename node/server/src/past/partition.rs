@@ -3,8 +3,7 @@
 use featuregrid_actors::history::{HistoryExtent, LostHistoryFile};
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_protocol::history::{HistoryFileMetadata, HistoryFileName, HistoryLink};
-use featuregrid_protocol::ids::{Offset, PartitionId};
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::time::Timestamp;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use serde::{Deserialize, Serialize};
@@ -122,13 +121,5 @@ impl PartitionHistory {
         newest.files.reverse();
         newest.footers.reverse();
         Ok(newest)
-    }
-}
-
-/// Names a partition of the log in a message.
-pub(crate) fn partition_name(plan: &Plan, partition: PartitionId) -> String {
-    match plan.source(partition.source()) {
-        Some(source) => format!("partition {} of `{}`", partition.number(), source.name),
-        None => partition.to_string(),
     }
 }

@@ -17,7 +17,7 @@ use futures_util::future::join_all;
 use tokio::runtime::Handle;
 
 use super::record::{StoredRows, TakeRecord};
-use super::{CheckedHistoryFile, ListedHistoryFile, PastError, PastRecord, fetch_import_file, partition_name};
+use super::{CheckedHistoryFile, ListedHistoryFile, PastError, PastRecord, fetch_import_file};
 use crate::event_files::{EventFeed, InputPiece, SharedSchemas};
 use crate::import::StoredImport;
 use crate::ingest::context::IngestContext;
@@ -153,7 +153,7 @@ impl<'a> PastReader<'a> {
                 last_progress = Instant::now();
             } else if last_progress.elapsed() >= STALL_TIMEOUT {
                 return Err(PastError::LogUnavailable(LogError::Unavailable {
-                    what: format!("offset {next} in {}", partition_name(self.plan, partition)),
+                    what: format!("offset {next} in {}", self.plan.partition_name(partition)),
                     why: "it did not arrive in time".to_owned(),
                     help: "check the brokers, then try again",
                 }));
@@ -166,7 +166,7 @@ impl<'a> PastReader<'a> {
         PastError::Unreadable(match error {
             LogError::Retention { wanted, earliest, .. } => format!(
                 "{}: offset {wanted} is needed, but retention has deleted the records before {earliest}; increase the retention, then try again",
-                partition_name(self.plan, partition)
+                self.plan.partition_name(partition)
             ),
             other => other.to_string(),
         })

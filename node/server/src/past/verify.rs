@@ -1,24 +1,29 @@
 //! Checks all stored files of the past that a backfill or a training set may need.
 
+use std::collections::BTreeSet;
+
+use featuregrid_actors::ports::ObjectKey;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::StoreTimeoutError;
 use featuregrid_protocol::history::HistoryLink;
+use featuregrid_protocol::import::ImportedPast;
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use futures_util::{StreamExt as _, stream};
 
 use super::{DamagedObject, HistoryListing, PartitionHistory, PastError, open_import};
+use crate::import::damaged_imports;
 
 /// Whole files that are fetched at a time. Each may have tens of MiB.
 const FILES_MAX: usize = 4;
 
 /// Returns the objects that are damaged or gone: files of the event history, the records of its starts and ends, and
-/// the files of the imports of `plan` and of its running backfill. `plan` is the latest one of the cluster.
+/// the files of imports. `plan` is the latest one of the cluster.
 ///
 /// # Errors
 /// The store does not answer.
 pub async fn verify_past(store: &dyn ObjectStore, plan: &Plan) -> Result<Vec<DamagedObject>, StoreTimeoutError> {
     let listing = HistoryListing::read(store, Some(plan)).await?;
-    let mut check = PastCheck { store, found: listing.damaged.clone() };
+    let mut check = PastCheck { store, found: listing.damaged.clone(), imports: BTreeSet::new() };
     for history in listing.all().collect::<Vec<_>>() {
         check.history(history).await?;
     }
@@ -26,12 +31,17 @@ pub async fn verify_past(store: &dyn ObjectStore, plan: &Plan) -> Result<Vec<Dam
     for source in plan.sources.iter().chain(prepared) {
         check.import(source).await?;
     }
+    for damaged in damaged_imports(store, &check.imports).await? {
+        check.report(damaged);
+    }
     Ok(check.found)
 }
 
 struct PastCheck<'a> {
     store: &'a dyn ObjectStore,
     found: Vec<DamagedObject>,
+    /// The objects of imports that were checked.
+    imports: BTreeSet<ObjectKey>,
 }
 
 impl PastCheck<'_> {
@@ -63,6 +73,10 @@ impl PastCheck<'_> {
         let store = self.store;
         let folder = format!("import/source={}", source.name);
         let Some(import) = self.note(&folder, open_import(store, source).await)?.flatten() else { return Ok(()) };
+        let ids =
+            source.past.import.iter().flat_map(ImportedPast::intervals).filter(|it| it.rows() > 0).map(|it| it.id);
+        self.imports.extend(ids.map(|id| ObjectKey::Import(source.name.clone(), id, None)));
+        self.imports.extend(import.index.files.iter().map(|file| import.key(file)));
         let requests: Vec<_> = import.index.files.iter().map(|file| import.read(store, file)).collect();
         let mut files = stream::iter(requests).buffered(FILES_MAX);
         while let Some(file) = files.next().await {
@@ -82,9 +96,13 @@ impl PastCheck<'_> {
                 DamagedObject::new(self.store, folder, format!("cannot be read: {other}"), remedy)
             }
         };
-        if !self.found.contains(&damaged) {
+        self.report(damaged);
+        Ok(None)
+    }
+
+    fn report(&mut self, damaged: DamagedObject) {
+        if self.found.iter().all(|known| known.object != damaged.object) {
             self.found.push(damaged);
         }
-        Ok(None)
     }
 }

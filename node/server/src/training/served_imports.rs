@@ -3,10 +3,12 @@
 //! After additions alone, a row sees a prefix of the present import. Rows whose import was replaced get a further pass
 //! over the events, with the import of their time. A warning counts the rows for which neither is possible.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use featuregrid_actors::ownership::control::ActivationHistory;
+use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
 use featuregrid_actors::training::{ImportStages, VisibilityCutoff};
+use featuregrid_object_store::read::list;
 use featuregrid_protocol::ids::{ControlIndex, SourceId};
 use featuregrid_protocol::plan::Plan;
 use serde::{Deserialize, Serialize};
@@ -65,11 +67,16 @@ impl ServedImports {
         let mut found = Self::default();
         let Some(history) = reader.activations()? else { return Ok(found) };
         let mut passes = found.group_rows(plan, spine, history);
+        if passes.is_empty() {
+            return Ok(found);
+        }
+        let (store, runtime) = reader.store();
+        let stored = runtime.block_on(list(&**store, ObjectPrefix::Imports))?.into_iter().map(|it| it.key).collect();
         passes.sort_by_key(|pass| std::cmp::Reverse(pass.rows.len()));
         for pass in passes {
             if found.passes.len() == passes_max {
                 found.count(OtherImportCause::NoPass, pass.rows.len());
-            } else if pass.is_stored(plan, history, reader)? {
+            } else if pass.is_stored(plan, history, reader, &stored)? {
                 found.passes.push(pass);
             } else {
                 found.count(OtherImportCause::Deleted, pass.rows.len());
@@ -115,7 +122,13 @@ impl ServedImports {
 }
 
 impl ImportPass {
-    fn is_stored(&self, plan: &Plan, history: &ActivationHistory, reader: &HistoryReader) -> Result<bool, PastError> {
+    fn is_stored(
+        &self,
+        plan: &Plan,
+        history: &ActivationHistory,
+        reader: &HistoryReader,
+        stored: &BTreeSet<ObjectKey>,
+    ) -> Result<bool, PastError> {
         let (store, runtime) = reader.store();
         for (id, index) in &self.entries {
             let name = &plan.sources[usize::from(id.0)].name;
@@ -123,6 +136,9 @@ impl ImportPass {
             match then.map(|source| runtime.block_on(open_import(&**store, source))) {
                 Some(Err(PastError::Damaged(_))) => return Ok(false),
                 Some(Err(error)) => return Err(error),
+                Some(Ok(Some(import))) if !import.index.files.iter().all(|it| stored.contains(&import.key(it))) => {
+                    return Ok(false);
+                }
                 Some(Ok(_)) | None => {}
             }
         }

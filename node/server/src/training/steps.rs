@@ -108,7 +108,7 @@ impl StepTask<'_> {
             TrainingStep::Keys => self.send_keys(inbox, &mut outbox).map(sent),
             TrainingStep::Plan => self.plan_groups(inbox, &mut outbox).map(StepOutcome::Warnings),
             TrainingStep::Decode => self.decode(inbox, &mut outbox).map(sent),
-            TrainingStep::Link => driver::link(self.round, inbox, &mut outbox).map(sent),
+            TrainingStep::Link => driver::link(&self.plan, self.round, inbox, &mut outbox).map(sent),
             TrainingStep::Queries => self.send_queries(inbox, &mut outbox).map(sent),
             TrainingStep::Clocks => clocks::find(inbox, &mut outbox).map(sent),
             TrainingStep::Replay => self.replay(inbox, &mut outbox).map(sent),

@@ -36,6 +36,8 @@ enum GroupFiles {
         continues: bool,
     },
     History(Box<HistoryGroup>),
+    /// A partition of a source that no query reads. Tokens may still name it.
+    Unread(PartitionId),
 }
 
 /// The files that can affect the queries, in the order in which they count. A group of the event history or of an
@@ -75,6 +77,10 @@ pub(crate) fn list(
                 let number = history.number;
                 let partition =
                     PartitionId::of(id, number).with_context(|| format!("there is no partition {number}"))?;
+                if from == Timestamp::MAX {
+                    add(GroupFiles::Unread(partition));
+                    continue;
+                }
                 let all = &history.files;
                 let first = first_needed(reader, source, all, from)?;
                 // Tokens name a partition also if none of its files is read.
@@ -131,6 +137,7 @@ impl FileGroup {
                 })
             }
             (EventInput::History(reader), GroupFiles::History(group)) => group.read(reader, feed),
+            (EventInput::History(_), GroupFiles::Unread(partition)) => feed.register_partition(*partition),
             (EventInput::History(_), GroupFiles::Path) => unreachable!("the groups of a history name their files"),
         }
     }

@@ -26,7 +26,7 @@ pub(super) struct HistoryGroup {
     first_offset: Option<Offset>,
     /// The first file of the next group.
     next: Option<ListedHistoryFile>,
-    /// No query needs an event before this time, which is `MAX` if none reads the source.
+    /// No query needs an event before this time.
     needed_from: Timestamp,
 }
 
@@ -83,9 +83,6 @@ impl HistoryGroup {
         let Self { partition, first_offset, .. } = *self;
         if first_offset.is_none() {
             feed.register_partition(partition)?;
-        }
-        if self.needed_from == Timestamp::MAX {
-            return Ok(());
         }
         let mut before = self.previous.as_ref().map(|file| reader.footer(file)).transpose()?.map(|footer| footer.to);
         for (at, listed) in self.history.files.iter().enumerate() {

@@ -6,6 +6,7 @@ use std::path::Path;
 use anyhow::bail;
 use featuregrid_actors::training::{KeyFilter, PartitionStart, QueryScope, TrainingHistoryError};
 use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::LogCursor;
 use featuregrid_protocol::time::Timestamp;
 
@@ -72,7 +73,7 @@ impl StepTask<'_> {
 
 /// Lateness and duplicates depend on the maximum event time of the records before. A group assumes the one that was
 /// stored with its files, which is wrong if the definitions now find other times. Such groups are sent to `decode` again.
-pub(super) fn link(round: usize, mut inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<()> {
+pub(super) fn link(plan: &Plan, round: usize, mut inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<()> {
     let Some(StepMessage::Scope(scope)) = inbox.next().transpose()? else { return Err(misrouted()) };
     let mut all = EventTotals::default();
     let mut progress = ProgressIndex::default();
@@ -100,6 +101,7 @@ pub(super) fn link(round: usize, mut inbox: StepInbox, outbox: &mut StepOutbox) 
                 let before = all.facts.partitions.get(&partition).map_or(Timestamp::MIN, |it| it.last_applied_at);
                 // Records from before the first start are known from the maximum event time, so that must be right.
                 if applied_at < before && is_linked && has_right_starts {
+                    let partition = plan.partition_name(partition);
                     bail!(TrainingHistoryError::AppliedOutOfOrder { partition, offset, applied_at, before });
                 }
                 // A maximum that the group has not raised is only its assumption.
@@ -118,7 +120,7 @@ pub(super) fn link(round: usize, mut inbox: StepInbox, outbox: &mut StepOutbox) 
     if !is_linked {
         return Ok(());
     }
-    scope.check(&all.facts)?;
+    scope.check(plan, &all.facts)?;
     outbox.send(("queries", None), &StepMessage::Progress(progress))?;
     let facts = StepMessage::Facts(all.facts.clone());
     ["queries", "replay"].into_iter().try_for_each(|step| outbox.send((step, None), &facts))?;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::{OffsetVector, PartitionPosition};
 use crate::ids::{Offset, PartitionId, SourceId};
-use crate::position::{OffsetVector, PartitionPosition};
 use crate::time::Timestamp;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

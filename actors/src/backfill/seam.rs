@@ -55,6 +55,10 @@ pub struct ImportSeam {
     is_first: bool,
     /// The events of the topic that count today and that it replaces begin here.
     replaces_from: Timestamp,
+    /// Its files must also have the events of the topic that an earlier import of their time lacks. Those lie from
+    /// `compared_from` to `gaps_end`.
+    compared_from: Timestamp,
+    gaps_end: Timestamp,
     /// No event that the topic and the event history lack is newer.
     pub newest_missing: Timestamp,
     /// Whether the topic has such an event at all.
@@ -69,10 +73,16 @@ pub struct ImportSeam {
 impl ImportSeam {
     #[must_use]
     pub fn new(proposal: ImportProposal, earlier: Option<&ImportedPast>, newest_missing: Timestamp) -> Self {
+        let staying = earlier.filter(|_| !proposal.replaces_all());
+        let replaces_from = staying.map_or(Timestamp::MIN, ImportedPast::until);
+        let gaps = staying.into_iter().flat_map(ImportedPast::intervals).filter_map(|it| it.gap.as_ref());
+        let gaps: Vec<_> = gaps.filter(|gap| gap.start < proposal.until && proposal.from < gap.end).collect();
         Self {
             proposal,
             is_first: earlier.is_none(),
-            replaces_from: earlier.filter(|_| !proposal.replaces_all()).map_or(Timestamp::MIN, ImportedPast::until),
+            replaces_from,
+            compared_from: gaps.first().map_or(replaces_from, |gap| gap.start.max(proposal.from)),
+            gaps_end: gaps.last().map_or(Timestamp::MIN, |gap| gap.end),
             newest_missing,
             replaces_events: false,
             newest_before_files: None,
@@ -88,7 +98,7 @@ impl ImportSeam {
         match pass {
             SeamPass::Beginning => (self.is_first && !is_complete).then_some(Timestamp::MIN),
             SeamPass::End if self.proposal.replaces_all() => Some(newest_in_files.min(until - HOUR)),
-            SeamPass::End => (self.replaces_from < until).then_some(self.replaces_from),
+            SeamPass::End => (self.compared_from < until).then_some(self.compared_from),
         }
     }
 
@@ -96,7 +106,7 @@ impl ImportSeam {
     /// the partition cannot change the result.
     pub fn observe(&mut self, pass: SeamPass, time: Timestamp, late_before: Timestamp) -> ControlFlow<()> {
         let ImportProposal { until, oldest_in_files, newest_in_files, .. } = self.proposal;
-        if (self.replaces_from..until).contains(&time) {
+        if (self.compared_from..until).contains(&time) && !(self.gaps_end..self.replaces_from).contains(&time) {
             self.replaces_events = true;
             self.newest_before_files = self.newest_before_files.max(Some(time).filter(|time| *time < oldest_in_files));
             self.files_end_early |= time > newest_in_files;
@@ -125,9 +135,9 @@ impl ImportSeam {
             self.files_end_early.then_some(newest_in_files..until)
         } else if self.files_end_early {
             // The scan has ended there, so it may have missed a delayed event from before the files.
-            Some(self.replaces_from..until)
+            Some(self.compared_from..until)
         } else {
-            self.newest_before_files.map(|newest| self.replaces_from..newest + Span::TICK)
+            self.newest_before_files.map(|newest| self.compared_from..newest + Span::TICK)
         }
     }
 
@@ -163,7 +173,7 @@ impl ImportSeam {
     /// The interval in which events would be missing, and what to do.
     #[must_use]
     pub fn refusal(&self) -> Option<String> {
-        let Self { newest_missing, replaces_from, .. } = *self;
+        let Self { newest_missing, replaces_from, compared_from, .. } = *self;
         let ImportProposal { until, oldest_in_files: oldest, newest_in_files: newest, .. } = self.proposal;
         let advice = "or add --allow-gap";
         match self.safe_until() {
@@ -177,7 +187,7 @@ impl ImportSeam {
                 "events from {newest} to {until} would be missing, because the files end there and the topic has more; export files that reach beyond {newest_missing}, {advice}"
             )),
             None => self.gap().map(|_| format!(
-                "events from {replaces_from} to {oldest} would be missing, because the files begin there and the topic has earlier ones; export files that reach back to {replaces_from}, {advice}"
+                "events from {compared_from} to {oldest} would be missing, because the files begin there and the topic has earlier ones; export files that reach back to {compared_from}, {advice}"
             )),
         }
     }
@@ -186,7 +196,7 @@ impl ImportSeam {
 #[cfg(test)]
 mod tests {
     use featuregrid_protocol::ids::SourceId;
-    use featuregrid_protocol::import::{ImportChange, SourceImport};
+    use featuregrid_protocol::import::{ImportChange, ImportScope, SourceImport};
 
     use super::*;
 
@@ -269,5 +279,25 @@ mod tests {
         assert!(refusal(day, 200, &[]).unwrap().contains("the topic has deleted them"));
         assert_eq!(refusal(day, NONE, &[95, 110, 190, 200]), None);
         assert_eq!(refusal(files(60, [70, 75], 80), 200, &[65, 78]), None, "these events were replaced before");
+    }
+
+    #[test]
+    fn files_that_fill_a_gap_must_have_the_events_of_the_topic() {
+        let earlier = earlier(NONE);
+        let [until, newest] = [300, 290].map(Timestamp);
+        let import = SourceImport { id: ImportId(2), until, rows: 2, newest, newest_missing: Timestamp::MIN };
+        let gap = Some(Timestamp(100)..Timestamp(191));
+        let skipping =
+            ImportChange { scope: ImportScope::Addition, gap, ..ImportChange::replacing_all(SourceId(0), import) };
+        let earlier = skipping.apply(Some(&earlier));
+        let gap = |proposal| {
+            let seam = seam(proposal, Some(&earlier), NONE, &[70, 110, 190, 280]);
+            assert!(!seam.only_adds() && seam.refusal().is_some() == seam.gap().is_some());
+            seam.gap().map(|gap| gap.start.0..gap.end.0)
+        };
+        assert_eq!(gap(files(100, [110, 190], 200)), None);
+        assert_eq!(gap(files(60, [110, 190], 300)), None, "70 and 280 were replaced before");
+        assert_eq!(gap(files(100, [110, 150], 200)), Some(100..200));
+        assert_eq!(gap(files(100, [150, 190], 200)), Some(100..111));
     }
 }

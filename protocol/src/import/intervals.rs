@@ -189,12 +189,13 @@ impl ImportedPast {
     }
 
     /// Moves [`Self::missing_before`] back through the intervals that were imported for that time, of which the latest
-    /// begins at `latest`. Less than a hole may lie between them.
+    /// begins at `latest`. Less than a hole may lie between the rows of one and the next.
     fn unfilled_before(&self, latest: Timestamp) -> Timestamp {
         let mut missing = self.missing_before;
         for interval in self.intervals().rev().filter(|interval| interval.from <= self.missing_before) {
             let is_filled = interval.from == latest || interval.rows() > 0 && interval.newest <= missing;
-            if !is_filled && missing >= interval.from + HOLE_MIN {
+            let reached = if is_filled { interval.newest } else { interval.from };
+            if missing >= reached + HOLE_MIN {
                 break;
             }
             missing = interval.from - Span::TICK;
@@ -400,25 +401,29 @@ mod tests {
     #[test]
     fn missing_time_moves_back_as_far_as_the_intervals_fill_it() {
         let day = |number: i64| number * HOLE_MIN.0;
-        // Each import has an event just after its first midnight.
-        let fill = |past: &ImportedPast, from: i64, until: i64| {
+        // Each import has an event just after the midnights of the days `from` and `last`.
+        let fill = |past: &ImportedPast, from: i64, last: i64, until: i64| {
             let row = past.intervals().filter(|it| it.newest.0 < day(from)).map(ImportInterval::rows).sum();
             let scope = ImportScope::Interval {
                 from: Timestamp(day(from)),
                 rows: row..row,
                 newest_before: Timestamp(day(from) - 1),
             };
-            ImportChange { missing_before: past.missing_before, ..change(1, scope, day(until), &[day(from) + 9]) }
-                .apply(Some(past))
+            ImportChange {
+                missing_before: past.missing_before,
+                ..change(1, scope, day(until), &[day(from) + 9, day(last) + 10])
+            }
+            .apply(Some(past))
         };
         let missing_before = Timestamp(day(29) + 8);
         let first = ImportChange { missing_before, ..change(0, ImportScope::All, day(30), &[day(29) + 9]) }.apply(None);
-        let adjacent = fill(&first, 28, 29);
-        let apart = fill(&adjacent, 15, 16);
-        let joined = fill(&apart, 16, 28);
+        let adjacent = fill(&first, 28, 28, 29);
+        let apart = fill(&adjacent, 15, 15, 16);
+        let too_short = fill(&apart, 16, 21, 28);
+        let joined = fill(&apart, 16, 27, 28);
         assert_eq!(
-            [adjacent, apart, joined].map(|past| past.missing_before.0),
-            [day(28) + 8, day(28) - 1, day(15) + 8]
+            [adjacent, apart, too_short, joined].map(|past| past.missing_before.0),
+            [day(28) + 8, day(28) - 1, day(28) - 1, day(15) + 8]
         );
     }
 

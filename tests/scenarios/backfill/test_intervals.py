@@ -108,6 +108,22 @@ def test_thirty_appends_and_a_replaced_day_equal_one_import(servers, package, bu
 
 
 @pytest.mark.quick
+def test_python_appends_a_day_and_advises_its_own_arguments(servers, package):
+    payments = PastPayments(servers, 600, 6)
+    node, file = start(servers, payments, first_days=1)
+    whole, _ = day(payments, 0)
+    other, _ = day(payments, 0, payments.between(payments.ago(1))[1:])
+    since, until = iso(payments.ago(1)), iso(payments.ago(0))
+    with package.Client(node.address) as client:
+        client.import_events("payments", other, until=until, append=True)
+        with pytest.raises(package.ProgramFailed, match="use `start` instead of append=True"):
+            client.import_events("payments", whole, until=until, append=True)
+        with pytest.raises(ValueError, match="either `append` or `start`"):
+            client.import_events("payments", whole, until=until, append=True, start=since)
+        client.import_events("payments", whole, until=until, start=since)
+    assert payments.differing([node], file) == 0
+
+
 def test_append_adds_to_live_events_and_survives_a_restore(servers):
     payments = PastPayments(servers, 1_500, 5)
     node, file = start(servers, payments, WIDE, first_days=3)
@@ -146,6 +162,12 @@ def test_skipped_day_that_the_topic_had_is_flagged_until_it_is_imported(servers)
         node.command("push", "payments", json.dumps(event))
     append(node, payments, 0, "--allow-gap")
     assert payments.partial(node, ["users"]) == {"spend", "payments", "latest"}
+    events = payments.between(payments.ago(2), payments.ago(1))
+    for part, cause in [(events[:-2], "the files end there"), (events[2:], "the files begin there")]:
+        cut, interval = day(payments, 1, part)
+        assert cause in refused(node, "import", "payments", cut, *interval)
+        node.command("import", "payments", cut, *interval, "--allow-gap")
+        assert payments.partial(node, ["users"]) == {"spend", "payments", "latest"}
     skipped, interval = day(payments, 1)
     node.command("import", "payments", skipped, *interval)
     assert payments.differing([node], file) == 0
@@ -330,12 +352,14 @@ def test_older_days_move_the_flag_once_they_reach_the_rest(servers):
     node, _ = start(servers, payments, {"week": {"count": True, "window": "7d"}}, first_days=1)
     last, interval = day(payments, 0)
     node.command("import", "payments", last, *interval[2:])
-    for start_days, end_days, partial in [(2, 1, {"week"}), (20, 15, {"week"}), (15, 2, set())]:
-        older = servers.write_lines("older.jsonl", payments.between(payments.ago(start_days), payments.ago(end_days)))
+    # The third export ends days before its --until.
+    for start_days, files_end, end_days in [(2, 1, 1), (20, 15, 15), (15, 9, 2), (15, 2, 2)]:
+        assert payments.partial(node, ["users"]) == {"week"}
+        older = servers.write_lines("older.jsonl", payments.between(payments.ago(start_days), payments.ago(files_end)))
         node.command(
             "import", "payments", older, "--from", iso(payments.ago(start_days)), "--until", iso(payments.ago(end_days))
         )
-        assert payments.partial(node, ["users"]) == partial
+    assert payments.partial(node, ["users"]) == set()
 
 
 def test_lost_file_of_a_divided_import_is_replaced_as_advised(servers):

@@ -5,6 +5,7 @@ due nor wrong. Each such band is a `Gap` whose two times differ, and has a comme
 """
 
 from dataclasses import dataclass, field, replace
+from math import inf
 
 from .definitions import LATENESS, NEVER, Definitions
 
@@ -110,6 +111,8 @@ class Model:
     gap: Gap = Gap()
     # The part of it that --allow-gap has accepted, and that --complete says nothing about.
     accepted_gap: Gap = Gap()
+    # The records of the topic that were lost in that way, until their time is imported again.
+    lacking: list = field(default_factory=list)
     # The columns that began with --from-now.
     partial: dict = field(default_factory=dict)
     # By partition, the first offset that `history.keep` has left.
@@ -188,14 +191,30 @@ class Model:
     def lost_by(self, export, records):
         """The events among `records` that fall between the files and the topic, or between the files and the import."""
         start, first, last = self.interval_of(export, 0).start, oldest(export.rows), newest(export.rows)
-        front = self.until() if start > NEVER else first
-        events = (record.event for record in records if start <= record.event.time < export.until)
-        return [event for event in events if event.time > last or front <= event.time < first]
+        inside = (record for record in records if start <= record.event.time < export.until)
+        return [it for it in inside if it.event.time > last or start > NEVER and it.event.time < first]
+
+    def certainly_lost(self, export, arrival=inf):
+        """An interval withdraws the events of a time that is imported already, but must have those that it lacked."""
+        is_whole = self.interval_of(export, 0).start == NEVER
+        counting = [
+            it for it in self.counting() if it.arrival < arrival and (is_whole or it.event.time >= self.until())
+        ]
+        return self.lost_by(export, counting + self.lacking)
+
+    def possibly_lost(self, export, arrival=inf):
+        """Band: a whole import also meets the events that were replaced before, and so does one in a former gap."""
+        is_whole = self.interval_of(export, 0).start == NEVER
+        accepted = [it for it in self.accepted() if it.arrival < arrival]
+        met = [it for it in accepted if is_whole or not self.accepted_gap.allowed < it.event.time < self.until()]
+        return self.lost_by(export, met)
 
     def add_import(self, export, arrival):
         new = self.interval_of(export, arrival)
         replaced = [it for it in self.counting() if new.replaces(it)]
         self.gap = self.gap_after(export, new)
+        staying = [it for it in self.lacking if new.start > NEVER and not new.replaces(it)]
+        self.lacking = staying + self.certainly_lost(export, arrival)
         if not (export.is_append and self.intervals and not replaced):
             self.compute_again(max(new.until, self.until() if new.start == NEVER else NEVER))
         earlier = self.intervals if new.start > NEVER else []
@@ -225,8 +244,8 @@ class Model:
             if new.start > NEVER:
                 gap |= Gap(allowed=self.gap.allowed)
         # Band: with --allow-gap, the program need not know how far before --until the lost events are.
-        lost = Gap(newest(self.lost_by(export, counting)), new.until - 1)
-        if not self.lost_by(export, accepted):
+        lost = Gap(newest(it.event for it in self.certainly_lost(export, new.arrival)), new.until - 1)
+        if not self.possibly_lost(export, new.arrival):
             return gap
         self.accepted_gap |= lost
         return gap | lost

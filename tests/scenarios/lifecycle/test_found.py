@@ -17,6 +17,12 @@ FOUND = {
     "start_with_a_file_that_was_applied": [ApplyOwnFile(), Apply(), Restart()],
     "duplicate_in_an_import": [Import(flaw="duplicate")],
     "second_import_that_is_shorter": [Import(), Import(hours=24)],
+    "gap_that_is_filled_in_part": [
+        Import(lag=25 * 60),
+        OnTime(),
+        Import(mode="append", flaw="ends early", allow_gap=True),
+        Import(mode="from", lag=3 * 3600, flaw="ends early", allow_gap=True),
+    ],
 }
 
 

@@ -132,6 +132,8 @@ class ClientBase:
         from ._offline.events import import_paths
 
         seconds = self._seconds(timeout)
+        if options.get("append") and options.get("start") is not None:
+            raise ValueError("an append begins where the last import ends; give either `append` or `start`")
         zone = options.get("zone")
         values: dict[str, Any] = {**options, "until": until}
         for name, flag in (("start", "from"), ("until", "until")):

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import sysconfig
@@ -26,6 +27,8 @@ _ARGUMENTS = {
     "--skip-invalid": "skip_invalid=True",
     "--allow-gap": "allow_gap=True",
     "--append": "append=True",
+    "--from and --until": "`start` and `until`",
+    "--from": "`start`",
     "--complete": "complete=True",
     "--scan all": 'scan="all"',
     "`--view`": "`views`",
@@ -86,7 +89,7 @@ def run_program(
 
 def _in_python_terms(message: str) -> str:
     for flag, argument in _ARGUMENTS.items():
-        message = message.replace(flag, argument)
+        message = re.sub(rf"{re.escape(flag)}(?![-\w])", argument, message)
     return without_scratch_paths(message)
 
 

@@ -174,11 +174,10 @@ class Import(Action):
             world.expect("lost" in warnings, "import: replaces another silently", said(done))
 
     def is_refusal_due(self, model, export):
-        return model.is_impossible(export) or not self.allow_gap and model.lost_by(export, model.counting())
+        return model.is_impossible(export) or not self.allow_gap and model.certainly_lost(export)
 
     def may_be_refused(self, model, export):
-        """Band: the events that would be lost have been replaced already."""
-        return not self.allow_gap and model.lost_by(export, model.accepted())
+        return not self.allow_gap and model.possibly_lost(export)
 
 
 def time_of(event):

@@ -62,5 +62,7 @@ def test_deleted_records_are_flagged_until_they_are_imported(servers, kafka, s3)
     dry = node.json("import", "payments", old, "--dry-run")[-1]
     assert iso(payments.ago(4) - DAY // 2) < dry["safe_after"] < iso(payments.ago(3.5)) < dry["safe_until"]
     node.command("import", "payments", old, "--until", iso(payments.ago(3.5)))
+    assert payments.partial(node, ["users"]) == partial_in_training() == {"sum_lifetime"}
+    node.command("import", "payments", old, "--complete", "--until", iso(payments.ago(3.5)))
     assert payments.differing(cluster, file) == 0 and partial_in_training() == set()
     assert node.status()["truncated_sources"] == []

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 pub use starts::{HistoryFileStart, HistoryStarts};
 
 use crate::ids::{ControlIndex, Offset, PartitionId};
+use crate::import::ReplayedEvents;
 use crate::position::RecordFingerprint;
 use crate::time::{Span, Timestamp};
 
@@ -155,6 +156,9 @@ pub struct HistoryFileMetadata {
     /// Its last record, from format level 3 on. The next file must continue the same log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last: Option<RecordFingerprint>,
+    /// Its events that count beside an import, from format level 4 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replayed: Option<ReplayedEvents>,
 }
 
 /// The stored end of a partition's file chain. More files may have been appended since.

@@ -11,7 +11,9 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-pub use self::intervals::{HOLE_MIN, ImportChange, ImportInterval, ImportScope, ImportedPast, LogCutover};
+pub use self::intervals::{
+    HOLE_MIN, ImportChange, ImportInterval, ImportScope, ImportedPast, LogCutover, ReplayedEvents,
+};
 use crate::ids::Offset;
 use crate::time::Timestamp;
 

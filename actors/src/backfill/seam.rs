@@ -102,9 +102,9 @@ impl ImportSeam {
         }
     }
 
-    /// Takes the next event of a partition, in which later ones before `late_before` are late. Breaks if the rest of
-    /// the partition cannot change the result.
-    pub fn observe(&mut self, pass: SeamPass, time: Timestamp, late_before: Timestamp) -> ControlFlow<()> {
+    /// Takes the next event of a partition. Breaks if the rest cannot change the result. Lateness is no such bound,
+    /// because a replayed dead letter counts at any age.
+    pub fn observe(&mut self, pass: SeamPass, time: Timestamp) -> ControlFlow<()> {
         let ImportProposal { until, oldest_in_files, newest_in_files, .. } = self.proposal;
         if (self.compared_from..until).contains(&time) && !(self.gaps_end..self.replaces_from).contains(&time) {
             self.replaces_events = true;
@@ -112,11 +112,9 @@ impl ImportSeam {
             self.files_end_early |= time > newest_in_files;
             self.last_hour_events += u64::from(pass == SeamPass::End && time >= until - HOUR);
         }
-        // An addition must not miss a late event that was replayed, however far behind it is.
-        let may_be_addition = !self.proposal.replaces_all() && !self.replaces_events;
         let is_done = match pass {
-            SeamPass::Beginning => self.newest_before_files.is_some() || late_before >= oldest_in_files,
-            SeamPass::End => self.files_end_early || late_before >= until && !may_be_addition,
+            SeamPass::Beginning => self.newest_before_files.is_some(),
+            SeamPass::End => self.files_end_early,
         };
         if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
@@ -232,7 +230,7 @@ mod tests {
         for pass in [SeamPass::Beginning, SeamPass::End] {
             let Some(start) = seam.start_of(pass) else { continue };
             let mut events = topic.iter().map(|time| Timestamp(*time)).filter(|time| *time >= start);
-            let _ = events.try_for_each(|time| seam.observe(pass, time, time));
+            let _ = events.try_for_each(|time| seam.observe(pass, time));
         }
         seam
     }
@@ -243,6 +241,7 @@ mod tests {
         let short = files(NONE, [50, 90], 100);
         assert_eq!(missing(short, NONE, &[60, 200]), NONE);
         assert_eq!(missing(short, NONE, &[40, 200]), 49);
+        assert_eq!(missing(short, NONE, &[60, 200, 40]), 49, "a late event was replayed");
         assert_eq!(missing(short, 80, &[85]), 49);
         assert_eq!(missing(short, 20, &[60]), 20);
         assert_eq!(missing(ImportProposal { is_complete: true, ..short }, 80, &[40]), NONE);
@@ -276,6 +275,7 @@ mod tests {
         let day = files(100, [110, 190], 200);
         assert!(refusal(day, NONE, &[105]).unwrap().contains("the files begin there"));
         assert!(refusal(day, NONE, &[195]).unwrap().contains("the files end there"));
+        assert!(refusal(day, NONE, &[150, 900, 195]).is_some(), "a late event was replayed");
         assert!(refusal(day, 200, &[]).unwrap().contains("the topic has deleted them"));
         assert_eq!(refusal(day, NONE, &[95, 110, 190, 200]), None);
         assert_eq!(refusal(files(60, [70, 75], 80), 200, &[65, 78]), None, "these events were replaced before");

@@ -94,6 +94,7 @@ mod tests {
             tombstones: 0,
             is_missing: missing == Some(number),
             last: None,
+            replayed: None,
         };
         numbers.map(file).collect()
     }

@@ -2,6 +2,7 @@
 
 use featuregrid_protocol::history::{HistoryFileStart, HistoryLink, UtcDay};
 use featuregrid_protocol::ids::Offset;
+use featuregrid_protocol::import::ReplayedEvents;
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +16,8 @@ pub struct HistoryExtent {
     pub end: Offset,
     /// The history of a table begins at offset 0, and is never trimmed (trace T15).
     pub is_table: bool,
+    /// Those of the files before `start`.
+    pub replayed: Option<ReplayedEvents>,
 }
 
 /// Records that no file has.
@@ -22,6 +25,8 @@ pub struct HistoryExtent {
 pub struct HistoryGap {
     /// None of their events is newer.
     pub newest_missing: Timestamp,
+    /// The offset that follows them.
+    pub end: Offset,
     /// The first file that should have them; `None` if the history began after them, or was trimmed.
     pub lost: Option<LostHistoryFile>,
 }
@@ -61,7 +66,7 @@ impl HistoryExtent {
             None if lost.is_some() => Timestamp::MAX,
             None => Timestamp::MIN,
         };
-        (lost.is_some() || newest_missing > Timestamp::MIN).then_some(HistoryGap { newest_missing, lost })
+        (lost.is_some() || newest_missing > Timestamp::MIN).then_some(HistoryGap { newest_missing, end: to, lost })
     }
 
     /// The next file that must exist after a link, or else the oldest one, if that is known.
@@ -86,7 +91,12 @@ mod tests {
     }
 
     fn extent(start: Option<Offset>, bookmark: Option<Offset>, end: Offset) -> HistoryExtent {
-        HistoryExtent { start: start.map(|it| link(it).start()), bookmark: bookmark.map(link), end, is_table: false }
+        HistoryExtent {
+            start: start.map(|it| link(it).start()),
+            bookmark: bookmark.map(link),
+            end,
+            ..HistoryExtent::default()
+        }
     }
 
     /// The newest missing event, and the offset of the lost file.

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::history::{HistoryFileMetadata, HistoryLink, UtcDay};
-use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
+use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::import::ReplayedEvents;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition};
 use featuregrid_protocol::time::Timestamp;
@@ -13,12 +14,13 @@ use crate::decode::{ParsedRecord, RawRecord, RecordDecoder};
 /// The interval of a partition that becomes one history file. A single plan applies to all of it.
 #[derive(Debug)]
 pub struct HistorySegment {
-    index: ControlIndex,
+    plan: Arc<Plan>,
     interpreter: RecordDecoder,
     from: HistoryLink,
     /// The end of the interval. Its offset and maximum event time are tracked by the interpreter instead.
     to: HistoryLink,
     events: u64,
+    replayed: Option<ReplayedEvents>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,13 +38,13 @@ impl HistorySegment {
     #[must_use]
     pub fn new(plan: Arc<Plan>, partition: PartitionId, from: HistoryLink) -> Self {
         let start = PartitionPosition { max: from.max, ..PartitionPosition::start(from.next) };
-        let index = plan.index;
         Self {
-            index,
-            interpreter: RecordDecoder::without_views(plan, partition, start).of_log(),
+            interpreter: RecordDecoder::without_views(Arc::clone(&plan), partition, start).of_log(),
+            plan,
             from,
             to: from,
             events: 0,
+            replayed: None,
         }
     }
 
@@ -64,7 +66,16 @@ impl HistorySegment {
         self.to.logged = logged;
         // Records are applied in offset order, so keep this time monotonic even if the clock is set back.
         let applied = applied_at.max(self.to.applied);
-        match self.interpreter.record_and_inspect(record, |event| keep(event, applied)) {
+        let partition = self.interpreter.partition();
+        let inspect = |event: &ParsedRecord<'_>| {
+            let is_replayed =
+                |time: &Timestamp| event.admit && self.plan.arrives_after_import(partition, event.offset, *time);
+            if let Some(time) = event.event_time.filter(is_replayed) {
+                self.replayed = Some(ReplayedEvents::one(event.offset, time).with(self.replayed));
+            }
+            keep(event, applied);
+        };
+        match self.interpreter.record_and_inspect(record, inspect) {
             Some(outcome) if outcome.is_accepted() => {
                 self.to.applied = applied;
                 self.events += 1;
@@ -98,7 +109,7 @@ impl HistorySegment {
         let PartitionPosition { next, max, counters, last } = self.interpreter.position();
         let PartitionCounters { records, late, dead_lettered, tombstones, .. } = *counters;
         HistoryFileMetadata {
-            index: self.index,
+            index: self.plan.index,
             from: self.from,
             to: HistoryLink { next: *next, max: *max, ..self.to },
             records,
@@ -108,6 +119,7 @@ impl HistorySegment {
             tombstones,
             is_missing: false,
             last: *last,
+            replayed: self.replayed,
         }
     }
 }

@@ -57,7 +57,7 @@ pub struct HistoryFacts {
     /// By index in the plan.
     pub views: Vec<ViewEvents>,
     pub(super) rounding: BTreeMap<SourceId, RoundingTally>,
-    /// The newest event of each source that the input is known to lack.
+    /// The newest event of each source that the input is known to lack, its import included.
     pub(super) newest_missing: BTreeMap<SourceId, Timestamp>,
     /// Of the partitions that have event ids and count as sorted by time.
     pub(super) timelines: BTreeMap<PartitionId, EventTimeline>,

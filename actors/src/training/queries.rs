@@ -314,6 +314,9 @@ impl TrainingQueries {
             for (source, missing) in &facts.newest_missing {
                 let past = &mut plan.sources[usize::from(source.0)].past;
                 past.newest_deleted = past.newest_deleted.max(*missing);
+                if let Some(import) = &mut past.import {
+                    import.missing_before = import.missing_before.max(*missing);
+                }
             }
             plan.cover_from_start();
         }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{HistoryFileName, UtcDay};
 use crate::ids::Offset;
+use crate::import::ReplayedEvents;
 
 /// The place of a file among those of its partition. An empty file has the offset of the next one, and an earlier day.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -20,12 +21,25 @@ pub struct HistoryFileStart {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryStarts {
     pub sources: BTreeMap<String, BTreeMap<u32, HistoryFileStart>>,
+    /// Those of the deleted files, which no import has.
+    pub replayed: BTreeMap<String, BTreeMap<u32, ReplayedEvents>>,
 }
 
 impl HistoryStarts {
     #[must_use]
     pub fn get(&self, source: &str, partition: u32) -> Option<HistoryFileStart> {
         self.sources.get(source)?.get(&partition).copied()
+    }
+
+    #[must_use]
+    pub fn replayed(&self, source: &str, partition: u32) -> Option<ReplayedEvents> {
+        self.replayed.get(source)?.get(&partition).copied()
+    }
+
+    /// Notes the replayed events of a file that is given up.
+    pub fn add_replayed(&mut self, file: &HistoryFileName, replayed: ReplayedEvents) {
+        let all = replayed.with(self.replayed(&file.source, file.partition));
+        self.replayed.entry(file.source.clone()).or_default().insert(file.partition, all);
     }
 
     /// Lets a partition begin with this file, unless its start is known.
@@ -66,6 +80,6 @@ mod tests {
         starts.begin_with(&file(3, 7));
         let bytes = codec::encode(&starts).unwrap();
         assert_eq!(bytes[4..8], [28, 0, 1, 0]);
-        assert_eq!(bytes[16..], [1, 1, b'a', 1, 2, 7, 3]);
+        assert_eq!(bytes[16..], [1, 1, b'a', 1, 2, 7, 3, 0]);
     }
 }

@@ -62,6 +62,27 @@ pub struct LogCutover {
     reached: Timestamp,
 }
 
+/// The bounds of some events of a partition that were replayed after the import of their times.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplayedEvents {
+    pub last: Offset,
+    pub oldest: Timestamp,
+    pub newest: Timestamp,
+}
+
+impl ReplayedEvents {
+    #[must_use]
+    pub fn one(offset: Offset, time: Timestamp) -> Self {
+        Self { last: offset, oldest: time, newest: time }
+    }
+
+    #[must_use]
+    pub fn with(self, other: Option<Self>) -> Self {
+        let Self { last, oldest, newest } = other.unwrap_or(self);
+        Self { last: self.last.max(last), oldest: self.oldest.min(oldest), newest: self.newest.max(newest) }
+    }
+}
+
 /// An import, as a control entry has it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImportChange {
@@ -178,6 +199,14 @@ impl ImportedPast {
     #[must_use]
     pub fn counts(&self, row: Offset, time: Timestamp) -> bool {
         self.interval_at(time).is_some_and(|it| (it.first_row..it.end_row()).contains(&row))
+    }
+
+    /// The time of the newest of these events that may still count; `None` if their times were imported again.
+    #[must_use]
+    pub fn newest_beside(&self, partition: PartitionId, replayed: ReplayedEvents) -> Option<Timestamp> {
+        let ReplayedEvents { last, oldest, newest } = replayed;
+        let mut overlapping = self.intervals().filter(|it| it.from <= newest && oldest < it.until);
+        overlapping.rfind(|it| it.precedes(partition, last)).map(|it| newest.min(it.until - Span::TICK))
     }
 
     /// A maximum event time before which no partition of the log has a record that counts from `from` on. A dead letter
@@ -396,6 +425,11 @@ mod tests {
         assert_eq!([0, 100, 300].map(|from| both.log_needed_from(Timestamp(from)).0), [40, 170, 300]);
         let precede = |offset| both.intervals().map(|it| it.precedes(partition, offset)).collect::<Vec<_>>();
         assert_eq!([2, 3, 9].map(precede), [[false, false], [true, false], [true, true]]);
+        let newest = |last| {
+            let replayed = ReplayedEvents::one(0, Timestamp(50)).with(Some(ReplayedEvents::one(last, Timestamp(150))));
+            both.newest_beside(partition, replayed).map(|time| time.0)
+        };
+        assert_eq!([2, 3, 9].map(newest), [None, Some(99), Some(150)]);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{LatenessClock, Plan, SourcePlan};
 use crate::format_level::FormatLevel;
 use crate::ids::{Offset, PartitionId, SourceId};
-use crate::import::ImportedPast;
+use crate::import::{ImportedPast, ReplayedEvents};
 use crate::mutations::{Mutation, enabled};
 
 use crate::time::{Span, Timestamp};
@@ -152,6 +152,22 @@ impl SourcePlan {
             Some(import) if missing < import.until() => import.newest_missing(),
             _ => missing,
         }
+    }
+
+    /// Like [`Self::newest_missing`], for records of a partition before the offset `end`. The import does not make up for
+    /// replayed events: those that are `known`, and those that a record may be which followed the import of its time.
+    #[must_use]
+    pub fn newest_missing_in(
+        &self,
+        partition: PartitionId,
+        end: Offset,
+        newest: Timestamp,
+        known: Option<ReplayedEvents>,
+    ) -> Timestamp {
+        let possible = end.checked_sub(1).map(|last| ReplayedEvents::one(last, newest));
+        let replayed = known.filter(|known| known.last < end).into_iter().chain(possible);
+        let counting = replayed.filter_map(|replayed| self.past.import.as_ref()?.newest_beside(partition, replayed));
+        counting.fold(self.newest_missing(newest), Timestamp::max)
     }
 }
 

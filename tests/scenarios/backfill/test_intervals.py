@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from past_payments import DAY, LONG, PastPayments, iso, refused, seconds_of, view
+from past_payments import DAY, LONG, PastPayments, iso, refused, seconds_of, view, write_history
 from servers import PROGRAM, featuregrid, json_lines, run, until
 
 # Sums, sketches, lists and the rows of exact windows are all merged in their own way.
@@ -34,11 +34,11 @@ def append(node, payments, ago, *flags):
     return node.json("import", "payments", file, "--append", *interval[2:], *flags)[-1]
 
 
-def start(servers, payments, features=LONG, *flags, first_days=None, **source):
+def start(servers, payments, features=LONG, *flags, first_days=None, every="1s", **source):
     """A node with a store and, with `first_days`, a complete import of the events before so many days ago."""
     file = payments.file({"users": view(features)}, **source)
     payments.store = f"file://{servers.path('store')}"
-    flags = ["--definitions", file, "--ranges", 4, "--store", payments.store, "--history-every", "1s", *flags]
+    flags = ["--definitions", file, "--ranges", 4, "--store", payments.store, "--history-every", every, *flags]
     node = servers.node(*flags).ready()
     if first_days is not None:
         first = servers.write_lines("first.jsonl", payments.between(end=payments.ago(first_days)))
@@ -396,6 +396,16 @@ def test_verify_names_damage_in_a_replaced_import_but_not_its_deletion(servers, 
     featuregrid("snapshot", "verify", "--store", payments.store)
     flags = ["--events", payments.store, "--spine", spine, "-o", servers.path("training.jsonl"), "--wait", "5m"]
     assert "whose files are deleted or damaged" in featuregrid("training-set", definitions, *flags).stderr
+
+
+def test_training_set_waits_for_the_first_history_of_an_empty_topic(servers):
+    payments = PastPayments(servers, 100, 2)
+    node, file = start(servers, payments, LONG, every="1h", first_days=0)
+    spine = servers.write_lines("spine.jsonl", node.json("get", "users", "user=k1"))
+    command = ["training-set", file, "--events", payments.store, "--spine", spine, "-o", servers.path("training.jsonl")]
+    assert "use --wait 10m" in featuregrid(*command, check=False).stderr
+    write_history([node])
+    featuregrid(*command)
 
 
 def test_rows_that_were_served_with_a_partial_feature_are_counted_in_a_warning(servers):

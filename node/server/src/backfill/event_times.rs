@@ -22,8 +22,6 @@ pub(super) struct TopicEvent {
     pub(super) partition: PartitionId,
     pub(super) offset: Offset,
     pub(super) time: Timestamp,
-    /// The partition's maximum event time after its record.
-    pub(super) max: Timestamp,
 }
 
 pub(super) trait TopicEventVisitor: Send + 'static {
@@ -96,7 +94,6 @@ impl<V: TopicEventVisitor> PartitionScan<'_, V> {
         }
         let mut times = Vec::new();
         record.decode(&mut self.decoder, self.schemas, |event| times.extend(event.event_time))?;
-        let max = self.decoder.position().max;
-        Ok(times.into_iter().try_for_each(|time| self.visitor.visit(TopicEvent { partition, offset, time, max })))
+        Ok(times.into_iter().try_for_each(|time| self.visitor.visit(TopicEvent { partition, offset, time })))
     }
 }

@@ -16,7 +16,7 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::context::{BackfillContext, ChangeError};
 use crate::ingest::log_start::first_timestamps;
-use crate::past::{HistoryListing, ListedHistoryFile, NewestFiles, PastError};
+use crate::past::{HistoryListing, ListedHistoryFile, NewestFiles, PartitionHistory, PastError};
 
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -81,6 +81,12 @@ impl<'c> PastEvents<'c> {
     ) -> Result<BTreeMap<PartitionId, PartitionPast>, ChangeError> {
         let found = self.find_files(id, source, from, allow_gap).await?;
         Ok(found.into_iter().map(|(partition, found)| (partition, found.past)).collect())
+    }
+
+    /// The time of the newest event that the source lacks, with its import, if a partition is read as it was found.
+    pub(super) fn lacking(&self, source: &SourcePlan, partition: PartitionId, found: &PartitionPast) -> Timestamp {
+        let replays = self.history.of_partition(&source.name, partition).and_then(PartitionHistory::trimmed_replays);
+        source.newest_missing_in(partition, found.read.start.next, found.newest_missing, replays)
     }
 
     /// Like [`Self::find`], with the files of the event history.

@@ -267,9 +267,11 @@ impl BackfillDraft<'_> {
             let from = needed_from(source, new, self.source(id).clock);
             let in_log_from = source.log_needed_from(from);
             let mut missing = Timestamp::MIN;
+            let mut lacking = source.newest_missing(missing);
             for (partition, found) in past.find((id, source), in_log_from, self.change.allow_gap).await? {
                 self.request.partitions.insert(partition, found.read);
                 missing = missing.max(found.newest_missing);
+                lacking = lacking.max(past.lacking(source, partition, &found));
             }
             if source.table.is_some() && missing > Timestamp::MIN && !self.change.allow_gap {
                 let advice = "restore its files, or add --allow-gap and then run `featuregrid tables sync --compare`";
@@ -280,7 +282,7 @@ impl BackfillDraft<'_> {
             }
             self.lacks_records |= missing >= from.max(target.imported_until(id));
             let skipped = self.add_import(target, id, from - source.id_retention()).await?;
-            self.source(id).newest_missing = source.newest_missing(missing).max(skipped);
+            self.source(id).newest_missing = lacking.max(skipped);
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::import::ImportedPast;
 use featuregrid_protocol::plan::{BackfillPlan, Plan, SourcePlan};
 use featuregrid_protocol::position::OffsetVector;
-use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::time::Timestamp;
 
 use super::context::{BackfillContext, ChangeError};
 use super::event_times::{TopicEvent, TopicEventVisitor};
@@ -29,7 +29,7 @@ impl BackfillContext {
         for pass in [SeamPass::Beginning, SeamPass::End] {
             let newest = past.reached.max_event_time(id).unwrap_or(Timestamp::MAX);
             let Some(from) = seam.start_of(pass).filter(|from| *from <= newest) else { continue };
-            let scan = SeamScan { seam, pass, lateness: source.lateness_horizon() };
+            let scan = SeamScan { seam, pass };
             seam = self.scan_event_times(served, id, from, allow_gap, scan).await?.seam;
         }
         Ok(seam)
@@ -76,12 +76,11 @@ impl BackfillContext {
 struct SeamScan {
     seam: ImportSeam,
     pass: SeamPass,
-    lateness: Span,
 }
 
 impl TopicEventVisitor for SeamScan {
     fn visit(&mut self, event: TopicEvent) -> ControlFlow<()> {
-        self.seam.observe(self.pass, event.time, event.max - self.lateness)
+        self.seam.observe(self.pass, event.time)
     }
 }
 
@@ -92,7 +91,7 @@ struct ReplayCount {
 }
 
 impl TopicEventVisitor for ReplayCount {
-    fn visit(&mut self, TopicEvent { partition, offset, time, .. }: TopicEvent) -> ControlFlow<()> {
+    fn visit(&mut self, TopicEvent { partition, offset, time }: TopicEvent) -> ControlFlow<()> {
         self.events +=
             u64::from(self.times.contains(&time) && self.source.arrives_after_import(partition, offset, time));
         ControlFlow::Continue(())

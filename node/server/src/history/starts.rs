@@ -1,5 +1,6 @@
 //! Records where the event history begins, so that readers can tell a lost first file from a deleted one.
 
+use bytes::Bytes;
 use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::{try_get, try_list};
@@ -7,6 +8,7 @@ use featuregrid_protocol::codec;
 use featuregrid_protocol::history::{HistoryFileName, HistoryStarts};
 
 use super::EventHistoryError;
+use super::checksums::check_footer;
 use super::shared_record::update;
 
 /// The files of all sources, in the order of each partition.
@@ -35,8 +37,23 @@ pub(super) async fn record(store: &dyn ObjectStore, next: &HistoryFileName) -> R
     update(store, key, begin).await
 }
 
-/// Gives up the files before these. It must succeed before they are deleted.
-pub(super) async fn raise(store: &dyn ObjectStore, oldest: &[HistoryFileName]) -> Result<(), EventHistoryError> {
-    let raise = |starts: &mut HistoryStarts| oldest.iter().for_each(|file| starts.raise_to(file));
+/// Gives up the files before `oldest`. It must succeed before they are deleted. `with_import` has those of them whose
+/// source has an import, and which may therefore have replayed events.
+pub(super) async fn raise(
+    store: &dyn ObjectStore,
+    oldest: &[HistoryFileName],
+    with_import: Vec<&HistoryFileName>,
+) -> Result<(), EventHistoryError> {
+    let mut replays = Vec::new();
+    for file in with_import {
+        let stored = try_get(store, &ObjectKey::History(file.clone()), None).await;
+        let stored = stored.ok_or_else(|| EventHistoryError::UnknownOutcome(store.location()))?;
+        let footer = stored.and_then(|object| check_footer(&Bytes::from_owner(object.bytes)).ok());
+        replays.extend(footer.and_then(|footer| Some((file, footer.replayed?))));
+    }
+    let raise = |starts: &mut HistoryStarts| {
+        oldest.iter().for_each(|file| starts.raise_to(file));
+        replays.iter().for_each(|(file, replayed)| starts.add_replayed(file, *replayed));
+    };
     update(store, ObjectKey::HistoryStarts, raise).await
 }

@@ -547,7 +547,9 @@ impl WriterThread {
         let trimmed: BTreeSet<PartitionId> = expired.iter().map(|(partition, _)| *partition).collect();
         oldest_kept.retain(|partition, _| trimmed.contains(partition));
         if self.records_starts() && !expired.is_empty() {
-            starts::raise(store, &oldest_kept.into_values().collect::<Vec<_>>()).await?;
+            let with_import = expired.iter().filter(|(of, _)| plan.imported_until(of.source()) > Timestamp::MIN);
+            let with_import = with_import.map(|(_, name)| name).collect();
+            starts::raise(store, &oldest_kept.into_values().collect::<Vec<_>>(), with_import).await?;
         }
         let mut requests = RequestIdAllocator::new(entropy::number(), 0);
         for (_, name) in expired.into_iter().rev() {

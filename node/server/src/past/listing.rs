@@ -47,7 +47,12 @@ impl HistoryListing {
             let is_table = served.is_some_and(|plan| plan.source_id(source).is_some_and(|id| plan.is_table(id)));
             for (number, history) in partitions {
                 history.files.sort_by_key(|file| file.name.start());
-                history.extent = HistoryExtent { start: starts.get(source, *number), is_table, ..history.extent };
+                history.extent = HistoryExtent {
+                    start: starts.get(source, *number),
+                    replayed: starts.replayed(source, *number),
+                    is_table,
+                    ..history.extent
+                };
             }
         }
         Ok(listing)

@@ -4,6 +4,7 @@ use featuregrid_actors::history::{HistoryExtent, LostHistoryFile};
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_protocol::history::{HistoryFileMetadata, HistoryFileName, HistoryLink};
 use featuregrid_protocol::ids::Offset;
+use featuregrid_protocol::import::ReplayedEvents;
 use featuregrid_protocol::time::Timestamp;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use serde::{Deserialize, Serialize};
@@ -27,6 +28,8 @@ pub(crate) struct PartitionHistory {
 pub(crate) struct MissingRecords {
     /// None of their events is newer.
     pub(crate) newest_event: Timestamp,
+    /// The offset that follows them.
+    pub(crate) end: Offset,
     /// `None` if the history began after them, or was trimmed.
     pub(crate) lost: Option<DamagedObject>,
 }
@@ -47,6 +50,11 @@ impl PartitionHistory {
         Self { source: source.to_owned(), number, files: Vec::new(), extent: HistoryExtent::default() }
     }
 
+    /// The replayed events among those that `history.keep` has deleted.
+    pub(crate) fn trimmed_replays(&self) -> Option<ReplayedEvents> {
+        self.extent.replayed
+    }
+
     /// The same partition with some of its files, for a process that reads only these.
     pub(crate) fn with_files(&self, files: &[ListedHistoryFile]) -> Self {
         Self { source: self.source.clone(), files: files.to_vec(), ..*self }
@@ -61,7 +69,11 @@ impl PartitionHistory {
         after: Option<&HistoryLink>,
     ) -> Option<MissingRecords> {
         let gap = self.extent.gap(before, after)?;
-        Some(MissingRecords { newest_event: gap.newest_missing, lost: gap.lost.map(|file| self.lost(store, file)) })
+        Some(MissingRecords {
+            newest_event: gap.newest_missing,
+            end: gap.end,
+            lost: gap.lost.map(|file| self.lost(store, file)),
+        })
     }
 
     /// The error for an offset that was in the history, and that no file has now. `before` ends the file before it.

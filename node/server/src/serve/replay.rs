@@ -104,7 +104,7 @@ impl DeadLetterReplay<'_> {
     fn warnings(&self) -> Vec<String> {
         let Self { after_import, replaced, .. } = *self;
         let twice = (after_import > 0).then(|| format!(
-            "{after_import} of the records lie in the time of an import; if its files have them too, they count twice, even with an `event_id`, until you import that time again with --from and --until"
+            "{after_import} of the records lie in the time of an import; if its files have them too, they count twice, even with an `event_id`, and otherwise only while the event history or the topic has them; to settle that, import that time again with --from and --until"
         ));
         let left_out = (replaced > 0).then(|| format!(
             "{replaced} records are left out, because their time was imported after they had arrived; if the files lack one, select it with --partition and --offset"

@@ -134,7 +134,6 @@ impl<'a> CompletenessCheck<'a> {
         self.spine.views(self.plan)?;
         let mut reads = self.spine.reads(self.plan);
         reads.retain(|_, view| !self.replaced.contains(&self.plan.views[*view].source));
-        let nothing = SourceCoverage::default();
         let mut incomplete = IncompleteRows::default();
         for (number, row) in self.spine.rows.iter().enumerate() {
             let mut worst = None;
@@ -142,17 +141,20 @@ impl<'a> CompletenessCheck<'a> {
                 let Some((as_of, cutoff)) = row.query(*read) else { continue };
                 let view = &self.plan.views[*view];
                 let source = &self.plan.source_of(view).name;
-                let coverage = self.coverage.sources.get(source).unwrap_or(&nothing);
+                let coverage = self.coverage.sources.get(source);
+                let complete_until = coverage.and_then(|it| it.complete_until);
                 let gap = match (cutoff, self.mode) {
-                    (VisibilityCutoff::Token(token), _) if !covers(coverage, view.source, token) => Gap::Token,
-                    (_, TrainingMode::AsHappened) if coverage.complete_until < Some(as_of) => Gap::Time,
-                    (VisibilityCutoff::At(at), TrainingMode::AsKnown) if coverage.complete_until < Some(*at) => {
-                        Gap::Time
+                    (VisibilityCutoff::Token(token), _)
+                        if !coverage.is_some_and(|it| covers(it, view.source, token)) =>
+                    {
+                        Gap::Token
                     }
+                    (_, TrainingMode::AsHappened) if complete_until < Some(as_of) => Gap::Time,
+                    (VisibilityCutoff::At(at), TrainingMode::AsKnown) if complete_until < Some(*at) => Gap::Time,
                     _ => continue,
                 };
                 worst = worst.max(Some(gap));
-                incomplete.sources.insert(source.clone(), coverage.complete_until);
+                incomplete.sources.insert(source.clone(), complete_until);
             }
             match worst {
                 Some(Gap::Token) => incomplete.by_token += 1,

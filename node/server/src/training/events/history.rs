@@ -96,7 +96,7 @@ impl HistoryGroup {
             }
             if footer.is_missing {
                 let cause = "the topic deleted records before they were written to the event history";
-                self.report_missing(Path::new(&file.location), footer.to.max, cause, feed)?;
+                self.report_missing(Path::new(&file.location), footer.to.next, footer.to.max, cause, feed)?;
             }
             before = Some(footer.to);
             file.send(partition.source(), feed)?;
@@ -123,10 +123,11 @@ impl HistoryGroup {
         let Some(missing) = missing.filter(|missing| missing.newest_event >= ids_needed_from) else { return Ok(()) };
         let Some(lost) = missing.lost else {
             let cause = "the event history began late, or `history.keep` has trimmed it";
-            return self.report_missing(Path::new(&reader.place()), missing.newest_event, cause, feed);
+            return self.report_missing(Path::new(&reader.place()), missing.end, missing.newest_event, cause, feed);
         };
         reader.tolerate(&lost)?;
-        feed.missing(self.partition.source(), missing.newest_event)?;
+        let lacking = self.lacking(self.source(feed), missing.end, missing.newest_event);
+        feed.missing(self.partition.source(), lacking)?;
         let text = format!("{} is gone, so values lack its events", lost.object);
         feed.warn(Path::new(&reader.place()), text)
     }
@@ -135,19 +136,24 @@ impl HistoryGroup {
     fn report_missing(
         &self,
         place: &Path,
+        end: Offset,
         newest_event: Timestamp,
         cause: &str,
         feed: &mut EventFeed<'_, '_>,
     ) -> anyhow::Result<()> {
         let source = self.source(feed);
-        feed.missing(self.partition.source(), newest_event)?;
-        if newest_event < self.needed_from
-            || source.newest_missing(newest_event) <= source.newest_missing(Timestamp::MIN)
-        {
+        let lacking = self.lacking(source, end, newest_event);
+        feed.missing(self.partition.source(), lacking)?;
+        if newest_event < self.needed_from || lacking <= source.newest_missing(Timestamp::MIN) {
             return Ok(());
         }
         let name = &source.name;
         feed.warn(place, format!("{cause}; windows that reach the missing events of `{name}` have partial_coverage"))
+    }
+
+    /// The newest event that a source lacks without some records before `end`.
+    fn lacking(&self, source: &SourcePlan, end: Offset, newest_event: Timestamp) -> Timestamp {
+        source.newest_missing_in(self.partition, end, newest_event, self.history.trimmed_replays())
     }
 
     fn source<'p>(&self, feed: &EventFeed<'_, 'p>) -> &'p SourcePlan {

@@ -235,7 +235,7 @@ class Model:
             # Band: new files for the time of a gap may or may not close it.
             gap = replace(self.gap, due=NEVER) if new.start <= self.gap.due < new.until else self.gap
         else:
-            earlier = [record.event for record in counting] + (self.imported() if new.start == NEVER else [])
+            earlier = [record.event for record in counting] + self.imported() if new.start == NEVER else []
             # Band: the events before the first row were replaced by an earlier import, or were missing already.
             doubtful = [record.event for record in accepted] + self.imported()
             is_due = any(event.time < first for event in earlier)

@@ -49,7 +49,8 @@ class Evict(Action):
 
     def run(self, world):
         deployment, model = world.deployment, world.model
-        deployment.settings["--memory-budget"] = "48KiB"
+        # With half of this, what cannot be evicted may fill it, and a backfill then waits for memory.
+        deployment.settings["--memory-budget"] = "96KiB"
         world.restart()
 
         # The index stays in memory and must fit the budget. So few entities with long keys displace the others.

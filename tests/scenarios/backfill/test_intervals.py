@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from past_payments import DAY, LONG, PastPayments, iso, refused, seconds_of, view, write_history
-from servers import PROGRAM, featuregrid, json_lines, run, until
+from servers import PROGRAM, featuregrid, json_lines, until
 
 # Sums, sketches, lists and the rows of exact windows are all merged in their own way.
 WIDE = LONG | {
@@ -107,7 +107,6 @@ def test_thirty_appends_and_a_replaced_day_equal_one_import(servers, package, bu
         assert client.imports("payments") == intervals
 
 
-@pytest.mark.quick
 def test_python_appends_a_day_and_advises_its_own_arguments(servers, package):
     payments = PastPayments(servers, 600, 6)
     node, file = start(servers, payments, first_days=1)
@@ -124,6 +123,7 @@ def test_python_appends_a_day_and_advises_its_own_arguments(servers, package):
     assert payments.differing([node], file) == 0
 
 
+@pytest.mark.quick
 def test_append_adds_to_live_events_and_survives_a_restore(servers):
     payments = PastPayments(servers, 1_500, 5)
     node, file = start(servers, payments, WIDE, first_days=3)
@@ -389,7 +389,7 @@ def test_verify_names_damage_in_a_replaced_import_but_not_its_deletion(servers, 
     folder = Path(payments.store.removeprefix("file://"), "import/source=payments", replaced)
     [file] = [file for file in folder.iterdir() if (file.name == "index") == (which == "index")]
     file.write_bytes(file.read_bytes()[:-1])
-    verified = run(PROGRAM, "snapshot", "verify", "--store", payments.store, check=False)
+    verified = featuregrid("snapshot", "verify", "--store", payments.store, check=False)
     assert verified.returncode == 1 and f"{replaced}/{file.name} is damaged" in verified.stdout
     assert "damaged=1" in verified.stdout
     file.unlink()

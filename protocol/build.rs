@@ -38,6 +38,7 @@ fn wire() -> Result<(), Box<dyn std::error::Error>> {
         "ServiceDescription",
         "SinkSummary",
         "TableSummary",
+        "TableLoad",
     ] {
         builder = builder.type_attribute(format!(".featuregrid.v1.{name}"), "#[derive(serde::Serialize)]");
     }

@@ -1,27 +1,41 @@
 //! The loader of a table, which copies a topic or files to the table log (PROTOCOLS T).
 //!
-//! [`TableLoader`] has the decisions, and works through [`LoaderPorts`]. `topic` follows a topic, `files` takes files,
-//! `compare` finds the differences between a source and the rows, and `writer` appends segments.
+//! [`TableLoader`] has the decisions, and works through [`LoaderPorts`]. `topic` follows a topic. `files` takes files:
+//! `listing` finds them, `survey` reads them, `verdict` refuses some, and `ties` decides between their rows. `compare`
+//! finds the differences between a source and an undated table, and `dated` those of a dated one. `writer` appends
+//! segments, also for the `staging` of a change. [`SourceCheck`] applies the same rules to the files of a training set.
 
+mod check;
 mod compare;
+mod dated;
 mod files;
+mod listing;
 mod ports;
 mod spool;
+mod staging;
+mod survey;
+mod ties;
 mod topic;
 mod trial;
+mod verdict;
 mod writer;
 
 use std::sync::Arc;
 
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::SourceId;
-use featuregrid_protocol::plan::{Plan, SourcePlan, ViewPlan};
-use featuregrid_protocol::table_log::{SegmentHead, SourcePosition};
+use featuregrid_protocol::plan::{Plan, SourcePlan, TablePlan, ViewPlan};
+use featuregrid_protocol::table_log::{SegmentHead, SourcePosition, StagedLoad};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-pub use self::ports::{LoadError, LoaderPorts, RecordSort, SourceFile, TopicFingerprints, TopicOffsets, TopicState};
+pub use self::check::{CheckedSource, SourceCheck};
+pub use self::ports::{
+    FileShape, LoadError, LoaderPorts, RecordSort, SourceFile, TopicFingerprints, TopicOffsets, TopicState,
+};
+pub use self::staging::Staging;
 
-/// Why a loader looks at its source. Each includes those before it.
+/// Why a loader looks at its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum LoadMode {
     /// A source that was refused is read again only if it has changed.
@@ -29,8 +43,18 @@ pub enum LoadMode {
     Requested,
     /// Compare the whole source with the table.
     Compare,
-    /// Also delete all rows that the source lacks.
+    /// Compare, and load a source that would be refused as cut off or wrong.
     Accept,
+    /// Compare, and withdraw the rows that the files no longer have. From format level 4 on.
+    Prune,
+}
+
+impl LoadMode {
+    /// Whether a load in this mode does all that one in the other would.
+    #[must_use]
+    pub fn includes(self, other: Self) -> bool {
+        self == other || self > other && other != Self::Accept
+    }
 }
 
 #[derive(Debug)]
@@ -38,6 +62,7 @@ pub struct TableLoader {
     plan: Arc<Plan>,
     source: SourceId,
     ranges: u32,
+    staging: Option<Staging>,
     /// That of the last segment, with the position that has been reached since.
     head: SegmentHead,
     /// Whether this loader has been at the end of the source.
@@ -49,13 +74,25 @@ pub struct TableLoader {
 impl TableLoader {
     /// `head` is that of the last segment of the table log, or the default if there is none.
     #[must_use]
-    pub fn new(plan: Arc<Plan>, table: &ViewPlan, ranges: u32, mut head: SegmentHead) -> Self {
-        let rules = xxh3_64_with_seed(plan.source_of(table).origin().as_bytes(), table.measures[0].id.0);
-        if std::mem::replace(&mut head.cursor.rules, rules) != rules {
-            head.cursor.position = SourcePosition::Unknown;
-            head.cursor.expired_until = None;
+    pub fn new(
+        plan: Arc<Plan>,
+        table: &ViewPlan,
+        ranges: u32,
+        mut head: SegmentHead,
+        staging: Option<Staging>,
+    ) -> Self {
+        let source = plan.source_of(table);
+        let rules = if source.level >= FormatLevel::FOUR { source.loading_rules() } else { source.origin() };
+        let rules = xxh3_64_with_seed(rules.as_bytes(), table.measures[0].id.0);
+        let cursor = &mut head.cursor;
+        if std::mem::replace(&mut cursor.rules, rules) != rules || !staging::continues(&cursor.ledger, &plan, staging) {
+            cursor.position = SourcePosition::Unknown;
+            cursor.expired_until = None;
         }
-        Self { source: table.source, plan, ranges, head, is_running: false, refusal: None }
+        cursor.ledger.stage = staging.map(|Staging { index, .. }| {
+            cursor.ledger.stage.filter(|stage| stage.index == index).unwrap_or(StagedLoad { index, end: None })
+        });
+        Self { source: table.source, plan, ranges, staging, head, is_running: false, refusal: None }
     }
 
     /// Appends what the source has now and the table log lacks.
@@ -63,7 +100,7 @@ impl TableLoader {
     /// # Errors
     /// After [`LoadError::Interrupted`], continue with a new loader at the end of the table log.
     pub fn load(&mut self, ports: &impl LoaderPorts, mode: LoadMode) -> Result<(), LoadError> {
-        match self.source_plan().table.as_ref().and_then(|table| table.files.as_ref()) {
+        match self.source_plan().files() {
             Some(_) => self.load_files(ports, mode)?,
             None => self.load_topic(ports, mode)?,
         }
@@ -78,6 +115,35 @@ impl TableLoader {
 
     fn source_plan(&self) -> &SourcePlan {
         &self.plan.sources[usize::from(self.source.0)]
+    }
+
+    /// Whether the table log may have what only format level 4 knows: ledgers, names of files, withdrawals and stages.
+    fn has_ledger(&self) -> bool {
+        self.source_plan().level >= FormatLevel::FOUR
+    }
+
+    /// Whether a backfill waits for this load.
+    fn is_awaited(&self) -> bool {
+        self.head.cursor.ledger.stage.is_some_and(|stage| stage.end.is_none())
+    }
+
+    /// Whether the rows of the table are those of another source, so that none of them is worth keeping.
+    fn starts_over(&self) -> bool {
+        self.is_awaited() && self.staging.is_some_and(|staging| staging.has_new_source)
+    }
+
+    /// Refuses a load that would delete too many of the `rows` of the table.
+    fn check_missing(&self, missing: u64, rows: u64, mode: LoadMode) -> Result<(), LoadError> {
+        let source = self.source_plan();
+        let allowed = table_of(source).max_missing;
+        if mode == LoadMode::Accept || self.starts_over() || allowed.allows(missing, rows) {
+            return Ok(());
+        }
+        Err(LoadError::Refused(format!(
+            "{} lacks {missing} of the {rows} rows of the table, and `max_missing` is {allowed}; correct it, raise that share, or delete them with `featuregrid tables sync {} --accept`",
+            source.origin(),
+            source.name
+        )))
     }
 
     /// Runs `load`, unless it has refused the source in the same `state`.
@@ -95,3 +161,10 @@ impl TableLoader {
         loaded
     }
 }
+
+fn table_of(source: &SourcePlan) -> &TablePlan {
+    source.table.as_ref().unwrap_or_else(|| unreachable!("`{}` is loaded, but is no table", source.name))
+}
+
+#[cfg(test)]
+mod tests;

@@ -159,6 +159,13 @@ groups:
         annotations:
           summary: "Table {{ $labels.table }} refuses its source and serves earlier rows"
           runbook_url: RUNBOOK.md#featuregridtableisrefused
+      - alert: FeaturegridTableRejectsRows
+        expr: max by (table) (featuregrid_table_load_rows{outcome="rejected"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The last load of table {{ $labels.table }} has rejected rows"
+          runbook_url: RUNBOOK.md#featuregridtablerejectsrows
       - alert: FeaturegridTableLags
         expr: featuregrid_table_lag_seconds > 600
         for: 5m

@@ -28,8 +28,10 @@ pub const VECTOR_NUMBERS_MAX: u16 = 4096;
 pub const REPLY_VECTOR_BYTES_MAX: usize = 32 << 20;
 /// The files of one table. Each segment of its log lists them.
 pub const TABLE_FILES_MAX: usize = 10_000;
-/// The versions that a table has of one row.
+/// The versions that a table has of one row, up to the time of its newest load.
 pub const ROW_VERSIONS_MAX: usize = 64;
+/// The versions of one row that are dated ahead: three weeks of quarter hours. Each read passes over them.
+pub const ROW_VERSIONS_AHEAD_MAX: usize = 2048;
 /// The records at which a segment of a table log ends.
 pub const SEGMENT_BYTES: usize = 8 << 20;
 /// The rows of a table at which a frame ends (trace T16).

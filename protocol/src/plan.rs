@@ -18,6 +18,7 @@ mod key_spelling;
 mod missing;
 mod operator;
 mod past;
+mod row_share;
 mod session;
 pub mod sink;
 mod table;
@@ -41,9 +42,10 @@ pub use operator::{
     VarianceKind,
 };
 pub use past::{EarlierTimeRules, IdAnchor, IdRules, SourcePast};
+pub use row_share::RowShare;
 use serde::{Deserialize, Serialize};
 pub use session::SessionWindow;
-pub use table::{DatedRows, TableField, TableFiles, TablePlan, TableRow, TableValue};
+pub use table::{DateOrder, DatedRows, DecimalMark, TableField, TableFiles, TablePlan, TableRow, TableValue};
 pub use undated::UndatedPolicy;
 
 use crate::expression::{Expression, ValueType};

@@ -6,13 +6,20 @@
 //! record    key, payload, number of headers, then the name and the value of each
 //! ```
 //!
-//! Numbers are varints. Bytes that may be absent are preceded by their length plus one, or else by 0.
+//! Numbers are varints. Bytes that may be absent are preceded by their length plus one, or else by 0. From format
+//! level 4 on, the head is of another kind, which also has the `ledger`.
+
+mod ledger;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+pub use self::ledger::{
+    FileFacts, LoadReport, LoadedFile, LoggedVersions, PathHash, StagedLoad, TableLedger, TimeRange,
+};
 use crate::codec::{self, CodecError, StoredRecord};
+use crate::format_level::FormatLevel;
 use crate::ids::{Offset, TopicId};
 use crate::position::RecordFingerprint;
 use crate::time::{Span, Timestamp};
@@ -69,6 +76,9 @@ pub struct LoaderCursor {
     pub retained_rows: Option<u64>,
     /// How long after their newest timestamp the last files of a dated table were loaded.
     pub arrival_delay: Option<Span>,
+    /// Below format level 4, only the node of the loader has it.
+    #[serde(skip)]
+    pub ledger: TableLedger,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,7 +108,20 @@ impl StoredRecord for SealedHead {
     const NAME: &'static str = "segment of a table log";
 }
 
+#[derive(Serialize, Deserialize)]
+struct HeadWithLedger(SealedHead, TableLedger);
+
+impl StoredRecord for HeadWithLedger {
+    const KIND: u16 = 61;
+    const VERSION: u16 = 1;
+    const NAME: &'static str = SealedHead::NAME;
+}
+
 impl TableRecord {
+    pub fn add_header(&mut self, name: impl Into<String>, value: impl Into<Vec<u8>>) {
+        self.headers.push((name.into(), Some(value.into())));
+    }
+
     /// Roughly its size in a segment.
     #[must_use]
     pub fn bytes(&self) -> usize {
@@ -139,12 +162,26 @@ fn take_bytes(input: &mut ByteReader<'_>) -> Result<Option<Vec<u8>>, CorruptStat
 }
 
 fn take_head(input: &mut ByteReader<'_>) -> Result<SealedHead, CodecError> {
-    codec::decode(&take_bytes(input).ok().flatten().ok_or(CodecError::Foreign(SealedHead::NAME))?)
+    let bytes = take_bytes(input).ok().flatten().ok_or(CodecError::Foreign(SealedHead::NAME))?;
+    match codec::decode(&bytes) {
+        Ok(HeadWithLedger(mut sealed, ledger)) => {
+            sealed.0.cursor.ledger = ledger;
+            Ok(sealed)
+        }
+        Err(CodecError::Kind { .. }) => codec::decode(&bytes),
+        Err(error) => Err(error),
+    }
 }
 
 impl SegmentHead {
-    /// So many bytes at the start of a segment hold its head, also with the most files or partitions.
-    pub const BYTES_MAX: u64 = 256 << 10;
+    /// So many bytes at the start of a segment hold its head, unless the table has thousands of files.
+    pub const USUAL_BYTES: u64 = 256 << 10;
+
+    /// Whether the head is longer than these first bytes of its segment.
+    #[must_use]
+    pub fn exceeds(start: &[u8]) -> bool {
+        take_bytes(&mut ByteReader(start)).is_err()
+    }
 
     /// # Errors
     /// The object is damaged, or of a newer release.
@@ -156,11 +193,15 @@ impl SegmentHead {
 impl TableSegment {
     /// # Errors
     /// The head is too large, or memory for the compression runs out.
-    pub fn encode(&self) -> Result<Vec<u8>, CodecError> {
+    pub fn encode(&self, level: FormatLevel) -> Result<Vec<u8>, CodecError> {
         let mut records = Vec::new();
         self.records.iter().for_each(|record| record.put(&mut records));
         let records = zstd::bulk::compress(&records, 1).map_err(|_| CodecError::Body(SealedHead::NAME))?;
-        let head = codec::encode(&SealedHead(self.head.clone(), crc32c::crc32c(&records)))?;
+        let sealed = SealedHead(self.head.clone(), crc32c::crc32c(&records));
+        let head = match level >= FormatLevel::FOUR {
+            true => codec::encode(&HeadWithLedger(sealed, self.head.cursor.ledger.clone()))?,
+            false => codec::encode(&sealed)?,
+        };
         let mut out = Vec::new();
         put_bytes(Some(&head), &mut out);
         out.extend(records);
@@ -206,6 +247,7 @@ mod tests {
             expired_until: Some(Timestamp(1)),
             retained_rows: Some(2),
             arrival_delay: Some(Span(3)),
+            ledger: TableLedger { stale_rows: 4, ..TableLedger::default() },
         };
         let head = SegmentHead { first: 10, end: 13, load_time: Timestamp(8), cursor };
         TableSegment { head, records: vec![row, TableRecord::default()] }
@@ -213,7 +255,7 @@ mod tests {
 
     #[test]
     fn segment_keeps_empty_and_absent_bytes_apart_and_shows_all_damage() {
-        let bytes = segment().encode().unwrap();
+        let bytes = segment().encode(FormatLevel::FOUR).unwrap();
         assert_eq!(TableSegment::decode(&bytes).unwrap(), segment());
         for at in 0..bytes.len() {
             assert!(TableSegment::decode(&bytes[..at]).is_err(), "cut at {at}");
@@ -221,6 +263,15 @@ mod tests {
             changed[at] ^= 0x10;
             assert!(TableSegment::decode(&changed).is_err(), "changed at {at}");
         }
+    }
+
+    #[test]
+    fn segment_of_level_three_has_no_ledger() {
+        let mut segment = segment();
+        let bytes = segment.encode(FormatLevel::THREE).unwrap();
+        segment.head.cursor.ledger = TableLedger::default();
+        assert_eq!(TableSegment::decode(&bytes).unwrap(), segment);
+        assert!(SegmentHead::exceeds(&bytes[..20]) && !SegmentHead::exceeds(&bytes));
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 pub(crate) mod codec;
 mod request_size;
+mod table_load;
 mod column;
 mod description;
 mod request;

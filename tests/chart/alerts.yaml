@@ -317,6 +317,20 @@ tests:
               summary: "Table a refuses its source and serves earlier rows"
               runbook_url: RUNBOOK.md#featuregridtableisrefused
 
+  - name: FeaturegridTableRejectsRows
+    interval: 1m
+    input_series:
+      - { series: 'featuregrid_table_load_rows{table="a",outcome="rejected"}', values: '3x60' }
+      - { series: 'featuregrid_table_load_rows{table="b",outcome="loaded"}', values: '3x60' }
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: FeaturegridTableRejectsRows
+        exp_alerts:
+          - exp_labels: { severity: warning, table: a }
+            exp_annotations:
+              summary: "The last load of table a has rejected rows"
+              runbook_url: RUNBOOK.md#featuregridtablerejectsrows
+
   - name: FeaturegridTableLags
     interval: 1m
     input_series:

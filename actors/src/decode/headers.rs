@@ -34,6 +34,15 @@ impl<'a> RecordHeaders<'a> {
     pub const REJECTED_OFFSET: &'static str = "featuregrid-rejected-offset";
     /// In a table log, the canonical key of a row that a comparison deletes.
     pub const ROW_KEY: &'static str = "featuregrid-key";
+    /// In the log of a dated table, the name of the file of a row.
+    pub const FILE: &'static str = "featuregrid-file";
+    /// In the log of a dated table, the timestamp of a row that is withdrawn, in microseconds. The record is the earlier
+    /// row that is in force again, or else a deletion.
+    pub const WITHDRAWS: &'static str = "featuregrid-withdraws";
+    /// In a table log, the control index of the backfill for which a record was loaded.
+    pub const STAGE: &'static str = "featuregrid-stage";
+    /// In the log of a table of files, this and the name of a column name its vector, as little-endian floats.
+    pub const VECTOR_PREFIX: &'static str = "featuregrid-vector-";
 
     #[must_use]
     pub fn new(headers: &'a dyn LazyHeaders) -> Self {
@@ -42,7 +51,9 @@ impl<'a> RecordHeaders<'a> {
 
     /// Whether only the loader of a table may set this header in a table log.
     pub(crate) fn is_of_loader(name: &[u8]) -> bool {
-        [Self::FIRST_TIMESTAMP, Self::ROW_KEY].iter().any(|own| own.as_bytes() == name)
+        [Self::FIRST_TIMESTAMP, Self::ROW_KEY, Self::FILE, Self::WITHDRAWS, Self::STAGE]
+            .iter()
+            .any(|own| own.as_bytes() == name)
     }
 
     /// Passes each name and value to `visit`, in order.
@@ -67,7 +78,11 @@ impl<'a> RecordHeaders<'a> {
     /// The value of [`Self::REJECTED_OFFSET`].
     #[must_use]
     pub fn rejected_offset(self) -> Option<Offset> {
-        str::from_utf8(self.last(Self::REJECTED_OFFSET)?).ok()?.parse().ok()
+        self.number(Self::REJECTED_OFFSET)
+    }
+
+    pub(crate) fn number<T: std::str::FromStr>(self, name: &str) -> Option<T> {
+        str::from_utf8(self.last(name)?).ok()?.parse().ok()
     }
 
     #[must_use]

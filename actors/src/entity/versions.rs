@@ -10,7 +10,7 @@
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::limits::ROW_VERSIONS_MAX;
 use featuregrid_protocol::mutations::{Mutation, enabled};
-use featuregrid_protocol::row::{Row, unpack_values};
+use featuregrid_protocol::row::{RESTORED_ROW, Row, unpack_values};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 
@@ -28,6 +28,14 @@ pub(crate) struct RowVersion<'a> {
 }
 
 impl RowVersion<'_> {
+    /// The version itself, or the earlier one that stands in the place of a withdrawn one.
+    pub(crate) fn original(self) -> Self {
+        match self.words {
+            [RESTORED_ROW, time, words @ ..] => Self { time: Timestamp(*time as i64), words, ..self },
+            _ => self,
+        }
+    }
+
     /// Whether it is a row that has not expired at `time`.
     pub(crate) fn holds_at(&self, table: &TableShape, time: Timestamp) -> bool {
         !self.words.is_empty() && !table.has_expired(self.time, time)
@@ -51,6 +59,16 @@ impl<M: PageMemory> EntityPage<'_, M> {
         })
     }
 
+    /// The version that decides a read at `time`.
+    pub(crate) fn version_at(&self, time: Timestamp) -> Option<RowVersion<'_>> {
+        self.versions().take_while(|version| version.time <= time).last().map(RowVersion::original)
+    }
+
+    /// The versions that count towards [`ROW_VERSIONS_MAX`], if the newest load was at `loaded`.
+    pub(crate) fn limited_versions(&self, table: &TableShape, loaded: Timestamp) -> usize {
+        self.versions().take_while(|version| !table.keeps_rows_ahead || version.time <= loaded).count()
+    }
+
     pub(super) fn add_version(&mut self, row: &Row<'_>) {
         let time = row.head.ts;
         let offset = row.head.place.offset();
@@ -64,10 +82,21 @@ impl<M: PageMemory> EntityPage<'_, M> {
             |other: &RowVersion<'_>| other.time == time || other.time > time && enabled(Mutation::T6LastLoadedWins);
         let before = self.versions().take_while(|other| other.time < time).map(|other| other.len()).sum();
         let replaced = self.versions().filter(is_replaced).map(|other| other.len()).sum();
-        let head = [time.0 as u64, offset, words.len() as u64];
-        let place = self.splice(before, replaced, HEAD_WORDS + words.len());
-        place.iter_mut().zip(head.into_iter().chain(words)).for_each(|(place, word)| *place = word);
+        self.write_version(before, replaced, [time.0 as u64, offset], words);
         self.note_newest();
+    }
+
+    /// Writes a version, with its time and offset in `head`, over `removed` words from `start` on.
+    fn write_version(
+        &mut self,
+        start: usize,
+        removed: usize,
+        head: [u64; 2],
+        words: impl ExactSizeIterator<Item = u64>,
+    ) {
+        let place = self.splice(start, removed, HEAD_WORDS + words.len());
+        let all = head.into_iter().chain([words.len() as u64]).chain(words);
+        place.iter_mut().zip(all).for_each(|(place, word)| *place = word);
     }
 
     /// Drops the versions that no read at `from` or later needs.
@@ -77,7 +106,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
             |it: &RowVersion<'_>| if table.is_dated { !table.has_expired(it.time, from) } else { !it.words.is_empty() };
         let in_force = self.versions().take_while(|version| version.time <= from).enumerate().last();
         let past = in_force.map_or(0, |(at, version)| at + usize::from(!is_needed(&version)));
-        let dropped = past.max(self.versions().count().saturating_sub(ROW_VERSIONS_MAX));
+        let dropped = past.max(self.limited_versions(table, from + self.shape.slack).saturating_sub(ROW_VERSIONS_MAX));
         if dropped > 0 {
             self.splice(0, self.versions().take(dropped).map(|version| version.len()).sum(), 0);
             self.note_newest();
@@ -117,7 +146,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
             return Err(CorruptState("a page has an unknown version"));
         }
         let count = input.count()?;
-        for _ in 0..count.min(ROW_VERSIONS_MAX) {
+        for _ in 0..if table.keeps_rows_ahead { count } else { count.min(ROW_VERSIONS_MAX) } {
             let time = Timestamp(input.word()?);
             let offset = input.small()?;
             let words: Vec<u64> =
@@ -126,9 +155,10 @@ impl<M: PageMemory> EntityPage<'_, M> {
                 return Err(CorruptState("the versions of a row are not sorted"));
             }
             if !words.is_empty() {
-                unpack_values(&table.row, &words)?;
+                unpack_values(&table.row, RowVersion { time, offset, words: &words }.original().words)?;
             }
-            self.insert_version(time, offset, words.into_iter());
+            self.write_version(self.tiles_end() - self.tiles_at(), 0, [time.0 as u64, offset], words.into_iter());
+            self.set_newest_tiled(time);
         }
         if count > 0 && input.0.is_empty() { Ok(()) } else { Err(CorruptState("a row has no versions, or too many")) }
     }

@@ -142,7 +142,7 @@ impl Shard {
             let page = EntityPage::open(shape, &mut memory);
             if let Some(table) = &shape.table {
                 let time = explanation.reading.evaluation_time;
-                explanation.version = page.versions().take_while(|it| it.time <= time).last().map(|it| VersionFacts {
+                explanation.version = page.version_at(time).map(|it| VersionFacts {
                     since: it.time,
                     offset: it.offset,
                     is_deletion: it.words.is_empty(),

@@ -38,7 +38,6 @@ impl Shard {
         let entry = self.scratch.buckets[0].and_then(|bucket| state.tables[ladder].get_bucket_mut(bucket));
         let mut memory = entry.map(|entry| self.slab.lend(&mut entry.slot));
         let page = memory.as_mut().map(|memory| EntityPage::open(shape, memory));
-        let versions = page.iter().flat_map(EntityPage::versions);
         let time = match as_of {
             AsOf::At(time) => time,
             AsOf::Now { clock } if table.is_dated => clock,
@@ -46,9 +45,10 @@ impl Shard {
             AsOf::Now { clock } => page.as_ref().map_or(clock, |page| clock.max(page.newest())),
         };
         let is_before_keep = time < t_max - shape.slack;
-        let in_force = versions.clone().take_while(|version| version.time <= time).last();
+        let in_force = page.as_ref().and_then(|page| page.version_at(time));
         let in_force = in_force.filter(|_| !(is_before_keep && enabled(Mutation::J7LimitOfWholeTable)));
-        let is_unknown = in_force.is_none() && (is_before_keep || versions.count() == ROW_VERSIONS_MAX);
+        let is_full = || page.as_ref().is_some_and(|page| page.limited_versions(table, t_max) >= ROW_VERSIONS_MAX);
+        let is_unknown = in_force.is_none() && (is_before_keep || is_full());
         let absent = if is_unknown { ValueStatus::OutOfRange } else { ValueStatus::NotFound };
         let row = in_force.filter(|version| version.holds_at(table, time));
         // Pages are checked when they are decoded.

@@ -1,35 +1,29 @@
-//! Loads the files of a table: all of them as its rows, or, if it is dated, each new one as further versions.
+//! Loads the files of a table: reads those that have changed, and notes them in the ledger.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use featuregrid_protocol::limits::TABLE_FILES_MAX;
-use featuregrid_protocol::plan::{DatedRows, TablePlan};
-use featuregrid_protocol::table_log::{SourcePosition, TableRecord};
-use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_protocol::varint::ByteReader;
+use featuregrid_protocol::ids::Offset;
+use featuregrid_protocol::plan::SourcePlan;
+use featuregrid_protocol::table_log::{LoadReport, LoadedFile, PathHash, SourcePosition, TableLedger};
+use featuregrid_protocol::time::Span;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::compare::SortedSource;
-use super::ports::{LoadError, LoaderPorts, RecordSort, SourceFile};
-use super::spool::record_bytes;
-use super::trial::VersionDecoder;
+use super::ports::{LoadError, LoaderPorts, SourceFile};
+use super::survey::{FileSurvey, SurveyedFile, shown};
+use super::ties::{self, TieBreaker};
+use super::verdict::{self, Acceptance, FileJudge};
 use super::writer::SegmentWriter;
-use super::{LoadMode, TableLoader};
+use super::{LoadMode, TableLoader, table_of};
 
-/// The file with which Spark and Hadoop complete a folder.
-const SUCCESS: &str = "_SUCCESS";
+/// A file has stopped changing when it has been the same for so long. Writers flush more often, and `sync` waits for it.
+const QUIET: Span = Span::seconds(2);
+/// More would hide the other warnings.
+pub(super) const TIE_WARNINGS_MAX: usize = 3;
 
 impl SourceFile {
     /// Stored in the table log.
     fn version(&self) -> u64 {
         xxh3_64(format!("{} {} {} {}", self.bytes, self.modified.0, self.etag, self.name).as_bytes())
-    }
-
-    /// Markers, checksums and unfinished files begin with `.` or `_`, or lie in such a folder.
-    fn has_rows(&self) -> bool {
-        let mut parts = self.name.rsplit('/');
-        let is_hidden = |part: &str| part.starts_with(['.', '_']);
-        !parts.next().is_some_and(is_hidden) && !parts.any(|folder| is_hidden(folder) && !folder.contains('='))
     }
 }
 
@@ -37,128 +31,171 @@ fn versions(files: &[SourceFile]) -> BTreeSet<u64> {
     files.iter().map(SourceFile::version).collect()
 }
 
-fn row_record(payload: &[u8]) -> TableRecord {
-    TableRecord { payload: Some(payload.to_vec()), ..TableRecord::default() }
-}
-
 impl TableLoader {
     pub(super) fn load_files(&mut self, ports: &impl LoaderPorts, mode: LoadMode) -> Result<(), LoadError> {
         let files = self.list(ports)?;
+        let dated = table_of(self.source_plan()).dated;
+        let cursor = &self.head.cursor;
+        let no_files = (dated.is_some() && files.is_empty())
+            .then(|| LoadError::Waiting(format!("{} has no files with rows", self.source_plan().origin())));
+        if let Some(error) = no_files.clone().filter(|_| cursor.first_load.is_none() || self.starts_over()) {
+            return Err(error);
+        }
         let listed = versions(&files);
-        let is_loaded = matches!(&self.head.cursor.position, SourcePosition::Files(loaded) if *loaded == listed);
-        if is_loaded && mode < LoadMode::Compare && self.head.cursor.first_load.is_some() {
-            return Ok(());
+        let is_loaded = matches!(&cursor.position, SourcePosition::Files(loaded) if *loaded == listed)
+            && cursor.ledger.files.values().all(|file| file.is_gone || file.version.is_some());
+        if is_loaded && mode < LoadMode::Compare {
+            SegmentWriter::new(ports, self).finish_unless_empty()?;
+        } else {
+            let state = listed.iter().fold(0, |all, version| all ^ version);
+            self.unless_refused((state, mode), |this| match dated {
+                Some(dated) => this.load_dated(ports, &files, dated, mode),
+                None => this.load_undated(ports, &files, mode),
+            })?;
         }
-        let state = listed.iter().fold(0, |all, version| all ^ version);
-        self.unless_refused((state, mode), |this| match this.source_plan().table {
-            Some(TablePlan { dated: Some(dated), keep, .. }) => this.append_files(ports, &files, (dated, keep), mode),
-            _ => this.compare_files(ports, &files, mode),
-        })
+        no_files.filter(|_| mode != LoadMode::Prune).map_or(Ok(()), Err)
     }
 
-    /// The files that have rows. Of equal keys or times, the later file counts.
-    fn list(&self, ports: &impl LoaderPorts) -> Result<Vec<SourceFile>, LoadError> {
-        let source = self.source_plan();
-        let origin = source.origin();
-        let (mut files, others): (Vec<_>, Vec<_>) = ports.files()?.into_iter().partition(SourceFile::has_rows);
-        if others.iter().any(|file| file.name.split('/').any(|folder| matches!(folder, "_delta_log" | ".hoodie"))) {
-            let advice = "the files of a Delta or Hudi table include deleted rows; export it as plain Parquet";
-            return Err(LoadError::Refused(format!("{origin}: {advice}")));
-        }
-        if files.len() > TABLE_FILES_MAX {
-            let count = files.len();
-            return Err(LoadError::Refused(format!(
-                "{origin} has {count} files; the limit is {TABLE_FILES_MAX}: remove old ones"
-            )));
-        }
-        if source.table.as_ref().is_some_and(|table| table.dated.is_some()) {
-            files.sort_by(|one, other| (one.modified, &one.name).cmp(&(other.modified, &other.name)));
-            return if files.is_empty() {
-                Err(LoadError::Waiting(format!("{origin} has no files with rows")))
-            } else {
-                Ok(files)
-            };
-        }
-        let completed = others.iter().find(|file| file.name == SUCCESS).map(|marker| marker.modified);
-        let is_complete = match &files[..] {
-            [only] if only.name.is_empty() => true,
-            _ => completed.is_some_and(|at| files.iter().all(|file| file.modified <= at)),
-        };
-        if !is_complete {
-            return Err(LoadError::Waiting(format!(
-                "{origin} is not complete; write the file {SUCCESS} after all others"
-            )));
-        }
-        files.sort_by(|one, other| one.name.cmp(&other.name));
-        Ok(files)
+    /// Whether the ledger cannot tell what differs between the files and the table.
+    pub(super) fn compares_all(&self, mode: LoadMode) -> bool {
+        let cursor = &self.head.cursor;
+        mode >= LoadMode::Compare || cursor.position == SourcePosition::Unknown || cursor.ledger.report.is_none()
     }
 
-    fn compare_files(
-        &mut self,
-        ports: &impl LoaderPorts,
+    /// Reads the files that the ledger does not have as they are listed, or else all. Then it judges all of them.
+    pub(super) fn survey<P: LoaderPorts>(
+        &self,
+        ports: &P,
         files: &[SourceFile],
+        reads_all: bool,
         mode: LoadMode,
-    ) -> Result<(), LoadError> {
-        let mut source = SortedSource::new(ports, self)?;
-        let mut read = |file| ports.read_file(file, &mut |row| source.add(0, Timestamp::MAX, row_record(row)));
-        let result = files.iter().try_for_each(&mut read);
-        // A file that is still being written may look damaged, or complete (trace T9).
-        if self.list(ports)? != files {
-            return Err(LoadError::Interrupted);
-        }
-        result?;
-        source.decoder.require_usable(&self.source_plan().origin())?;
-        self.compare(source, (SourcePosition::Files(versions(files)), false), mode)
-    }
-
-    /// A file that is refused does not hold up the others.
-    fn append_files(
-        &mut self,
-        ports: &impl LoaderPorts,
-        files: &[SourceFile],
-        (dated, keep): (DatedRows, Span),
-        mode: LoadMode,
-    ) -> Result<(), LoadError> {
-        let origin = self.source_plan().origin();
-        let mut writer = SegmentWriter::new(ports, &mut self.head);
-        let loaded = match &writer.cursor.position {
-            SourcePosition::Files(loaded) if mode < LoadMode::Compare => loaded & &versions(files),
-            _ => BTreeSet::new(),
-        };
-        let new: Vec<&SourceFile> = files.iter().filter(|file| !loaded.contains(&file.version())).collect();
-        writer.cursor.position = SourcePosition::Files(loaded);
-        let mut refusal = Ok(());
-        let mut newest = None;
-        for file in new {
-            let mut decoder = VersionDecoder::new(&self.plan, self.source);
-            let mut rows = ports.sort()?;
-            let mut expired_until = None;
-            let read = ports.read_file(file, &mut |row| {
-                let record = row_record(row);
-                let time = decoder.decode(ports, &record)?.time;
-                newest = newest.max(time);
-                match time.zip(dated.ttl).map(|(time, ttl)| time + ttl).filter(|end| *end < ports.now() - keep) {
-                    Some(end) => expired_until = expired_until.max(Some(end)),
-                    None => rows.push(0, &record_bytes(&record))?,
-                }
-                Ok(())
+    ) -> Result<FileSurvey<P::Sort>, LoadError> {
+        let listed_at = ports.now();
+        let mut survey = FileSurvey::new(&self.plan, self.source, listed_at, ports.sort()?);
+        let mut read = Vec::new();
+        for (place, file) in files.iter().enumerate() {
+            let before = self.head.cursor.ledger.files.get(&PathHash::of(&file.name)).filter(|_| !self.starts_over());
+            let version = file.version();
+            let facts = before.map(|before| before.facts.clone()).unwrap_or_default();
+            let name = file.name.clone();
+            survey.files.push(SurveyedFile {
+                name,
+                version,
+                before: before.cloned(),
+                facts,
+                ..SurveyedFile::default()
             });
-            match read.and_then(|()| decoder.require_usable(format!("{origin}/{}", file.name).trim_end_matches('/'))) {
-                Ok(()) => rows.finish(|_, item| writer.push(TableRecord::take(&mut ByteReader(item))?))?,
-                Err(refused @ LoadError::Refused(_)) => {
-                    refusal = refusal.and(Err(refused));
-                    continue;
+            if reads_all || before.is_none_or(|before| before.version != Some(version)) {
+                read.push(place);
+                match survey.read(place, |take| ports.read_file(file, take)) {
+                    Err(damage @ LoadError::Refused(_)) => survey.files[place].obstacle = Some(damage),
+                    other => other?,
                 }
-                Err(error) => return Err(error),
-            }
-            writer.cursor.expired_until = writer.cursor.expired_until.max(expired_until);
-            if let SourcePosition::Files(loaded) = &mut writer.cursor.position {
-                loaded.insert(file.version());
             }
         }
-        if let Some(newest) = newest.filter(|_| writer.cursor.first_load.is_some() && mode < LoadMode::Compare) {
-            writer.cursor.arrival_delay = Some(ports.now() - (newest - dated.delay));
+        let source = self.source_plan();
+        let origin = &source.origin();
+        // A file that is still being written may look damaged, or complete (trace T9).
+        if let Some(modified) = read.iter().map(|place| files[*place].modified).max() {
+            ports.pause((modified.min(listed_at) + QUIET - ports.now()).max(Span(0)))?;
+            let again = versions(&self.list(ports)?);
+            for place in read.into_iter().filter(|place| !again.contains(&files[*place].version())) {
+                let why = format!("{} is still being written", shown(origin, &files[place].name));
+                survey.files[place].obstacle = Some(LoadError::Waiting(why));
+            }
+            if table_of(source).dated.is_none() && again.len() != files.len() {
+                return Err(LoadError::Waiting(format!("{origin} is still being written")));
+            }
         }
-        writer.finish(refusal.is_ok()).and(refusal)
+        let acceptance = match mode {
+            LoadMode::Accept => Acceptance::Given,
+            _ if self.staging.is_some() => Acceptance::Impossible,
+            _ => Acceptance::Possible,
+        };
+        FileJudge { source, origin, acceptance }.judge(&mut survey.files);
+        Ok(survey)
     }
+
+    /// The files of an undated table are one export, so one that is refused holds up all.
+    fn load_undated(
+        &mut self,
+        ports: &impl LoaderPorts,
+        files: &[SourceFile],
+        mode: LoadMode,
+    ) -> Result<(), LoadError> {
+        let FileSurvey { files, rows, .. } = self.survey(ports, files, true, mode)?;
+        verdict::outcome(&files)?;
+        let is_changed =
+            files.len() != self.head.cursor.ledger.files.len() || files.iter().any(SurveyedFile::is_changed);
+        if !is_changed && !self.compares_all(mode) {
+            return self.note_versions(ports, &files);
+        }
+        let source = self.source_plan().clone();
+        let mut ties = TieBreaker::new(&source);
+        let mut comparison =
+            self.compare(ports, rows, Some(&mut ties), mode == LoadMode::Prune || self.starts_over())?;
+        count_rows(&mut comparison.report, files.iter());
+        let mut writer = self.write_comparison(ports, comparison, mode)?;
+        writer.cursor.position = position(&files);
+        let ledger = &mut writer.cursor.ledger;
+        ledger.files = files.iter().map(|file| (file.id(), entry(file, 0))).collect();
+        note_findings(ledger, &source, &files, &ties);
+        writer.finish(true)
+    }
+
+    /// Ends a load that has found the same rows, which is not worth a segment.
+    pub(super) fn note_versions(&mut self, ports: &impl LoaderPorts, files: &[SurveyedFile]) -> Result<(), LoadError> {
+        let mut writer = SegmentWriter::new(ports, self);
+        writer.cursor.position = position(files);
+        for file in files {
+            let version = file.obstacle.is_none().then_some(file.version);
+            writer.cursor.ledger.files.entry(file.id()).and_modify(|entry| entry.version = version);
+        }
+        writer.finish_unless_empty()
+    }
+}
+
+pub(super) fn position(files: &[SurveyedFile]) -> SourcePosition {
+    SourcePosition::Files(files.iter().filter(|file| file.obstacle.is_none()).map(|file| file.version).collect())
+}
+
+/// What the ledger has of a file that is compared with the table, when the table log ends at `end`.
+pub(super) fn entry(file: &SurveyedFile, end: Offset) -> LoadedFile {
+    LoadedFile {
+        folder: file.folder(),
+        version: Some(file.version),
+        since: file.before.as_ref().filter(|it| !it.is_gone && !file.has_new_rows()).map_or(end, |before| before.since),
+        facts: file.facts.clone(),
+        versions: file.before.as_ref().map_or(0, |before| before.versions),
+        ..LoadedFile::default()
+    }
+}
+
+pub(super) fn count_rows<'f>(report: &mut LoadReport, read: impl Iterator<Item = &'f SurveyedFile> + Clone) {
+    report.rejected = read.clone().map(|file| file.facts.rejected).sum();
+    report.loaded = read.clone().map(|file| file.facts.rows).sum::<u64>() - report.rejected;
+    report.incomplete = read.filter_map(|file| file.shape.as_ref()).map(|shape| shape.incomplete_rows).sum();
+}
+
+/// Notes the ties of a load, and the warnings about all files. Those stay as long as their cause does.
+pub(super) fn note_findings(ledger: &mut TableLedger, source: &SourcePlan, files: &[SurveyedFile], ties: &TieBreaker) {
+    for (place, file) in (0..).zip(files) {
+        let Some(entry) = ledger.files.get_mut(&file.id()) else { continue };
+        entry.hides_rows |= ties.hiding.contains(&place);
+        entry.ties_with = ties.by_order.get(&place).map(|loser| files[*loser as usize].id()).or(entry.ties_with);
+    }
+    let origin = &source.origin();
+    let names: BTreeMap<PathHash, &str> = files.iter().map(|file| (file.id(), file.name.as_str())).collect();
+    let loaded = files.iter().rev().filter_map(|file| Some((&file.name, ledger.files.get(&file.id())?)));
+    let rows: u64 = loaded.clone().map(|(_, entry)| entry.facts.rows).sum();
+    let rejected: u64 = loaded.clone().map(|(_, entry)| entry.facts.rejected).sum();
+    let empty =
+        (rows == 0 && !files.iter().any(|file| file.obstacle.is_some())).then(|| format!("{origin} has no rows"));
+    let rejections = loaded.clone().find(|(_, entry)| entry.facts.rejected > 0).map(|(name, _)| {
+        let file = shown(origin, name);
+        format!("{rejected} of {rows} rows are rejected, the last in {file}; `featuregrid dlq ls` shows why")
+    });
+    let tied =
+        loaded.filter_map(|(name, entry)| Some(ties::warning(source, origin, name, names.get(&entry.ties_with?)?)));
+    ledger.warnings = empty.into_iter().chain(rejections).chain(tied.take(TIE_WARNINGS_MAX)).collect();
 }

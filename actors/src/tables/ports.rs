@@ -1,13 +1,14 @@
 //! What a loader needs from outside. All calls block.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use featuregrid_protocol::ids::{Offset, TopicId};
 use featuregrid_protocol::position::RecordFingerprint;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::schema::ParsedSchema;
-use featuregrid_protocol::table_log::TableSegment;
+use featuregrid_protocol::table_log::{TableRecord, TableSegment};
 use featuregrid_protocol::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -57,6 +58,21 @@ pub struct SourceFile {
     pub etag: String,
 }
 
+/// What the reader of a file has seen beside its rows.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FileShape {
+    /// The declared columns that no row has, as indexes into `SourcePlan::columns`.
+    pub lacking: Vec<u16>,
+    /// The rows that lack any declared column.
+    pub incomplete_rows: u64,
+    /// Its columns, for a message.
+    pub found: String,
+    /// Whether it lists its columns, unlike JSON.
+    pub has_schema: bool,
+    /// Whether its last line has an end; `None` if it has no lines.
+    pub has_line_end: Option<bool>,
+}
+
 /// A stable sort by a number, which need not fit into memory.
 pub trait RecordSort {
     /// # Errors
@@ -86,6 +102,8 @@ pub trait LoaderPorts {
 
     fn now(&self) -> Timestamp;
 
+    fn pause(&self, span: Span) -> Result<(), LoadError>;
+
     fn sort(&self) -> Result<Self::Sort, LoadError>;
 
     /// Creates a segment, unless its name is taken. In that case it returns the end of the other one.
@@ -93,6 +111,14 @@ pub trait LoaderPorts {
 
     /// The rows of a range in ascending order, from a replica that has reached `end`.
     fn stored_keys(&self, range: RangeId, end: Offset) -> Result<Vec<StoredKey>, LoadError>;
+
+    /// Passes on the records of the table log that were accepted when they were written. If some of them are lost, it
+    /// returns a description of that.
+    fn read_log(
+        &self,
+        offsets: Range<Offset>,
+        take: &mut dyn FnMut(TableRecord) -> Result<(), LoadError>,
+    ) -> Result<Option<String>, LoadError>;
 
     fn schema(&self, needed: &NeededSchema) -> Result<Arc<ParsedSchema>, LoadError>;
 
@@ -113,10 +139,10 @@ pub trait LoaderPorts {
     /// All files at the path of the table, also markers. Never empty.
     fn files(&self) -> Result<Vec<SourceFile>, LoadError>;
 
-    /// Passes on each row as a JSON object.
+    /// Passes on each row, as a record whose payload is a JSON object.
     fn read_file(
         &self,
         file: &SourceFile,
-        take: &mut dyn FnMut(&[u8]) -> Result<(), LoadError>,
-    ) -> Result<(), LoadError>;
+        take: &mut dyn FnMut(TableRecord) -> Result<(), LoadError>,
+    ) -> Result<FileShape, LoadError>;
 }

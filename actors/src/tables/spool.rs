@@ -1,20 +1,48 @@
-//! The form in which a comparison sorts the records of a source.
+//! The form in which a loader sorts records, and the walk through them key by key.
 
+use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::table_log::TableRecord;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 
-use super::ports::LoadError;
-use super::trial::RowEffect;
+use super::ports::{LoadError, RecordSort};
+
+/// Above what a record takes in a sort beside its own bytes and its key.
+const OVERHEAD_BYTES: usize = 64;
+
+/// What a record does to its row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RowEffect {
+    Put {
+        /// That of the record.
+        checksum: u64,
+        /// A hash of the results alone, which is the same in all formats of files.
+        values: u64,
+    },
+    Delete,
+    /// It is a dead letter.
+    Nothing,
+}
+
+impl RowEffect {
+    pub(super) fn checksum(self) -> Option<u64> {
+        if let Self::Put { checksum, .. } = self { Some(checksum) } else { None }
+    }
+
+    pub(super) fn values(self) -> Option<u64> {
+        if let Self::Put { values, .. } = self { Some(values) } else { None }
+    }
+}
 
 #[derive(Clone, Debug)]
 pub(super) struct SpooledRecord {
-    /// Canonical key bytes.
+    /// Canonical key bytes. Only those of a dead letter may be empty.
     pub(super) key: Vec<u8>,
     pub(super) effect: RowEffect,
-    pub(super) partition: u32,
-    /// Its timestamp in the source.
-    pub(super) logged: Timestamp,
+    /// The number of its partition, the place of its file in their order, or [`Self::OF_LOG`].
+    pub(super) origin: u32,
+    /// When a dated row comes into force, or the timestamp in a topic. Otherwise it is [`Timestamp::MIN`].
+    pub(super) time: Timestamp,
     pub(super) record: TableRecord,
 }
 
@@ -25,34 +53,98 @@ impl From<CorruptState> for LoadError {
 }
 
 pub(super) fn record_bytes(record: &TableRecord) -> Vec<u8> {
-    let mut out = Vec::with_capacity(record.bytes() + 16);
+    let mut out = Vec::with_capacity(record.bytes() + OVERHEAD_BYTES);
     record.put(&mut out);
     out
 }
 
 impl SpooledRecord {
+    /// The origin of a record that the table log has already.
+    pub(super) const OF_LOG: u32 = u32::MAX;
+
+    pub(super) fn key_order(&self) -> u64 {
+        KeyHash::of(&self.key).0
+    }
+
+    pub(super) fn time_order(&self) -> u64 {
+        self.time.0.abs_diff(i64::MIN)
+    }
+
     pub(super) fn to_bytes(&self) -> Vec<u8> {
-        let mut out = record_bytes(&self.record);
-        let effect = match self.effect {
-            RowEffect::Nothing => 0,
-            RowEffect::Delete => 1,
-            RowEffect::Put(checksum) => 2 + u128::from(checksum),
-        };
-        put(&mut out, effect);
-        put(&mut out, self.partition.into());
-        put_signed(&mut out, self.logged.0.into());
+        let mut out = Vec::with_capacity(self.key.len() + self.record.bytes() + OVERHEAD_BYTES);
+        put(&mut out, self.key.len() as u128);
         out.extend_from_slice(&self.key);
+        match self.effect {
+            RowEffect::Nothing => out.push(0),
+            RowEffect::Delete => out.push(1),
+            RowEffect::Put { checksum, values } => {
+                out.push(2);
+                out.extend_from_slice([checksum, values].map(u64::to_le_bytes).as_flattened());
+            }
+        }
+        put(&mut out, self.origin.into());
+        put_signed(&mut out, self.time.0.into());
+        self.record.put(&mut out);
         out
     }
 
-    pub(super) fn from_bytes(bytes: &[u8]) -> Result<Self, CorruptState> {
+    fn from_bytes(bytes: &[u8]) -> Result<Self, CorruptState> {
         let input = &mut ByteReader(bytes);
-        let record = TableRecord::take(input)?;
-        let effect = match input.unsigned()? {
-            0 => RowEffect::Nothing,
-            1 => RowEffect::Delete,
-            checksum => RowEffect::Put((checksum - 2) as u64),
+        let key = take_key(input)?.to_vec();
+        let effect = match input.array()? {
+            [0] => RowEffect::Nothing,
+            [1] => RowEffect::Delete,
+            _ => RowEffect::Put {
+                checksum: u64::from_le_bytes(input.array()?),
+                values: u64::from_le_bytes(input.array()?),
+            },
         };
-        Ok(Self { effect, partition: input.small()?, logged: Timestamp(input.word()?), key: input.0.to_vec(), record })
+        Ok(Self {
+            key,
+            effect,
+            origin: input.small()?,
+            time: Timestamp(input.word()?),
+            record: TableRecord::take(input)?,
+        })
+    }
+}
+
+fn take_key<'b>(input: &mut ByteReader<'b>) -> Result<&'b [u8], CorruptState> {
+    let length = input.count()?;
+    input.take(length)
+}
+
+/// Sorts by key what is sorted by time. The sort is stable, so no key needs all its versions in memory.
+pub(super) fn sort_by_key<S: RecordSort>(by_time: S, mut by_key: S) -> Result<S, LoadError> {
+    by_time.finish(|_, item| by_key.push(KeyHash::of(take_key(&mut ByteReader(item))?).0, item))?;
+    Ok(by_key)
+}
+
+/// Takes sorted records, key by key.
+pub(super) trait KeyVisitor {
+    /// What it remembers of one key.
+    type State: Default;
+
+    fn record(&mut self, state: &mut Self::State, record: SpooledRecord) -> Result<(), LoadError>;
+
+    /// Keys end in the order of their hashes, and then of their bytes.
+    fn end(&mut self, key: &[u8], state: Self::State) -> Result<(), LoadError>;
+
+    fn visit(&mut self, by_key: impl RecordSort) -> Result<(), LoadError> {
+        // Several keys only if their hashes collide.
+        let mut open: Vec<(Vec<u8>, Self::State)> = Vec::new();
+        let mut current = 0;
+        by_key.finish(|hash, item| {
+            if std::mem::replace(&mut current, hash) != hash {
+                open.drain(..).try_for_each(|(key, state)| self.end(&key, state))?;
+            }
+            let record = SpooledRecord::from_bytes(item)?;
+            let at = open.binary_search_by(|(key, _)| key.cmp(&record.key)).unwrap_or_else(|at| {
+                open.insert(at, (record.key.clone(), Self::State::default()));
+                at
+            });
+            self.record(&mut open[at].1, record)
+        })?;
+        open.into_iter().try_for_each(|(key, state)| self.end(&key, state))
     }
 }

@@ -1,14 +1,16 @@
 //! Follows the topic of a table, and decides when that is not enough.
 
+use std::sync::Arc;
+
 use featuregrid_protocol::mutations::{Mutation, enabled};
-use featuregrid_protocol::table_log::SourcePosition;
+use featuregrid_protocol::table_log::{LoadReport, SourcePosition};
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use super::compare::SortedSource;
-use super::ports::{LoadError, LoaderPorts, TopicFingerprints, TopicOffsets, TopicState};
-use super::trial::copy_record;
+use super::ports::{LoadError, LoaderPorts, RecordSort, TopicFingerprints, TopicOffsets, TopicState};
+use super::spool::RowEffect;
+use super::trial::{VersionDecoder, copy_record};
 use super::writer::SegmentWriter;
-use super::{LoadMode, TableLoader};
+use super::{LoadMode, TableLoader, table_of};
 use crate::decode::RecordHeaders;
 
 /// With a shorter `delete.retention.ms`, a running loader would do nothing but compare.
@@ -55,7 +57,12 @@ impl TableLoader {
         (from, mut last, at_end): (&TopicOffsets, TopicFingerprints, Timestamp),
         now: Timestamp,
     ) -> Result<(), LoadError> {
-        let mut writer = SegmentWriter::new(ports, &mut self.head);
+        let plan = Arc::clone(&self.plan);
+        let source = self.source;
+        // Most loads find no record.
+        let mut decoder = None;
+        let mut report = LoadReport { time: now, ..LoadReport::default() };
+        let mut writer = SegmentWriter::new(ports, self);
         // A new partition is read from its beginning.
         let next: TopicOffsets = ends.keys().map(|number| (*number, from.get(number).copied().unwrap_or(0))).collect();
         writer.cursor.position = SourcePosition::Topic { id: *id, next: next.clone(), last: last.clone(), at_end };
@@ -65,7 +72,14 @@ impl TableLoader {
                 let time = record.log_timestamp.to_string().into_bytes();
                 copy.headers.push((RecordHeaders::FIRST_TIMESTAMP.to_owned(), Some(time)));
             }
-            writer.push(copy)?;
+            let row =
+                decoder.get_or_insert_with(|| VersionDecoder::new(&plan, source, now)).decode_of_topic(ports, copy)?;
+            *match row.effect {
+                RowEffect::Put { .. } => &mut report.changed,
+                RowEffect::Delete => &mut report.deleted,
+                RowEffect::Nothing => &mut report.rejected,
+            } += 1;
+            writer.push(row.record)?;
             let read = record.fingerprint().map(|read| (number, read));
             last.extend(read);
             if let SourcePosition::Topic { next, last, .. } = &mut writer.cursor.position {
@@ -75,6 +89,11 @@ impl TableLoader {
             Ok(())
         })?;
         writer.cursor.position = SourcePosition::Topic { id: *id, next: ends.clone(), last, at_end: now };
+        if decoder.is_some() {
+            report.loaded = report.changed + report.deleted;
+            writer.cursor.ledger.report = Some(report);
+            writer.cursor.ledger.warnings = warnings(&report);
+        }
         writer.finish_unless_empty()
     }
 
@@ -83,7 +102,8 @@ impl TableLoader {
         let mut next = ports.earliest_offsets()?;
         let first = ports.topic()?;
         let has_lost_records = first.has_retention && next.values().any(|earliest| *earliest > 0);
-        let mut source = SortedSource::new(ports, self)?;
+        let mut decoder = VersionDecoder::new(&self.plan, self.source, at_end);
+        let mut rows = ports.sort()?;
         let mut last = TopicFingerprints::new();
         for _ in 0..READINGS_MAX {
             let TopicState { id, ends, .. } = ports.topic()?;
@@ -95,10 +115,45 @@ impl TableLoader {
             }
             ports.read_topic((&next, &last.clone()), &ends, &mut |number, record| {
                 last.extend(record.fingerprint().map(|read| (number, read)));
-                source.add(number, record.log_timestamp, copy_record(record))
+                let mut row = decoder.decode_of_topic(ports, copy_record(record))?;
+                row.origin = number;
+                row.time = record.log_timestamp;
+                rows.push(row.key_order(), &row.to_bytes())
             })?;
             next = ends;
         }
-        self.compare(source, (SourcePosition::Topic { id: first.id, next, last, at_end }, has_lost_records), mode)
+        let mut comparison = self.compare(ports, rows, None, self.starts_over())?;
+        let LoadReport { loaded, rejected, .. } = comparison.report;
+        let allowed = table_of(self.source_plan()).max_rejected;
+        // Otherwise nobody could mend a topic, whose records stay.
+        let is_change = self.is_awaited() && self.staging.is_some_and(|staging| staging.is_served);
+        if is_change && !allowed.allows(rejected, loaded + rejected) {
+            return Err(LoadError::Refused(format!(
+                "{}: {rejected} of the {} rows are rejected, and `max_rejected` is {allowed}; correct the definitions, or raise that share; the first: {}",
+                self.source_plan().origin(),
+                loaded + rejected,
+                decoder.first_problem.unwrap_or_default()
+            )));
+        }
+        let deletes_all = mode == LoadMode::Accept || self.starts_over() || enabled(Mutation::T17RetentionDeletes);
+        let retained_rows = (has_lost_records && !deletes_all).then(|| std::mem::take(&mut comparison.missing));
+        let warnings = warnings(&comparison.report);
+        let mut writer = self.write_comparison(ports, comparison, mode)?;
+        writer.cursor.position = SourcePosition::Topic { id: first.id, next, last, at_end };
+        writer.cursor.retained_rows = retained_rows;
+        writer.cursor.ledger.stale_rows = 0;
+        writer.cursor.ledger.warnings = warnings;
+        writer.finish(true)
+    }
+}
+
+fn warnings(report: &LoadReport) -> Vec<String> {
+    match *report {
+        LoadReport { loaded: 0, rejected: 0, .. } => vec!["the topic has no rows".to_owned()],
+        LoadReport { rejected: 0, .. } => Vec::new(),
+        LoadReport { loaded, rejected, .. } => vec![format!(
+            "the last load has rejected {rejected} of {} rows; `featuregrid dlq ls` shows why",
+            loaded + rejected
+        )],
     }
 }

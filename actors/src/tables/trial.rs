@@ -1,39 +1,26 @@
-//! Decodes a record of the source as the log readers will, to find its row.
+//! Decodes a record as the log readers will, to find its row.
 
 use std::sync::Arc;
 
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
+use featuregrid_protocol::row::{RESTORED_ROW, Row};
 use featuregrid_protocol::table_log::TableRecord;
 use featuregrid_protocol::time::Timestamp;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::ports::{LoadError, LoaderPorts};
+use super::spool::{RowEffect, SpooledRecord};
+use super::table_of;
 use crate::decode::{RawRecord, RecordDecoder, RecordHeaders, RecordOutcome};
-
-/// What a record does to its row.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RowEffect {
-    /// With its checksum.
-    Put(u64),
-    Delete,
-    /// It is a dead letter.
-    Nothing,
-}
-
-pub(super) struct DecodedVersion {
-    /// Only a dead letter may have none.
-    pub(super) key: Option<Vec<u8>>,
-    pub(super) effect: RowEffect,
-    /// `None` for a dead letter.
-    pub(super) time: Option<Timestamp>,
-}
 
 pub(super) struct VersionDecoder {
     decoder: RecordDecoder,
-    records: u64,
-    dead: u64,
-    first_problem: Option<String>,
+    /// The time of the load.
+    now: Timestamp,
+    /// Why the first dead letter since this was taken is one.
+    pub(super) first_problem: Option<String>,
 }
 
 /// The record without the headers that only a loader may set.
@@ -43,56 +30,71 @@ pub(super) fn copy_record(record: &RawRecord<'_>) -> TableRecord {
     TableRecord { key: record.key.map(<[u8]>::to_vec), payload: record.payload.map(<[u8]>::to_vec), headers }
 }
 
-impl VersionDecoder {
-    pub(super) fn new(plan: &Arc<Plan>, source: SourceId) -> Self {
-        let decoder = RecordDecoder::new(Arc::clone(plan), PartitionId::of_table(source), PartitionPosition::start(0));
-        Self { decoder, records: 0, dead: 0, first_problem: None }
-    }
-
-    pub(super) fn decode(
-        &mut self,
-        ports: &impl LoaderPorts,
-        record: &TableRecord,
-    ) -> Result<DecodedVersion, LoadError> {
-        let raw = RawRecord {
-            offset: self.decoder.position().next,
-            log_timestamp: ports.now(),
-            admit: false,
+impl<'r> From<&'r TableRecord> for RawRecord<'r> {
+    fn from(record: &'r TableRecord) -> Self {
+        Self {
             payload: record.payload.as_deref(),
             key: record.key.as_deref(),
             headers: RecordHeaders::new(&record.headers),
-            leader_epoch: None,
-        };
-        let outcome = self.classify(ports, &raw)?;
-        self.records += 1;
-        if let Some(row) = self.decoder.cut().iter().flat_map(|chunk| &chunk.rows).next() {
-            let effect = row.numbers.first().map_or(RowEffect::Delete, |checksum| RowEffect::Put(*checksum as u64));
-            return Ok(DecodedVersion { key: Some(row.key.to_vec()), effect, time: Some(row.head.ts) });
+            ..Self::default()
         }
-        self.dead += 1;
-        if self.first_problem.is_none() {
+    }
+}
+
+impl VersionDecoder {
+    pub(super) fn new(plan: &Arc<Plan>, source: SourceId, now: Timestamp) -> Self {
+        let decoder = RecordDecoder::new(Arc::clone(plan), PartitionId::of_table(source), PartitionPosition::start(0));
+        Self { decoder, now, first_problem: None }
+    }
+
+    pub(super) fn decode(&mut self, record: TableRecord, origin: u32) -> SpooledRecord {
+        let raw = self.next(&record);
+        let outcome = self.decoder.record(&raw);
+        let effect = self.decoder.take_version(effect).unwrap_or(RowEffect::Nothing);
+        if effect == RowEffect::Nothing && self.first_problem.is_none() {
             self.first_problem = outcome.and_then(|outcome| self.decoder.explain(&raw, outcome));
         }
+        let dated =
+            table_of(self.decoder.source_plan()).dated.filter(|_| outcome.is_some_and(RecordOutcome::is_accepted));
+        let time = dated.map_or(Timestamp::MIN, |dated| self.decoder.last_event_time() + dated.delay);
+        SpooledRecord { key: self.last_key(), effect, origin, time, record }
+    }
+
+    /// Like [`Self::decode`], for a record that may have a key of its own and need schemas.
+    pub(super) fn decode_of_topic(
+        &mut self,
+        ports: &impl LoaderPorts,
+        record: TableRecord,
+    ) -> Result<SpooledRecord, LoadError> {
+        self.now = ports.now();
+        self.decoder.load_schemas(&self.next(&record), |needed| ports.schema(needed))?;
+        let mut row = self.decode(record, 0);
         // The key of the record may tell whose payload cannot be read.
-        if self.decoder.last_row_key().is_none() {
-            self.classify(ports, &RawRecord { offset: raw.offset + 1, payload: None, ..raw })?;
-            self.decoder.cut();
+        if row.key.is_empty() {
+            let tombstone = RawRecord { payload: None, ..self.next(&row.record) };
+            self.decoder.load_schemas(&tombstone, |needed| ports.schema(needed))?;
+            self.decoder.record(&tombstone);
+            self.decoder.take_version(effect);
+            row.key = self.last_key();
         }
-        Ok(DecodedVersion {
-            key: self.decoder.last_row_key().map(<[u8]>::to_vec),
-            effect: RowEffect::Nothing,
-            time: None,
-        })
+        Ok(row)
     }
 
-    fn classify(&mut self, ports: &impl LoaderPorts, raw: &RawRecord<'_>) -> Result<Option<RecordOutcome>, LoadError> {
-        self.decoder.load_schemas(raw, |needed| ports.schema(needed))?;
-        Ok(self.decoder.record(raw))
+    fn next<'r>(&self, record: &'r TableRecord) -> RawRecord<'r> {
+        RawRecord { offset: self.decoder.position().next, log_timestamp: self.now, ..record.into() }
     }
 
-    /// Refuses files whose rows are all dead letters, which suggests wrong definitions or a wrong file.
-    pub(super) fn require_usable(&self, origin: &str) -> Result<(), LoadError> {
-        let Some(why) = self.first_problem.as_ref().filter(|_| self.dead == self.records) else { return Ok(()) };
-        Err(LoadError::Refused(format!("{origin}: none of the {} rows can be used; the first: {why}", self.records)))
+    fn last_key(&self) -> Vec<u8> {
+        self.decoder.last_row_key().unwrap_or_default().to_vec()
     }
+}
+
+fn effect(row: Row<'_>) -> RowEffect {
+    let words = match row.numbers {
+        [mark, _, words @ ..] if *mark as u64 == RESTORED_ROW => words,
+        words => words,
+    };
+    let Some((checksum, values)) = words.split_first() else { return RowEffect::Delete };
+    let values: Vec<[u8; 8]> = values.iter().map(|word| word.to_le_bytes()).collect();
+    RowEffect::Put { checksum: *checksum as u64, values: xxh3_64(values.as_flattened()) }
 }

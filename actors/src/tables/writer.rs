@@ -5,7 +5,9 @@ use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::table_log::{FirstLoad, LoaderCursor, SegmentHead, TableRecord, TableSegment};
 use featuregrid_protocol::time::Span;
 
+use super::TableLoader;
 use super::ports::{LoadError, LoaderPorts};
+use crate::decode::RecordHeaders;
 
 pub(super) struct SegmentWriter<'a, P> {
     ports: &'a P,
@@ -13,17 +15,32 @@ pub(super) struct SegmentWriter<'a, P> {
     head: &'a mut SegmentHead,
     /// What holds after the records so far.
     pub(super) cursor: LoaderCursor,
+    /// The value of [`RecordHeaders::STAGE`] in all records.
+    stage: Option<String>,
+    /// A table that is served must not look loaded while its rows are only staged.
+    may_end_first_load: bool,
     records: Vec<TableRecord>,
     bytes: usize,
 }
 
 impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
-    pub(super) fn new(ports: &'a P, head: &'a mut SegmentHead) -> Self {
-        Self { ports, cursor: head.cursor.clone(), head, records: Vec::new(), bytes: 0 }
+    pub(super) fn new(ports: &'a P, loader: &'a mut TableLoader) -> Self {
+        Self {
+            ports,
+            cursor: loader.head.cursor.clone(),
+            stage: loader.staging.filter(|_| loader.has_ledger()).map(|staging| staging.index.0.to_string()),
+            may_end_first_load: loader.staging.is_none_or(|staging| !staging.is_served),
+            head: &mut loader.head,
+            records: Vec::new(),
+            bytes: 0,
+        }
     }
 
     /// The cursor must not include the record yet.
-    pub(super) fn push(&mut self, record: TableRecord) -> Result<(), LoadError> {
+    pub(super) fn push(&mut self, mut record: TableRecord) -> Result<(), LoadError> {
+        if let Some(stage) = &self.stage {
+            record.add_header(RecordHeaders::STAGE, stage.as_str());
+        }
         if !self.records.is_empty() && self.bytes + record.bytes() > SEGMENT_BYTES {
             self.append(false)?;
         }
@@ -34,21 +51,26 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
 
     /// Ends a load, which has reached the end of the source if `is_complete`.
     pub(super) fn finish(mut self, is_complete: bool) -> Result<(), LoadError> {
-        let ends_first_load = is_complete && self.cursor.first_load.is_none();
+        let ends_first_load = is_complete && self.lacks_first_load();
         let is_new = !self.records.is_empty() || self.cursor != self.head.cursor;
-        if is_new || ends_first_load { self.append(ends_first_load) } else { Ok(()) }
+        if is_new || ends_first_load { self.append(is_complete) } else { Ok(()) }
     }
 
     /// Like [`Self::finish`], where a position without records is not worth a segment.
     pub(super) fn finish_unless_empty(self) -> Result<(), LoadError> {
-        if !self.records.is_empty() {
+        if !self.records.is_empty() || self.lacks_first_load() {
             return self.finish(true);
         }
         self.head.cursor = self.cursor;
         Ok(())
     }
 
-    fn append(&mut self, ends_first_load: bool) -> Result<(), LoadError> {
+    fn lacks_first_load(&self) -> bool {
+        self.may_end_first_load && self.cursor.first_load.is_none()
+    }
+
+    fn append(&mut self, is_complete: bool) -> Result<(), LoadError> {
+        let ends_first_load = is_complete && self.lacks_first_load();
         let load_time = self.ports.now().max(self.head.load_time + Span::TICK);
         let mut segment = TableSegment { head: SegmentHead::default(), records: std::mem::take(&mut self.records) };
         self.bytes = 0;
@@ -57,6 +79,9 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
             let end = first + segment.records.len() as u64 + 1;
             if ends_first_load {
                 self.cursor.first_load = Some(FirstLoad { end, time: load_time });
+            }
+            if let Some(stage) = self.cursor.ledger.stage.as_mut().filter(|_| is_complete) {
+                stage.end.get_or_insert(end);
             }
             segment.head = SegmentHead { first, end, load_time, cursor: self.cursor.clone() };
             match self.ports.append(&segment)? {

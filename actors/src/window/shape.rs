@@ -1,5 +1,6 @@
 //! A ladder of the plan, prepared for execution: word layouts, window groups and the mapping from measures to columns.
 
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::limits::EVALUATION_TIME_STEP;
 use featuregrid_protocol::plan::TableRow;
 use featuregrid_protocol::plan::{
@@ -59,6 +60,8 @@ pub(crate) struct LadderShape {
 pub(crate) struct TableShape {
     pub(crate) row: TableRow,
     pub(crate) is_dated: bool,
+    /// Whether versions after the newest load do not count towards the limit of versions.
+    pub(crate) keeps_rows_ahead: bool,
     ttl: Option<Span>,
 }
 
@@ -163,6 +166,7 @@ impl LadderShape {
         let table = view.table.clone().map(|row| TableShape {
             row,
             is_dated: dated.is_some(),
+            keeps_rows_ahead: dated.is_some() && source.level >= FormatLevel::FOUR,
             ttl: dated.and_then(|it| it.ttl),
         });
         let mut shape = Self {

@@ -109,9 +109,9 @@ fn grpc_entry(path: &str) -> Option<CallEntry> {
         }),
         "Admin/GetStatus" | "Admin/GetBackfill" | "Tables/ListTables" => plain(STATUS),
         "Tables/SyncTable" => inspected(STATUS, |message| {
-            let v1::SyncTableRequest { table, compare, accept } = Message::decode(message)?;
-            let object = marked(&table, &[("compare", compare), ("accept", accept)]);
-            Ok(CallDetails { audience: (compare || accept).then_some(DEFINE), object })
+            let v1::SyncTableRequest { table, compare, accept, prune } = Message::decode(message)?;
+            let object = marked(&table, &[("compare", compare), ("accept", accept), ("prune", prune)]);
+            Ok(CallDetails { audience: (compare || accept || prune).then_some(DEFINE), object })
         }),
         "Sinks/ListSinks" => plain(CallAudience::Roles(&[Read, Operate])),
         "Admin/GetDefinitions" => plain(CallAudience::Roles(&[Read, Define])),

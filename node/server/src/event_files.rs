@@ -26,6 +26,7 @@ use featuregrid_protocol::plan::{Plan, RecordFormat, SourcePlan};
 pub(crate) use self::block::{BlockRows, RecordBlock, SharedSchemas};
 pub(crate) use self::feed::{EventFeed, InputPiece};
 pub(crate) use self::imported::{ImportBlock, ImportReader, ImportedRow, write_frame};
+pub(crate) use self::json::PayloadSender;
 pub(crate) use self::log_record::{FileRecord, LogColumn};
 pub(crate) use self::visitor::{RecordVisitor, RowOfBlock};
 use crate::input::{self, ExpectedRows, FileRows, InputFile, ParquetTable, ParquetTypes};
@@ -43,24 +44,36 @@ impl<'p> EventFile<'p> {
         Self { input, plan, id, source: &plan.sources[usize::from(id.0)] }
     }
 
-    fn is_of_file_table(&self) -> bool {
-        self.source.table.as_ref().is_some_and(|table| table.files.is_some())
-    }
-
     fn path(&self) -> &Path {
         &self.input.path
     }
 
     pub(crate) fn read(self, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
+        let rows = self.open()?;
+        self.read_rows(rows, feed)
+    }
+
+    pub(crate) fn open(&self) -> anyhow::Result<FileRows> {
         let fields = columns::named_slots(self.source).flat_map(|(name, field)| columns::candidates(name, field));
         let log = LogColumn::ALL.map(|column| column.name().to_owned());
         let columns: Vec<String> = fields.map(|(name, _)| name).chain(log).collect();
         let plain_lines = matches!(self.source.format, RecordFormat::Csv(_) | RecordFormat::Text);
         let expected = ExpectedRows { columns: &columns, types: ParquetTypes::Plain, plain_lines };
-        match input::open(self.path(), &expected)? {
-            rows if self.is_of_file_table() && has_plain_rows(&rows) => {
-                json::send_table_rows(self, feed, |converter, notation, take| converter.read(rows, notation, take))
-            }
+        input::open(self.path(), &expected)
+    }
+
+    pub(crate) fn has_log_records(&self, rows: &mut FileRows) -> anyhow::Result<bool> {
+        let columns = match rows {
+            FileRows::Json(rows) => return Ok(rows.peek()?.is_some_and(|first| json::is_log_record(self, first))),
+            FileRows::Csv(table) => table.names.clone(),
+            FileRows::Parquet(table) => table.schema().fields().iter().map(|field| field.name().clone()).collect(),
+        };
+        let has = |column: LogColumn| input::names::find(columns.iter(), column.name()).is_some();
+        Ok(has(LogColumn::Payload) && has(LogColumn::Offset))
+    }
+
+    pub(crate) fn read_rows(self, rows: FileRows, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
+        match rows {
             FileRows::Json(rows) => json::read(self, rows, feed),
             FileRows::Csv(rows) => table::read_csv(self, *rows, feed),
             FileRows::Parquet(rows) => table::read_parquet(self, *rows, feed),
@@ -73,16 +86,4 @@ impl<'p> EventFile<'p> {
             ParquetTable::open(content, ParquetTypes::Plain).with_context(|| self.path().display().to_string())?;
         table::read_parquet(self, rows, feed)
     }
-}
-
-/// Whether it is a CSV or Parquet file without log records.
-fn has_plain_rows(rows: &FileRows) -> bool {
-    let columns = match rows {
-        FileRows::Json(_) => return false,
-        FileRows::Csv(table) => table.names.clone(),
-        FileRows::Parquet(table) => table.schema().fields().iter().map(|field| field.name().clone()).collect(),
-    };
-    [LogColumn::Payload, LogColumn::Offset]
-        .iter()
-        .any(|column| input::names::find(columns.iter(), column.name()).is_none())
 }

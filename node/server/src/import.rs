@@ -6,11 +6,12 @@
 
 mod holes;
 mod prepare;
+mod record_sort;
 mod rows;
 mod sort;
 mod stored;
 
 pub use self::prepare::PreparedImport;
+pub(crate) use self::record_sort::DiskSort;
 pub use self::rows::{ImportCounts, ImportOptions};
-pub(crate) use self::sort::RowSorter;
 pub(crate) use self::stored::{ImportCleaner, ImportCut, StoredImport, damaged_imports, put_file, stored_rows};

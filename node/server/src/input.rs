@@ -30,7 +30,7 @@ pub(crate) use self::notation::ColumnKind;
 pub use self::notation::{DateOrder, DecimalMark, TableNotation};
 pub(crate) use self::parquet::{ParquetTable, ParquetTypes};
 use self::stream::PeekedStream;
-pub(crate) use self::table_rows::{RowConverter, TakeRow};
+pub(crate) use self::table_rows::RowConverter;
 
 /// Rows per batch, chosen so that a few columns fit in the L2 cache.
 pub(crate) const BATCH_ROWS: usize = 8192;

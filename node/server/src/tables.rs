@@ -1,10 +1,11 @@
 //! Runs the loaders of tables (PROTOCOLS T). `featuregrid_actors::tables` has the decisions.
 //!
-//! The owner of the range of a table's name runs its `loader`, which works through `ports` and also deletes
-//! `old_segments`. `commands` answers `featuregrid tables` for the whole cluster.
+//! The owner of the range of a table's name runs its `loader`, which works through `ports` and `logged_rows`, and also
+//! deletes `old_segments`. `commands` answers `featuregrid tables` for the whole cluster.
 
 mod commands;
 mod loader;
+mod logged_rows;
 mod old_segments;
 mod ports;
 
@@ -12,9 +13,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use featuregrid_actors::tables::LoadError;
+use featuregrid_actors::tables::{LoadError, Staging};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
+use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::table_log::TableLedger;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
@@ -54,7 +57,8 @@ impl Drop for TableTask {
 
 impl NodeTables {
     #[must_use]
-    pub fn new(context: Arc<BackfillContext>, logs: Arc<TableLogs>) -> Arc<Self> {
+    pub fn new(context: Arc<BackfillContext>) -> Arc<Self> {
+        let logs = Arc::clone(&context.table_logs);
         let tables = Arc::new(Self { context, logs, loaders: Mutex::default() });
         let weak = Arc::downgrade(&tables);
         tables.context.router.set_table_handler(Box::new(move |request| {
@@ -72,38 +76,61 @@ impl NodeTables {
         self.loaders.lock().values().map(RunningLoader::status).collect()
     }
 
+    /// Those of the tables whose loaders this node runs, by name.
+    pub fn ledgers(&self) -> BTreeMap<String, TableLedger> {
+        let ledger = |source: SourceId| self.logs.of(source).last().cursor.ledger;
+        self.loaders.lock().iter().map(|(source, loader)| (loader.status().table, ledger(*source))).collect()
+    }
+
     async fn supervise(&self) {
         loop {
             let plan = self.context.ingest.plans.latest();
-            let mut refusal = None;
-            {
-                let mut loaders = self.loaders.lock();
-                loaders.retain(|_, loader| loader.continues(&self.context));
-                for (definitions, table, rows) in plan.loaded_tables() {
-                    if !loaders.contains_key(&table.source) {
-                        let log = || self.logs.of(table.source);
-                        let started = RunningLoader::start(&self.context, log, plan.index, (definitions, table, rows));
-                        loaders.extend(started.map(|loader| (table.source, loader)));
-                    }
-                    let outcome = loaders.get(&table.source).and_then(|loader| loader.status().outcome);
-                    if let (Some(Err(LoadError::Refused(why))), None) = (outcome, plan.view(&table.name)) {
-                        refusal = Some(format!("table `{}`: {why}", table.name));
-                    }
-                }
-            }
-            // `apply` would wait for ever for the first load of a new table.
-            if let Some((backfill, why)) = plan.backfill().zip(refusal) {
+            if let Some((backfill, why)) = plan.backfill().zip(self.run_loaders(&plan)) {
                 self.context.fail(backfill, why).await;
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 
+    /// Starts the loaders that this node should run. Returns why the source of a staged table is refused.
+    fn run_loaders(&self, served: &Plan) -> Option<String> {
+        let mut loaders = self.loaders.lock();
+        loaders.retain(|_, loader| loader.continues(&self.context));
+        let mut refusal = None;
+        for (_, table) in served.loaded_tables() {
+            let staging = self.staging(served, table);
+            if loaders.get(&table.source).is_none_or(|loader| loader.staging() != staging) {
+                loaders.remove(&table.source);
+                let plan = staging.and(served.backfill()).map_or(served, |backfill| &backfill.target);
+                let table = plan.view(&table.name).unwrap_or(table);
+                let log = || self.logs.of(table.source);
+                let started = RunningLoader::start(&self.context, log, served.index, plan, table, staging);
+                loaders.extend(started.map(|loader| (table.source, loader)));
+            }
+            let outcome = staging.and(loaders.get(&table.source)).and_then(|loader| loader.status().outcome);
+            if let Some(Err(LoadError::Refused(why))) = outcome {
+                refusal = Some(format!("table `{}`: {why}", table.name));
+            }
+        }
+        refusal
+    }
+
+    /// A table that is served no longer follows its source once it is staged, so that is the last step of a backfill.
+    fn staging(&self, served: &Plan, table: &ViewPlan) -> Option<Staging> {
+        Staging::of(served, &table.name).filter(|staging| {
+            let has_begun = || self.logs.of(table.source).stage(staging.index).is_some();
+            !staging.is_served || *self.context.has_read.lock() == Some(staging.index) || has_begun()
+        })
+    }
+
     async fn answer(&self, request: TableRequest) -> TableReply {
         match request {
             TableRequest::Statuses => TableReply::Statuses(self.statuses()),
             TableRequest::Load(table, mode) => {
-                let Some(loaded) = self.loaders.lock().get(&table).map(|loader| loader.request(mode)) else {
+                // Staged rows are not served, so the caller asks again until the switch.
+                let serves = |loader: &&RunningLoader| loader.staging().is_none_or(|staging| !staging.is_served);
+                let Some(loaded) = self.loaders.lock().get(&table).filter(serves).map(|loader| loader.request(mode))
+                else {
                     return TableReply::Unable;
                 };
                 loaded.await.map_or(TableReply::Unable, TableReply::Loaded)

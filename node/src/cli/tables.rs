@@ -3,13 +3,15 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use anyhow::anyhow;
+use anyhow::{anyhow, bail};
 use clap::Subcommand;
 use featuregrid_base::say;
+use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1;
 use featuregrid_server::client;
 use tonic::{Code, Status};
 
+use super::confirm::ConfirmArguments;
 use super::duration;
 use super::output::{OutputFormat, table};
 
@@ -17,6 +19,8 @@ use super::output::{OutputFormat, table};
 const STARTUP_WAIT: Duration = Duration::from_secs(5);
 /// Below the longest deadline that a node accepts.
 const CALL_TIMEOUT: Duration = Duration::from_secs(500);
+/// For the load that counts the stale rows before a question. A table without files would wait for ever.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(10);
 const WAIT_ENDED: u8 = 3;
 
 /// `featuregrid tables`
@@ -43,9 +47,14 @@ enum TablesCommand {
         /// Compare the whole source with the table.
         #[arg(long)]
         compare: bool,
-        /// Compare, and delete all rows that the source lacks, however many they are.
+        /// Compare, and load the source in spite of `max_missing`, `max_rejected` and a last line without an end.
         #[arg(long)]
         accept: bool,
+        /// Withdraw the stale rows: those whose file is gone, or whose new row is rejected.
+        #[arg(long)]
+        prune: bool,
+        #[command(flatten)]
+        confirm: ConfirmArguments,
         /// How long to wait.
         #[arg(long, value_parser = duration, default_value = "60s")]
         wait: Duration,
@@ -54,19 +63,43 @@ enum TablesCommand {
 
 pub(super) async fn run(TablesArguments { command, address, output }: TablesArguments) -> anyhow::Result<ExitCode> {
     let mut client = client::tables(&address, if command.is_some() { STARTUP_WAIT } else { Duration::ZERO }).await?;
-    let Some(TablesCommand::Sync { name, compare, accept, wait }) = command else {
+    let Some(TablesCommand::Sync { name, compare, accept, prune, confirm, wait }) = command else {
         show(&client.list_tables(v1::ListTablesRequest {}).await.map_err(message)?.into_inner().tables, output);
         return Ok(ExitCode::SUCCESS);
     };
+    if prune && confirm.would_ask() {
+        let mut request = tonic::Request::new(v1::SyncTableRequest { table: name.clone(), ..Default::default() });
+        request.set_timeout(COUNT_TIMEOUT);
+        let is_counted = client.sync_table(request).await.is_ok();
+        let tables = client.list_tables(v1::ListTablesRequest {}).await.map_err(message)?.into_inner().tables;
+        if let Some(table) = tables.iter().find(|it| it.name == name && (it.stale_rows > 0 || !is_counted)) {
+            let least = if is_counted { "" } else { "at least " };
+            eprintln!(
+                "this withdraws {least}{} rows of `{name}` that its files no longer have, also from training sets as happened",
+                table.stale_rows
+            );
+            confirm.ask()?;
+        }
+    }
     let deadline = Instant::now() + wait;
-    let mut sync = v1::SyncTableRequest { table: name, compare, accept };
+    let mut sync = v1::SyncTableRequest { table: name, compare, accept, prune };
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
         let mut request = tonic::Request::new(sync.clone());
         request.set_timeout(left.min(CALL_TIMEOUT));
         match client.sync_table(request).await {
+            Ok(reply) if prune && reply.get_ref().last_load.is_none() => {
+                bail!("the node runs a release that cannot prune a table; restart it with this one");
+            }
             Ok(reply) => {
-                show(&[reply.into_inner()], output);
+                show(std::slice::from_ref(reply.get_ref()), output);
+                if prune && output != OutputFormat::Json {
+                    say!(
+                        "{}: {} rows were withdrawn",
+                        sync.table,
+                        reply.get_ref().last_load.map_or(0, |load| load.deleted)
+                    );
+                }
                 return Ok(ExitCode::SUCCESS);
             }
             // The client reports its own timeout as a cancellation.
@@ -78,7 +111,13 @@ pub(super) async fn run(TablesArguments { command, address, output }: TablesArgu
                 return Ok(ExitCode::from(WAIT_ENDED));
             }
             // The comparison has begun, and goes on.
-            Err(_) => sync = v1::SyncTableRequest { table: sync.table, ..v1::SyncTableRequest::default() },
+            Err(_) => {
+                sync = v1::SyncTableRequest {
+                    table: sync.table,
+                    prune: sync.prune && sync.accept,
+                    ..v1::SyncTableRequest::default()
+                }
+            }
         }
     }
 }
@@ -108,8 +147,17 @@ fn show(tables: &[v1::TableSummary], output: OutputFormat) {
         &tables.iter().map(row).collect::<Vec<_>>(),
     );
     for it in tables {
-        for line in [&it.reason].into_iter().chain(&it.warnings).filter(|line| !line.is_empty()) {
-            say!("{}: {}", it.name, featuregrid_base::terminal::escaped(line));
-        }
+        notes(it).for_each(|line| say!("{}: {}", it.name, featuregrid_base::terminal::escaped(&line)));
     }
+}
+
+fn notes(table: &v1::TableSummary) -> impl Iterator<Item = String> {
+    let v1::TableSummary { name, reason, warnings, last_load, stale_rows, .. } = table;
+    let reason = (!reason.is_empty()).then(|| reason.clone());
+    let load =
+        last_load.map(|load| format!("last load at {}: {load}", Timestamp(load.time_micros).floor(Span::seconds(1))));
+    let stale = (*stale_rows > 0).then(|| {
+        format!("{stale_rows} stale rows stay, whose file is gone or whose new row is rejected; `featuregrid tables sync {name} --prune` withdraws them")
+    });
+    [reason, load, stale].into_iter().flatten().chain(warnings.iter().map(|warning| format!("warning: {warning}")))
 }

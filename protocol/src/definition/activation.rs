@@ -69,7 +69,7 @@ fn begin(
         past.import = past.import.as_ref().map(|it| it.cut_over(&LogCutover::new(import.source, at, &import.log_ends)));
     }
     let mut partitions = request.partitions.clone();
-    let views = match request.import.as_ref().filter(|import| import.scope == ImportScope::Addition) {
+    let views: Vec<ViewPlan> = match request.import.as_ref().filter(|import| import.scope == ImportScope::Addition) {
         Some(import) => {
             let own = target.views.iter().filter(|view| view.source == import.source);
             own.map(|view| prepared(view, 0, index, &partitions)).collect()
@@ -94,6 +94,9 @@ fn begin(
         ..source.clone()
     };
     plan.sources.extend(target.sources.iter().skip(served.sources.len()).map(pending));
+    for table in views.iter().filter(|view| view.table.is_some()) {
+        plan.sources[usize::from(table.source.0)].past.unserved_stages.insert(index);
+    }
     let imported = target.sources.iter().filter_map(|source| source.past.import.as_ref()).map(ImportedPast::rows);
     let longest = at.offsets.0.values().copied().chain(imported).max().unwrap_or(0);
     let offsets = plan.backfills.begin(level, longest);

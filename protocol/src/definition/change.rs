@@ -276,10 +276,10 @@ impl ChangeCollector {
                 continue;
             };
             let [was, is] = [old.source_of(before), new.source_of(table)];
-            let effect = if before.ladders != table.ladders {
-                ChangeEffect::Backfill(Timestamp::MIN)
-            } else if was.origin() != is.origin() {
+            let effect = if before.measures == table.measures && was.loading_rules() != is.loading_rules() {
                 ChangeEffect::Load
+            } else if before.ladders != table.ladders {
+                ChangeEffect::Backfill(Timestamp::MIN)
             } else if was.format != is.format || was.table != is.table || !before.results().eq(table.results()) {
                 ChangeEffect::Immediate
             } else {

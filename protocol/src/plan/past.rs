@@ -1,10 +1,10 @@
 //! What a source carries over from earlier control entries, and the rules for late events and event ids that follow.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{LatenessClock, Plan, SourcePlan};
 use crate::format_level::FormatLevel;
-use crate::ids::{Offset, PartitionId, SourceId};
+use crate::ids::{ControlIndex, Offset, PartitionId, SourceId};
 use crate::import::{ImportedPast, ReplayedEvents};
 use crate::mutations::{Mutation, enabled};
 
@@ -21,6 +21,8 @@ pub struct SourcePast {
     pub newest_deleted: Timestamp,
     /// The definitions in force do not declare the source: a backfill has added it, or it is a table that was removed.
     pub is_pending: bool,
+    /// The backfills of a table that have not switched. The records that were staged for them do not count.
+    pub unserved_stages: BTreeSet<ControlIndex>,
     /// For a training set, the offset after the first load of a table whose history it reads. Earlier rows count as happened.
     pub first_load_end: Option<Offset>,
     /// For a training set, the end of each partition at the first start. Earlier events are known from their own time.
@@ -35,6 +37,7 @@ impl Default for SourcePast {
             clock_floor: Timestamp::MIN,
             newest_deleted: Timestamp::MIN,
             is_pending: false,
+            unserved_stages: BTreeSet::new(),
             first_load_end: None,
             backlog_ends: BTreeMap::new(),
         }

@@ -3,11 +3,18 @@
 //! A table is a source with one partition, its table log, and a view of the same name. That view has one ladder without
 //! windows, and its only measure stands for everything that the stored rows depend on.
 
-use super::{FieldSlot, Plan, ResultType, SourcePlan, ViewPlan};
+use std::collections::BTreeSet;
+
+use super::{FieldPlan, FieldSlot, Plan, RecordPart, ResultType, RowShare, SourcePlan, ViewPlan};
 use crate::expression::{Expression, ValueType};
-use crate::ids::{PartitionId, SourceId, ViewId};
-use crate::limits::{TABLE_ROW_BYTES_MAX, TABLE_TEXT_BYTES_MAX};
+use crate::ids::{PartitionId, SourceId};
+use crate::limits::{
+    ENTITY_BYTES_MAX, ROW_VERSIONS_AHEAD_MAX, ROW_VERSIONS_MAX, TABLE_ROW_BYTES_MAX, TABLE_TEXT_BYTES_MAX,
+};
 use crate::time::Span;
+
+/// Above what a page stores with each version, beside its values.
+const VERSION_HEAD_BYTES: usize = 64;
 
 /// What makes a source a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +25,10 @@ pub struct TablePlan {
     pub dated: Option<DatedRows>,
     /// How far before the newest load a read may look.
     pub keep: Span,
+    /// The share of the rows of the table that a load may delete because the source lacks them.
+    pub max_missing: RowShare,
+    /// The share of the rows of the source that a load may reject.
+    pub max_rejected: RowShare,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +38,46 @@ pub struct TableFiles {
     pub path: String,
     /// The interval between two listings.
     pub check: Span,
+    /// Decides between rows with the same key and timestamp.
+    pub created_timestamp: Option<FieldPlan>,
+    pub decimal_mark: Option<DecimalMark>,
+    pub date_order: Option<DateOrder>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DecimalMark {
+    Point,
+    Comma,
+}
+
+impl DecimalMark {
+    pub const ALL: [Self; 2] = [Self::Point, Self::Comma];
+
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Point => "point",
+            Self::Comma => "comma",
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DateOrder {
+    MonthFirst,
+    DayFirst,
+}
+
+impl DateOrder {
+    pub const ALL: [Self; 2] = [Self::MonthFirst, Self::DayFirst];
+
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::MonthFirst => "month-first",
+            Self::DayFirst => "day-first",
+        }
+    }
 }
 
 /// A row is in force from its timestamp plus `delay`, for `ttl`.
@@ -77,9 +128,45 @@ impl TableRow {
         };
         self.fields.iter().map(bytes).sum::<usize>().min(TABLE_ROW_BYTES_MAX)
     }
+
+    /// How many versions of one key may be dated ahead. Large rows allow fewer, so that an entity keeps its bound.
+    #[must_use]
+    pub fn versions_ahead_max(&self) -> usize {
+        let fitting = ENTITY_BYTES_MAX as usize / (self.bytes_max() + VERSION_HEAD_BYTES);
+        (fitting - ROW_VERSIONS_MAX).min(ROW_VERSIONS_AHEAD_MAX)
+    }
 }
 
 impl SourcePlan {
+    /// `None` unless it is a table of files.
+    #[must_use]
+    pub fn files(&self) -> Option<&TableFiles> {
+        self.table.as_ref()?.files.as_ref()
+    }
+
+    /// The fields that a table reads from its files, each with the name of its column.
+    pub fn column_fields(&self) -> impl Iterator<Item = (&str, &FieldPlan)> {
+        let fields = self.slots().chain(self.files().and_then(|files| files.created_timestamp.as_ref()));
+        let own = fields.filter(|field| field.from == RecordPart::Payload);
+        own.filter_map(|field| Some((field.path.first()?.name()?, field)))
+    }
+
+    /// The columns that a table of files declares, sorted.
+    #[must_use]
+    pub fn columns(&self) -> Vec<&str> {
+        BTreeSet::from_iter(self.column_fields().map(|(column, _)| column)).into_iter().collect()
+    }
+
+    /// Stands for everything, apart from the view, that decides which records a loader makes of the source.
+    #[must_use]
+    pub fn loading_rules(&self) -> String {
+        let Some(files) = self.files() else { return self.origin() };
+        let created = files.created_timestamp.as_ref().map(|field| field.place_settings() + &field.rules.settings());
+        let mark = files.decimal_mark.map_or("", DecimalMark::name);
+        let order = files.date_order.map_or("", DateOrder::name);
+        [&self.origin(), &self.columns().join(" "), &created.unwrap_or_default(), mark, order].join("\n")
+    }
+
     /// The name of its log in metrics and dead letters: the topic, or `table:NAME`.
     #[must_use]
     pub fn log_name(&self) -> String {
@@ -89,7 +176,7 @@ impl SourcePlan {
     /// Where the rows of a table come from, for messages: its topic, or `CONNECTION/PATH`.
     #[must_use]
     pub fn origin(&self) -> String {
-        match self.table.as_ref().and_then(|table| table.files.as_ref()) {
+        match self.files() {
             Some(files) => format!("{}/{}", files.connection, files.path),
             None => format!("topic {}", self.topic),
         }
@@ -113,13 +200,13 @@ impl Plan {
     }
 
     /// The tables that are loaded: those in force, and those that a running backfill adds. Each comes with its
-    /// definitions, and with the id of the view that has its rows.
-    pub fn loaded_tables(&self) -> impl Iterator<Item = (&Self, &ViewPlan, ViewId)> {
+    /// definitions.
+    pub fn loaded_tables(&self) -> impl Iterator<Item = (&Self, &ViewPlan)> {
         let added = self.backfill().into_iter().flat_map(|backfill| {
             let new = backfill.views.iter().filter(|view| view.table.is_some() && self.view(&view.name).is_none());
-            new.filter_map(|prepared| Some((&backfill.target, backfill.target.view(&prepared.name)?, prepared.id)))
+            new.filter_map(|prepared| Some((&backfill.target, backfill.target.view(&prepared.name)?)))
         });
-        self.tables().map(move |view| (self, view, view.id)).chain(added)
+        self.tables().map(move |view| (self, view)).chain(added)
     }
 
     /// The views with state that a read needs: the view of the read index, or those of its joins.

@@ -2,12 +2,17 @@
 //!
 //! The first word is a checksum of the record, and a deletion has no words. The bytes of the other words have, for each
 //! field, 0 for null, or else 1 and the value in the form of its type. Zeros fill the last word.
+//!
+//! A row that takes the place of a withdrawn one has two words before these: [`RESTORED_ROW`], and its own time.
 
 use crate::expression::ValueType;
 use crate::plan::{ResultType, TableRow};
 use crate::time::Timestamp;
 use crate::value::Value;
 use crate::varint::{ByteReader, CorruptState, put, put_signed};
+
+/// No more likely as a checksum than two records with the same one.
+pub const RESTORED_ROW: u64 = u64::from_le_bytes(*b"restored");
 
 /// Appends the next value of a row.
 pub fn pack_value(value: &Value, out: &mut Vec<u8>) {
@@ -29,7 +34,10 @@ pub fn pack_value(value: &Value, out: &mut Vec<u8>) {
 /// The words of a row whose values are `packed`.
 pub fn row_words(checksum: u64, packed: &[u8]) -> impl Iterator<Item = i64> {
     let word = |bytes: &[u8]| bytes.iter().rev().fold(0, |word, byte| word << 8 | i64::from(*byte));
-    std::iter::once(checksum as i64).chain(packed.chunks(8).map(word))
+    let (whole, rest) = packed.as_chunks();
+    std::iter::once(checksum as i64)
+        .chain(whole.iter().copied().map(i64::from_le_bytes))
+        .chain(rest.chunks(8).map(word))
 }
 
 /// The value of each field.

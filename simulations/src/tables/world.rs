@@ -1,13 +1,14 @@
 //! The sources, the table logs and the replicas of a run, and what a loader sees of them.
 
 use std::cell::RefCell;
+use std::ops::Range;
 use std::sync::Arc;
 
 use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::schemas::NeededSchema;
 use featuregrid_actors::shard::StoredKey;
 use featuregrid_actors::tables::{
-    LoadError, LoadMode, LoaderPorts, SourceFile, TableLoader, TopicFingerprints, TopicOffsets, TopicState,
+    FileShape, LoadError, LoadMode, LoaderPorts, SourceFile, TableLoader, TopicFingerprints, TopicOffsets, TopicState,
 };
 use featuregrid_protocol::definition::compile;
 use featuregrid_protocol::ids::{ControlIndex, Offset};
@@ -103,7 +104,7 @@ impl TableWorld {
     }
 
     pub(super) fn new_loader(&self, table: SimTable) -> TableLoader {
-        TableLoader::new(Arc::clone(&self.plan), &self.plan.views[table as usize], RANGES, self.head(table))
+        TableLoader::new(Arc::clone(&self.plan), &self.plan.views[table as usize], RANGES, self.head(table), None)
     }
 
     pub(super) fn follow(&mut self, replica: usize, table: SimTable, end: Offset) {
@@ -177,6 +178,10 @@ impl LoaderPorts for SimPorts<'_> {
         self.world.borrow().now
     }
 
+    fn pause(&self, _: Span) -> Result<(), LoadError> {
+        Ok(())
+    }
+
     fn sort(&self) -> Result<Self::Sort, LoadError> {
         Ok(Vec::new())
     }
@@ -213,6 +218,16 @@ impl LoaderPorts for SimPorts<'_> {
         world.follow(replica, self.table, end);
         let view = world.plan.views[self.table as usize].id;
         world.replicas[replica].shard.stored_keys(view, range, end).ok_or(LoadError::Interrupted)
+    }
+
+    fn read_log(
+        &self,
+        offsets: Range<Offset>,
+        take: &mut dyn FnMut(TableRecord) -> Result<(), LoadError>,
+    ) -> Result<Option<String>, LoadError> {
+        let world = self.world.borrow();
+        let segments = world.logs[self.table as usize].segments.iter().filter(|it| offsets.contains(&it.head.first));
+        segments.flat_map(|segment| &segment.records).cloned().try_for_each(take).map(|()| None)
     }
 
     fn schema(&self, _: &NeededSchema) -> Result<Arc<ParsedSchema>, LoadError> {
@@ -269,11 +284,12 @@ impl LoaderPorts for SimPorts<'_> {
     fn read_file(
         &self,
         file: &SourceFile,
-        take: &mut dyn FnMut(&[u8]) -> Result<(), LoadError>,
-    ) -> Result<(), LoadError> {
+        take: &mut dyn FnMut(TableRecord) -> Result<(), LoadError>,
+    ) -> Result<FileShape, LoadError> {
         let found = self.world.borrow().exports.0.iter().find(|(_, (it, _))| it == file).map(|(ts, (_, v))| (*ts, *v));
         let (timestamp, value) = found.ok_or(LoadError::Interrupted)?;
         let row = |user| json!({ "user": user, "ts": timestamp.to_string(), "v": value }).to_string();
-        SimExports::users(timestamp).try_for_each(|user| take(row(user).as_bytes()))
+        let record = |user| TableRecord { payload: Some(row(user).into_bytes()), ..TableRecord::default() };
+        SimExports::users(timestamp).map(record).try_for_each(take).map(|()| FileShape::default())
     }
 }

@@ -4,7 +4,8 @@ use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::{TABLE_ROW_BYTES_MAX, TABLE_TEXT_BYTES_MAX};
 use featuregrid_protocol::plan::{ErrorPolicy, FieldSlot, TableRow, TableValue};
-use featuregrid_protocol::row::{RowBatch, RowHead, pack_value, row_words};
+use featuregrid_protocol::row::{RESTORED_ROW, RowBatch, RowHead, pack_value, row_words};
+use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::Value;
 
 use super::{Condition, ProjectionInput, ProjectionOutcome, ViewProjector, WrongType, holds};
@@ -20,6 +21,8 @@ const UNAVAILABLE: &str = "__debezium_unavailable_value";
 pub(in crate::decode) enum RowChange<'a> {
     /// With the checksum of the record.
     Put(u64),
+    /// Puts a row that has been in force `since` an earlier time in the place of a withdrawn one.
+    Restore { checksum: u64, since: Timestamp },
     /// With the canonical key, unless the fields have the key.
     Delete(Option<&'a [u8]>),
 }
@@ -85,7 +88,7 @@ impl ViewProjector {
             RowChange::Delete(Some(key)) => key.clone_into(&mut self.key),
             _ => self.encode_key(cells, event).inspect_err(|_| self.key.clear())?,
         }
-        let RowChange::Put(checksum) = change else { return Ok(()) };
+        let (RowChange::Put(checksum) | RowChange::Restore { checksum, .. }) = change else { return Ok(()) };
         if self.table.delete_if.as_ref().map_or(Ok(false), |it| holds(it, &self.inputs, cells, event))? {
             return Ok(());
         }
@@ -110,6 +113,9 @@ impl ViewProjector {
         if faults.any(|fault| event.source.fields[fault.slot].rules.on_error == ErrorPolicy::Reject) {
             return Err(WrongType::REJECTS);
         }
+        if let RowChange::Restore { since, .. } = change {
+            self.row.extend([RESTORED_ROW as i64, since.0]);
+        }
         self.row.extend(row_words(checksum, &packed));
         Ok(())
     }
@@ -125,7 +131,10 @@ impl CompiledField {
     ) -> Result<Value, FaultKind> {
         match self {
             Self::Vector(slot, _) if event.fields[*slot].is_null(&event.source.fields[*slot].rules) => Ok(Value::Null),
-            Self::Vector(slot, dimension) => vector(&event.fields[*slot], *dimension),
+            Self::Vector(slot, dimension) => match vector(&event.fields[*slot], event.source.files().is_some()) {
+                Some(numbers) if numbers.len() == usize::from(*dimension) => Ok(Value::Vector(numbers)),
+                numbers => Err(FaultKind::Vector(numbers.map(|numbers| numbers.len() as u32))),
+            },
             Self::Scalar(needs, ..) if cells.load(needs, inputs, event).is_err() => Ok(Value::Null),
             Self::Scalar(_, program, of) => program.run(&cells.row(event.ts), |cell| match cell {
                 ExpressionCell::Null => Ok(Value::Null),
@@ -141,14 +150,17 @@ impl CompiledField {
     }
 }
 
-/// Each number is rounded from its digits, and so only one time.
-fn vector(field: &DecodedField<'_>, dimension: u16) -> Result<Value, FaultKind> {
-    let (DecodedField::Composite(json) | DecodedField::Text(json)) = field else { return Err(FaultKind::Vector(None)) };
-    let items = json.trim().strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).ok_or(FaultKind::Vector(None))?;
-    let number = |item: &str| item.trim().parse::<f32>().ok().filter(|number| number.is_finite());
-    let numbers: Option<Box<[f32]>> = items.trim().split_terminator(',').map(number).collect();
-    match numbers {
-        Some(numbers) if numbers.len() == usize::from(dimension) => Ok(Value::Vector(numbers)),
-        numbers => Err(FaultKind::Vector(numbers.map(|numbers| numbers.len() as u32))),
+/// Only the loader of files writes bytes. A number in a text is rounded from its digits, and so only one time.
+fn vector(field: &DecodedField<'_>, is_of_file: bool) -> Option<Box<[f32]>> {
+    match field {
+        DecodedField::Bytes(bytes) if is_of_file => {
+            Some(bytes.as_chunks().0.iter().copied().map(f32::from_le_bytes).collect())
+        }
+        DecodedField::Composite(json) | DecodedField::Text(json) => {
+            let items = json.trim().strip_prefix('[')?.strip_suffix(']')?;
+            let number = |item: &str| item.trim().parse::<f32>().ok().filter(|number| number.is_finite());
+            items.trim().split_terminator(',').map(number).collect()
+        }
+        _ => None,
     }
 }

@@ -1,10 +1,13 @@
 //! Classifies the records of a table log. Each is a version of one row, and none is late (PROTOCOLS T R6).
 
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::limits::RECORD_BYTES_MAX;
-use featuregrid_protocol::plan::{DatedRows, TimeUnit};
-use featuregrid_protocol::row::RowPlace;
+use featuregrid_protocol::plan::{DatedRows, FieldKind, PathStep, TimeUnit};
+use featuregrid_protocol::row::{Row, RowPlace};
 use featuregrid_protocol::time::Timestamp;
-use xxhash_rust::xxh3::Xxh3Default;
+use smallvec::SmallVec;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::{DeadReason, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome, source_of};
 use crate::decode::field::DecodedField;
@@ -20,16 +23,8 @@ impl RecordDecoder {
         self.projectors.iter_mut().for_each(|projector| projector.key.clear());
         let time_slot = self.source().fields;
         let mut fields = vec![DecodedField::Missing; time_slot + 1];
-        let change = match record.payload {
-            None => RowChange::Delete(record.headers.last(RecordHeaders::ROW_KEY)),
-            Some(payload) if payload.len() > RECORD_BYTES_MAX => return RecordOutcome::Dead(DeadReason::TooLarge),
-            Some(_) => match self.extractor.payload(record, &mut fields) {
-                Ok(()) => RowChange::Put(checksum(record)),
-                Err(reason) => return RecordOutcome::Dead(reason),
-            },
-        };
-        self.extractor.complete(record, &mut fields);
-        let event_time = if self.dated_rows().is_some() {
+        let change = self.extract_version(record, &mut fields);
+        let own_time = if self.dated_rows().is_some() {
             self.event_time(&fields)
         } else {
             let time = earlier_time(record).unwrap_or_else(|| undated_time(record.log_timestamp));
@@ -37,12 +32,69 @@ impl RecordDecoder {
             Some(time)
         };
         let RawRecord { offset, log_timestamp, admit, .. } = *record;
-        let event = ParsedRecord { offset, log_timestamp, admit, event_time, fields: &fields };
-        let outcome = self.project_version(&event, change);
+        let mut event = ParsedRecord { offset, log_timestamp, admit, event_time: own_time, fields: &fields };
+        let outcome = match change {
+            // Other definitions may be able to read it, so it must reach the history and the prepared view.
+            _ if self.is_unserved(record) => {
+                self.position.max = self.position.max.max(undated_time(log_timestamp));
+                event.event_time.get_or_insert(undated_time(log_timestamp));
+                RecordOutcome::Unmatched
+            }
+            Ok(change) => {
+                let change = self.redirect_withdrawal(record, &mut event, change);
+                self.project_version(&event, change)
+            }
+            Err(reason) => RecordOutcome::Dead(reason),
+        };
         if outcome.is_accepted() {
             inspect(&event);
         }
         outcome
+    }
+
+    fn extract_version<'r>(
+        &self,
+        record: &RawRecord<'r>,
+        fields: &mut Vec<DecodedField<'r>>,
+    ) -> Result<RowChange<'r>, DeadReason> {
+        let change = match record.payload {
+            None => RowChange::Delete(record.headers.last(RecordHeaders::ROW_KEY)),
+            Some(payload) if payload.len() > RECORD_BYTES_MAX => return Err(DeadReason::TooLarge),
+            Some(_) => self.extractor.payload(record, fields).map(|()| RowChange::Put(checksum(record)))?,
+        };
+        self.extractor.complete(record, fields);
+        let source = self.source_plan();
+        for (field, value) in source.fields.iter().zip(fields).filter(|_| source.files().is_some()) {
+            if let (Some(FieldKind::Vector(_)), [PathStep::Name(column)]) = (field.kind, &field.path[..])
+                && let Some(bytes) = record.headers.last(&[RecordHeaders::VECTOR_PREFIX, column].concat())
+            {
+                *value = DecodedField::Bytes(bytes);
+            }
+        }
+        Ok(change)
+    }
+
+    /// Whether the record was staged for a backfill that has not switched (PROTOCOLS T R11).
+    fn is_unserved(&self, record: &RawRecord<'_>) -> bool {
+        let stage = record.headers.number(RecordHeaders::STAGE).map(ControlIndex);
+        stage.is_some_and(|stage| self.source_plan().past.unserved_stages.contains(&stage))
+    }
+
+    /// Gives a withdrawal the time of the version that it replaces (PROTOCOLS T R10).
+    fn redirect_withdrawal<'r>(
+        &self,
+        record: &RawRecord<'_>,
+        event: &mut ParsedRecord<'_>,
+        change: RowChange<'r>,
+    ) -> RowChange<'r> {
+        let Some((dated, withdrawn)) = self.dated_rows().zip(record.headers.number(RecordHeaders::WITHDRAWS)) else {
+            return change;
+        };
+        match (change, event.event_time.replace(Timestamp(withdrawn))) {
+            (RowChange::Put(checksum), Some(own)) => RowChange::Restore { checksum, since: own + dated.delay },
+            (RowChange::Put(_), None) => RowChange::Delete(None),
+            _ => change,
+        }
     }
 
     pub(super) fn project_version(&mut self, event: &ParsedRecord<'_>, change: RowChange<'_>) -> RecordOutcome {
@@ -52,7 +104,7 @@ impl RecordDecoder {
         };
         self.last_event_time = time;
         let source = source_of(&self.plan, self.partition);
-        if time - event.log_timestamp > source.max_skew {
+        if time - event.log_timestamp > source.max_skew && source.level < FormatLevel::FOUR {
             return RecordOutcome::Dead(DeadReason::Future);
         }
         self.position.max = self.position.max.max(undated_time(event.log_timestamp));
@@ -76,6 +128,13 @@ impl RecordDecoder {
         self.source_plan().table.as_ref()?.dated
     }
 
+    /// Passes the row of the last record to `take`, and forgets it. For a caller that needs no chunks.
+    pub(crate) fn take_version<T>(&mut self, take: impl FnOnce(Row<'_>) -> T) -> Option<T> {
+        let taken = self.open.rows.iter().next().map(take);
+        self.open.rows.clear();
+        taken
+    }
+
     /// The canonical key of the last record of a table. A rejected record may have one too.
     pub(crate) fn last_row_key(&self) -> Option<&[u8]> {
         self.projectors.first().map(|projector| &projector.key[..]).filter(|key| !key.is_empty())
@@ -93,10 +152,11 @@ fn earlier_time(record: &RawRecord<'_>) -> Option<Timestamp> {
 
 /// Stored in pages. A record has the same checksum in its source and in the table log.
 fn checksum(record: &RawRecord<'_>) -> u64 {
-    let mut hasher = Xxh3Default::new();
+    // For short records, a copy costs much less than the state of a streaming hash.
+    let mut all = SmallVec::<[u8; 512]>::new();
     let mut add = |bytes: Option<&[u8]>| {
-        hasher.update(&bytes.map_or(u64::MAX, |bytes| bytes.len() as u64).to_le_bytes());
-        hasher.update(bytes.unwrap_or_default());
+        all.extend_from_slice(&bytes.map_or(u64::MAX, |bytes| bytes.len() as u64).to_le_bytes());
+        all.extend_from_slice(bytes.unwrap_or_default());
     };
     add(record.key);
     add(record.payload);
@@ -106,5 +166,5 @@ fn checksum(record: &RawRecord<'_>) -> u64 {
             add(value);
         }
     });
-    hasher.digest()
+    xxh3_64(&all)
 }

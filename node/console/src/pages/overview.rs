@@ -185,8 +185,16 @@ fn node_table(query: &PageQuery, nodes: &[NamedStatus<'_>]) -> Markup {
 }
 
 fn table_states(query: &PageQuery, tables: &[TableSummary]) -> Markup {
-    let columns =
-        [Left("Table"), Left("State"), Left("Source"), Left("Loader"), Right("Lag"), Right("Files came after")];
+    let columns = [
+        Left("Table"),
+        Left("State"),
+        Left("Source"),
+        Left("Loader"),
+        Right("Lag"),
+        Right("Files came after"),
+        Left("Last load"),
+        Right("Stale rows"),
+    ];
     let rows = table(query, "tables", columns, tables, |it| {
         [
             html! { a.name href=(link("catalog", &[("view", &it.name)])) { (it.name) } },
@@ -195,6 +203,8 @@ fn table_states(query: &PageQuery, tables: &[TableSummary]) -> Markup {
             text(&it.loader),
             text(format::duration(it.lag_micros)),
             or_dash(it.arrival_delay_micros.map(format::duration)),
+            or_dash(it.last_load.map(|load| load.to_string())),
+            count(it.stale_rows),
         ]
     });
     card("Tables", "", rows)

@@ -24,6 +24,7 @@ use super::ACTIVATION_TIMEOUT;
 use crate::cluster::ownership::{AppliedDefinitions, ApplyError, OwnershipHandle, RequestedChange};
 use crate::cluster::peers::{ClusterMember, ClusterMembers};
 use crate::ingest::context::IngestContext;
+use crate::ingest::table_log::TableLogs;
 use crate::routing::ReadRouter;
 use crate::table_sources::TableSources;
 
@@ -45,6 +46,9 @@ pub struct BackfillContext {
     pub open_log: Arc<OpenLog>,
     pub kafka: Option<KafkaCluster>,
     pub table_sources: Arc<TableSources>,
+    pub table_logs: Arc<TableLogs>,
+    /// The last backfill whose past events this node has read.
+    pub has_read: Mutex<Option<ControlIndex>>,
     /// Records per second; `None` is unlimited.
     pub rate: Option<u32>,
     /// That of this node.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use featuregrid_actors::backfill::{needed_from, views_before};
+use featuregrid_actors::tables::Staging;
 use featuregrid_base::background;
 use featuregrid_base::log::backoff::OutagePolicy;
 use featuregrid_kafka::missing_topics;
@@ -97,10 +98,13 @@ impl BackfillContext {
         Ok(planned)
     }
 
-    /// Refuses tables that are new or have another source, if that is missing.
+    /// Refuses tables that are new or changed, if their source is missing.
     async fn check_table_sources(&self, served: &Plan, target: &Plan) -> Result<(), ChangeError> {
         let is_known = |table: &ViewPlan| {
-            served.view(&table.name).is_some_and(|it| served.source_of(it).origin() == target.source_of(table).origin())
+            !table.is_backfilled_at(target.index)
+                && served
+                    .view(&table.name)
+                    .is_some_and(|it| served.source_of(it).loading_rules() == target.source_of(table).loading_rules())
         };
         for table in target.tables().filter(|table| !is_known(table)) {
             let inputs = (Arc::clone(&self.table_sources), target.clone(), table.clone());
@@ -146,7 +150,12 @@ impl BackfillContext {
                 views.join(", ")
             )));
         }
+        if level < FormatLevel::NEWEST {
+            definition::compile_at_level(&change.text, &change.file, None, ControlIndex(0), level)?;
+        }
         self.check_table_sources(&served, &target).await?;
+        draft.stage_tables(&target);
+        let target = draft.compile()?;
         let is_needed = |target: &Plan| change.import.is_some() || target.needs_backfill(&served);
         // Without T, no column with a later start counts as whole.
         if is_needed(&target) {
@@ -174,7 +183,8 @@ impl BackfillContext {
         let target = definition::compile(&change.text, &change.file, Some(&served), target.index)?;
         let change =
             ControlChange::Definitions { definitions: change.text.clone(), start_offsets: OffsetVector::default() };
-        Ok((PlannedChange::new(served, target, change), BTreeSet::new()))
+        let warnings = draft.warnings;
+        Ok((PlannedChange { warnings, ..PlannedChange::new(served, target, change) }, BTreeSet::new()))
     }
 }
 
@@ -189,6 +199,30 @@ impl BackfillDraft<'_> {
 
     fn source(&mut self, id: SourceId) -> &mut SourceBackfill {
         self.request.sources.entry(id).or_insert(SourceBackfill::at(Timestamp::MIN))
+    }
+
+    /// Rebuilds the tables that read their source in another way, so that they are loaded before the switch.
+    fn stage_tables(&mut self, target: &Plan) {
+        for table in target.tables() {
+            let name = &table.name;
+            let Some(before) = self.served.view(name).map(|before| self.served.source_of(before)) else { continue };
+            let after = target.source_of(table);
+            if !table.is_backfilled_at(target.index) && before.loading_rules() == after.loading_rules() {
+                continue;
+            }
+            if Staging::is_possible(before, after) {
+                self.request.rebuild.insert(name.clone());
+                continue;
+            }
+            let why = if before.level < FormatLevel::FOUR {
+                "until `featuregrid upgrade`"
+            } else {
+                "with another format or other schemas"
+            };
+            self.warnings.push(format!(
+                "{why}, table `{name}` is checked and loaded only after the switch, and may lack rows; run `featuregrid tables sync {name}` then"
+            ));
+        }
     }
 
     /// Also marks the views that an import reaches into.

@@ -6,9 +6,11 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::backfill::{BackfillProgress, may_switch};
 use featuregrid_actors::ownership::control::ActivationHistory;
+use featuregrid_actors::tables::Staging;
 use featuregrid_base::background;
 use featuregrid_base::crash::{self, CrashPoint};
 use featuregrid_protocol::backfill::BackfillEnd;
+use featuregrid_protocol::format_level::FormatLevel;
 
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::ids::{Offset, PartitionId};
@@ -112,14 +114,16 @@ async fn publish_progress(context: &BackfillContext, backfill: &BackfillPlan, st
         let owned = context.ownership.owned().all();
         let manifests = owned.values().map(|manifest| &**manifest);
         let mut progress = BackfillProgress::measure(backfill, (&ranges, &positions), manifests, &ingest.log_ends());
-        let lacks_first_load = |table: &&ViewPlan| {
-            let end = ingest.first_loads.read().get(&table.source).copied().unwrap_or(Offset::MAX);
+        if progress.is_complete {
+            *context.has_read.lock() = Some(backfill.index);
+        }
+        let served = context.ingest.plans.latest();
+        let lacks_load = |table: &&ViewPlan| {
+            let end = staged_end(context, backfill, table).unwrap_or(Offset::MAX);
             positions.values().any(|at| at.get(&PartitionId::of_table(table.source)).is_none_or(|it| it.next < end))
         };
-        // A table in force that has no rows yet loses nothing by the switch.
-        let served = context.ingest.plans.latest();
         let loading =
-            backfill.target.tables().filter(|table| served.view(&table.name).is_none()).find(lacks_first_load);
+            backfill.target.tables().filter(|table| Staging::of(&served, &table.name).is_some()).find(lacks_load);
         progress.is_complete &= loading.is_none();
         let is_durable = progress.durable.len() == owned.len();
         if progress.is_complete && !is_durable && requested.is_none_or(|at| at.elapsed() >= RETRY_INTERVAL) {
@@ -131,8 +135,8 @@ async fn publish_progress(context: &BackfillContext, backfill: &BackfillPlan, st
         progress.is_complete &= halted.is_none() && context.router.replicas().view().has_started;
         progress.waiting_for = match halted {
             Some(partition) => format!("{}, which is halted", served.partition_name(partition)),
-            None if let Some(table) = loading => {
-                format!("the first load of `{}`; see `featuregrid tables`", table.name)
+            None if let Some(table) = loading.filter(|_| *context.has_read.lock() == Some(backfill.index)) => {
+                format!("the load of `{}`; see `featuregrid tables`", table.name)
             }
             None if progress.is_complete && is_durable => "the switch".to_owned(),
             None if progress.is_complete => "snapshots".to_owned(),
@@ -149,4 +153,12 @@ async fn publish_progress(context: &BackfillContext, backfill: &BackfillPlan, st
         *context.progress.lock() = progress;
         tokio::time::sleep(PAUSE).await;
     }
+}
+
+/// The offset after the load of a table for this backfill; `None` until it has ended.
+fn staged_end(context: &BackfillContext, backfill: &BackfillPlan, table: &ViewPlan) -> Option<Offset> {
+    if backfill.target.source_of(table).level < FormatLevel::FOUR {
+        return context.ingest.progress.first_loads.read().get(&table.source).copied();
+    }
+    context.table_logs.of(table.source).stage(backfill.index)?.end
 }

@@ -19,7 +19,6 @@ use super::log_record::{FileRecord, LogColumn};
 use super::visitor::{RecordVisitor, RowOfBlock};
 use crate::input::cell::TableCell;
 use crate::input::{BATCH_BYTES, BATCH_ROWS, JsonLayout, JsonRows, RowLocation, members};
-use crate::input::{RowConverter, TableNotation, TakeRow};
 
 pub(super) type JsonMembers<'a> = BTreeMap<String, &'a RawValue>;
 
@@ -29,11 +28,7 @@ const KCAT_TIMESTAMP: &str = "ts";
 pub(super) fn read<'p>(file: EventFile<'p>, mut rows: JsonRows, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
     let Some(first) = rows.next().transpose()? else { return Ok(()) };
     let first_members = members(&first.1).unwrap_or_default();
-    let is_log = is_log_record(&file, &first.1, &first_members);
-    if file.is_of_file_table() && !is_log {
-        let rows = [Ok(first)].into_iter().chain(rows);
-        return send_table_rows(file, feed, |converter, _, take| converter.read_json(rows, take));
-    }
+    let is_log = is_log_record(&file, &first.1);
     let is_table = rows.layout == JsonLayout::Array && !is_log;
     let order = feed.begin_file(is_table)?;
     let added =
@@ -59,25 +54,26 @@ pub(super) fn read<'p>(file: EventFile<'p>, mut rows: JsonRows, feed: &mut Event
     Ok(())
 }
 
-/// Sends the payloads that the loader of a table would make of a file.
-pub(super) fn send_table_rows<'p>(
-    file: EventFile<'p>,
-    feed: &mut EventFeed<'_, 'p>,
-    read: impl FnOnce(&RowConverter<'_>, &TableNotation, &mut TakeRow<'_>) -> anyhow::Result<()>,
-) -> anyhow::Result<()> {
-    let order = feed.begin_file(false)?;
-    let added = AddedMembers::default();
-    let reader = Arc::new(JsonReader { file, order, is_log: false, is_json: true, restores_mark: false, added });
-    let empty = || JsonBlock { reader: Arc::clone(&reader), text: String::new(), rows: Vec::new() };
-    let mut block = empty();
-    read(&RowConverter::new(&reader.file.input, reader.file.source), feed.notation, &mut |line, payload| {
-        block.fill([Ok((line, payload))].into_iter())?;
-        if block.len() < BATCH_ROWS && block.text.len() < BATCH_BYTES {
-            return Ok(());
-        }
-        feed.records(BlockRows::Json(std::mem::replace(&mut block, empty())), order)
-    })?;
-    feed.records(BlockRows::Json(block), order)
+/// Sends the payloads that the loader of a table would make of a file, in blocks.
+pub(crate) struct PayloadSender<'p>(JsonBlock<'p>);
+
+impl<'p> PayloadSender<'p> {
+    pub(crate) fn new(file: EventFile<'p>, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<Self> {
+        let order = feed.begin_file(false)?;
+        let added = AddedMembers::default();
+        let reader = Arc::new(JsonReader { file, order, is_log: false, is_json: true, restores_mark: false, added });
+        Ok(Self(JsonBlock { reader, text: String::new(), rows: Vec::new() }))
+    }
+
+    pub(crate) fn push(&mut self, line: usize, payload: &[u8], feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
+        self.0.fill([Ok((line, str::from_utf8(payload)?.to_owned()))].into_iter())?;
+        if self.0.len() < BATCH_ROWS && self.0.text.len() < BATCH_BYTES { Ok(()) } else { self.flush(feed) }
+    }
+
+    pub(crate) fn flush(&mut self, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
+        let empty = JsonBlock { reader: Arc::clone(&self.0.reader), text: String::new(), rows: Vec::new() };
+        feed.records(BlockRows::Json(std::mem::replace(&mut self.0, empty)), self.0.reader.order)
+    }
 }
 
 /// What the blocks of one file share.
@@ -151,7 +147,8 @@ fn has_offset_and_payload(row: &JsonMembers<'_>) -> bool {
 }
 
 /// An event may have members `offset` and `payload` of its own. It is recognized by its time.
-fn is_log_record(file: &EventFile<'_>, text: &str, row: &JsonMembers<'_>) -> bool {
+pub(super) fn is_log_record(file: &EventFile<'_>, text: &str) -> bool {
+    let row = &members(text).unwrap_or_default();
     let time = &file.source.event_timestamp;
     let has_time = time.from == RecordPart::Payload && follow_json(text, &time.path) != DecodedField::Missing;
     let is_of_kcat = ["topic", "partition", KCAT_TIMESTAMP].iter().all(|name| row.contains_key(*name));

@@ -10,8 +10,8 @@ use featuregrid_base::log::{LogError, PartitionBounds};
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::{try_get, try_list};
 use featuregrid_protocol::codec::CodecError;
-use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
-use featuregrid_protocol::table_log::{SegmentHead, TableSegment};
+use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId, SourceId};
+use featuregrid_protocol::table_log::{SegmentHead, StagedLoad, TableSegment};
 use parking_lot::{Condvar, Mutex};
 
 use crate::state::progress::FirstLoads;
@@ -124,7 +124,8 @@ impl TableLog {
     pub fn add(&self, head: SegmentHead) {
         let mut known = self.known.lock();
         known.names.insert(head.first);
-        if head.end > known.last.end {
+        // Below format level 4, only the head that the loader adds has a ledger.
+        if head.end > known.last.end || head.end == known.last.end && head.cursor.ledger.report.is_some() {
             self.first_loads.write().extend(head.cursor.first_load.map(|load| (self.source, load.end)));
             known.last = head;
         }
@@ -132,6 +133,11 @@ impl TableLog {
 
     pub fn last(&self) -> SegmentHead {
         self.known.lock().last.clone()
+    }
+
+    /// The last load, if it was one for the backfill of entry `index`.
+    pub(crate) fn stage(&self, index: ControlIndex) -> Option<StagedLoad> {
+        self.known.lock().last.cursor.ledger.stage.filter(|stage| stage.index == index)
     }
 
     /// The bounds as they were last seen, also while the store does not answer (trace T14).
@@ -147,7 +153,7 @@ impl TableLog {
     }
 
     /// The segment with an offset below the known end; `None` if it has been deleted.
-    pub(super) async fn segment_with(&self, offset: Offset) -> Result<Option<TableSegment>, LogError> {
+    pub(crate) async fn segment_with(&self, offset: Offset) -> Result<Option<TableSegment>, LogError> {
         let Some(first) = self.known.lock().names.range(..=offset).next_back().copied() else { return Ok(None) };
         let key = ObjectKey::Segment(self.source, first);
         let Some(object) = try_get(&*self.store, &key, None).await.ok_or_else(|| self.outage())? else {
@@ -159,7 +165,7 @@ impl TableLog {
     }
 
     /// Where the log continues after the lost segment with this offset.
-    pub(super) fn segment_after(&self, offset: Offset) -> Offset {
+    pub(crate) fn segment_after(&self, offset: Offset) -> Offset {
         let known = self.known.lock();
         known.names.range(offset + 1..).next().copied().unwrap_or(known.last.end)
     }
@@ -184,7 +190,11 @@ impl TableLog {
 
     async fn head(&self, first: Offset) -> Result<Option<SegmentHead>, LogError> {
         let key = ObjectKey::Segment(self.source, first);
-        let start = try_get(&*self.store, &key, Some(0..SegmentHead::BYTES_MAX)).await.ok_or_else(|| self.outage())?;
+        let mut start =
+            try_get(&*self.store, &key, Some(0..SegmentHead::USUAL_BYTES)).await.ok_or_else(|| self.outage())?;
+        if start.as_ref().is_some_and(|start| SegmentHead::exceeds(&start.bytes)) {
+            start = try_get(&*self.store, &key, None).await.ok_or_else(|| self.outage())?;
+        }
         start.map(|start| SegmentHead::decode(&start.bytes).map_err(|error| self.damaged(&key, &error))).transpose()
     }
 

@@ -52,11 +52,18 @@ pub(crate) struct JsonRows {
     /// The line in which the current row begins.
     start: usize,
     in_array: bool,
+    peeked: Option<(usize, String)>,
 }
 
 impl JsonRows {
     pub(super) fn new(path: &Path, input: Box<dyn BufRead>, layout: JsonLayout, is_marked: bool) -> Self {
-        Self { layout, is_marked, path: path.to_owned(), input, line: 1, start: 1, in_array: false }
+        Self { layout, is_marked, path: path.to_owned(), input, line: 1, start: 1, in_array: false, peeked: None }
+    }
+
+    /// The text of the next row.
+    pub(crate) fn peek(&mut self) -> anyhow::Result<Option<&str>> {
+        self.peeked = self.next().transpose()?;
+        Ok(self.peeked.as_ref().map(|(_, text)| text.as_str()))
     }
 
     fn next_line(&mut self) -> anyhow::Result<Option<String>> {
@@ -120,6 +127,9 @@ impl Iterator for JsonRows {
     type Item = anyhow::Result<(usize, String)>;
 
     fn next(&mut self) -> Option<Self::Item> {
+        if let Some(row) = self.peeked.take() {
+            return Some(Ok(row));
+        }
         let text = if self.layout == JsonLayout::Lines { self.next_line() } else { self.next_value() };
         let text = text.with_context(|| RowLocation::Line(&self.path, self.start).to_string()).transpose()?;
         Some(text.map(|text| (self.start, text)))

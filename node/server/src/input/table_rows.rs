@@ -1,81 +1,109 @@
-//! Turns the rows of a file into the payloads of a table: JSON objects with all columns, under their folded names.
+//! Turns the rows of a file into the records of a table. A payload is a JSON object with all columns, sorted by their
+//! folded names, so that the order of the columns changes no checksum. The `vectors` of Parquet stay binary.
+
+mod vectors;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, bail};
-use featuregrid_protocol::plan::{FieldKind, FieldPlan, RecordPart, SourcePlan};
-use featuregrid_protocol::plan::{PathStep, folded_name};
+use featuregrid_actors::decode::RecordHeaders;
+use featuregrid_actors::tables::FileShape;
+use featuregrid_protocol::plan::{self, FieldKind, FieldPlan, SourcePlan, folded_name};
+use featuregrid_protocol::table_log::TableRecord;
 
-use super::cell::{TableCell, json_object};
+use super::cell::TableCell;
 use super::{
-    ColumnKind, ExpectedRows, FileRows, InputFile, ParquetTypes, RowLocation, TableBatch, TableNotation, members, names,
+    ColumnKind, DateOrder, DecimalMark, ExpectedRows, FileRows, InputFile, ParquetTypes, RowLocation, TableBatch,
+    TableNotation, members, names,
 };
 
-/// Takes the number and the payload of each row.
-pub(crate) type TakeRow<'a> = dyn FnMut(usize, String) -> anyhow::Result<()> + 'a;
+/// Takes the number and the record of each row.
+pub(crate) type TakeRow<'a> = dyn FnMut(usize, TableRecord) -> anyhow::Result<()> + 'a;
 
 pub(crate) struct RowConverter<'a> {
     file: &'a InputFile,
     source: &'a SourcePlan,
+    /// [`SourcePlan::columns`].
+    declared: Vec<&'a str>,
+    /// The columns of its folders, under their folded names.
+    constants: BTreeMap<String, TableCell<'a>>,
+    /// Whether vectors become headers, which needs format level 4.
+    pub(crate) has_binary_vectors: bool,
+}
+
+/// Where a member of the payload comes from.
+enum MemberSource<'a> {
+    Constant(&'a TableCell<'a>),
+    Column { at: usize, is_time: bool, dimension: Option<u16> },
 }
 
 impl<'a> RowConverter<'a> {
     pub(crate) fn new(file: &'a InputFile, source: &'a SourcePlan) -> Self {
-        Self { file, source }
-    }
-
-    /// Each field with the name of its column.
-    fn fields(&self) -> impl Iterator<Item = (&'a str, &'a FieldPlan)> + use<'a> {
-        let own = self.source.slots().filter(|field| field.from == RecordPart::Payload);
-        own.filter_map(|field| Some((field.path.first().and_then(PathStep::name)?, field)))
+        let mut constants = BTreeMap::new();
+        for (name, value) in &file.constants {
+            let cell = value.as_deref().map_or(TableCell::Null, |value| TableCell::Text(value.into()));
+            constants.entry(folded_name(name).collect()).or_insert(cell);
+        }
+        Self { file, source, declared: source.columns(), constants, has_binary_vectors: false }
     }
 
     pub(crate) fn open(&self) -> anyhow::Result<FileRows> {
-        let columns: Vec<String> = self.fields().map(|(column, _)| column.to_owned()).collect();
+        let columns: Vec<String> = self.declared.iter().map(|column| (*column).to_owned()).collect();
         super::open(
             &self.file.path,
             &ExpectedRows { columns: &columns, types: ParquetTypes::Plain, plain_lines: false },
         )
     }
 
-    /// An error means that the file is damaged or lacks a column, and may come after any number of rows.
-    pub(crate) fn read(&self, rows: FileRows, notation: &TableNotation, take: &mut TakeRow<'_>) -> anyhow::Result<()> {
-        match rows {
-            FileRows::Json(rows) => self.read_json(rows, take),
+    /// The keys of the table go before `flags`. An error means that the file is damaged, and may come after any number
+    /// of rows.
+    pub(crate) fn read(
+        &self,
+        rows: FileRows,
+        flags: &TableNotation,
+        take: &mut TakeRow<'_>,
+    ) -> anyhow::Result<FileShape> {
+        let path = || self.file.path.display().to_string();
+        let shape = match rows {
+            FileRows::Json(rows) => self.read_json(rows, take)?,
             FileRows::Csv(mut table) => {
-                let names = self.columns(&table.names)?;
-                table.rewrite(
-                    names.iter().enumerate().filter_map(|(at, name)| Some((at, self.notation(name)?))),
-                    notation,
-                );
-                self.read_batches(&names, table, take)
+                let names = self.folded(table.names.iter()).with_context(path)?;
+                let kinds = names.iter().enumerate().filter_map(|(at, name)| Some((at, self.kind(name)?)));
+                table.rewrite(kinds, &self.notation(flags));
+                self.read_batches(&names, table, take)?
             }
             FileRows::Parquet(table) => {
-                let names =
-                    self.columns(&table.schema().fields().iter().map(|it| it.name().clone()).collect::<Vec<_>>())?;
-                self.read_batches(&names, table.batches(&self.file.path, (0..names.len()).collect())?, take)
+                let names = self.folded(table.schema().fields().iter().map(|field| field.name())).with_context(path)?;
+                self.read_batches(&names, table.batches(&self.file.path, (0..names.len()).collect())?, take)?
             }
-        }
+        };
+        Ok(FileShape { has_line_end: None, ..shape })
     }
 
-    pub(crate) fn read_json(
+    fn read_json(
         &self,
         rows: impl Iterator<Item = anyhow::Result<(usize, String)>>,
         take: &mut TakeRow<'_>,
-    ) -> anyhow::Result<()> {
-        let mut seen: Option<BTreeSet<String>> = None;
+    ) -> anyhow::Result<FileShape> {
+        // The names of the first row, and the declared ones of all.
+        let mut seen = BTreeSet::new();
+        let mut incomplete_rows = 0;
         for row in rows {
             let (line, text) = row?;
             let place = || RowLocation::Line(&self.file.path, line).to_string();
             let members = members(&text).with_context(place)?;
             let names = self.folded(members.keys()).with_context(place)?;
-            let cells = members.values().map(|value| TableCell::of_json(value.get()));
-            take(line, self.payload(names.iter().map(String::as_str).zip(cells)))?;
-            let is_declared = |name: &String| self.fields().any(|(column, _)| column == name);
-            let is_first = seen.is_none();
-            seen.get_or_insert_default().extend(names.into_iter().filter(|name| is_first || is_declared(name)));
+            let own = names.iter().zip(members.values().map(|value| TableCell::of_json(value.get())));
+            let mut cells: BTreeMap<_, _> = self.constants.iter().map(|(name, cell)| (name, cell.clone())).collect();
+            cells.extend(own);
+            let mut payload = Vec::with_capacity(text.len());
+            cells.into_iter().try_for_each(|(name, cell)| add_member(&mut payload, name, cell))?;
+            take(line, TableRecord { payload: Some(closed(payload)), ..TableRecord::default() })?;
+            incomplete_rows += u64::from(self.lacking(&names).next().is_some());
+            let is_first = seen.is_empty();
+            seen.extend(names.into_iter().filter(|name| is_first || self.declared.contains(&name.as_str())));
         }
-        seen.map_or(Ok(()), |seen| self.require_columns(&seen.into_iter().collect::<Vec<_>>()))
+        Ok(FileShape { incomplete_rows, ..self.shape(&Vec::from_iter(seen)) })
     }
 
     fn read_batches(
@@ -83,76 +111,133 @@ impl<'a> RowConverter<'a> {
         names: &[String],
         batches: impl Iterator<Item = anyhow::Result<TableBatch>>,
         take: &mut TakeRow<'_>,
-    ) -> anyhow::Result<()> {
-        let is_time: Vec<bool> =
-            names.iter().map(|name| self.notation(name).is_some_and(|it| it != ColumnKind::Number)).collect();
+    ) -> anyhow::Result<FileShape> {
+        let mut members: BTreeMap<_, _> =
+            self.constants.iter().map(|(name, cell)| (name, MemberSource::Constant(cell))).collect();
+        members.extend(names.iter().enumerate().map(|(at, name)| {
+            let is_time = self.kind(name).is_some_and(|kind| kind != ColumnKind::Number);
+            (name, MemberSource::Column { at, is_time, dimension: self.dimension(name) })
+        }));
+        let mut rows = 0;
         for batch in batches {
-            let TableBatch { columns, numbers } = batch?;
-            for (row, number) in numbers.into_iter().enumerate() {
-                let cells = columns.iter().zip(&is_time).map(|(column, is_time)| match TableCell::of(column, row) {
-                    TableCell::Date(day) if *is_time => TableCell::Time(day),
-                    // JSON would make it null.
-                    TableCell::Float(float) if float.is_infinite() => TableCell::Text(float.to_string().into()),
-                    cell => cell,
-                });
-                take(number, self.payload(names.iter().map(String::as_str).zip(cells)))?;
+            let batch = batch?;
+            rows += batch.numbers.len() as u64;
+            for (row, number) in batch.numbers.iter().enumerate() {
+                take(*number, record(&members, &batch, row)?)?;
             }
         }
-        Ok(())
-    }
-
-    /// The order of the columns does not matter, so neither does it for the checksum of the row.
-    fn payload<'c>(&'c self, cells: impl Iterator<Item = (&'c str, TableCell<'c>)>) -> String {
-        let mut members: BTreeMap<_, _> = cells.map(|(name, cell)| (name.into(), cell)).collect();
-        for (name, value) in &self.file.constants {
-            let cell = value.as_deref().map_or(TableCell::Null, |value| TableCell::Text(value.into()));
-            members.entry(std::borrow::Cow::Owned(folded_name(name).collect::<String>())).or_insert(cell);
-        }
-        json_object(members.into_iter())
-    }
-
-    fn columns(&self, names: &[String]) -> anyhow::Result<Vec<String>> {
-        let names = self.folded(names.iter()).with_context(|| self.file.path.display().to_string())?;
-        self.require_columns(&names).map(|()| names)
+        let shape = self.shape(names);
+        Ok(FileShape { incomplete_rows: if shape.lacking.is_empty() { 0 } else { rows }, has_schema: true, ..shape })
     }
 
     fn folded<'n>(&self, names: impl Iterator<Item = &'n String>) -> anyhow::Result<Vec<String>> {
         let names: Vec<String> = names.map(|name| folded_name(name).collect()).collect();
-        if let Some((twice, _)) =
-            self.fields().find(|(column, _)| names.iter().filter(|name| name == column).count() > 1)
+        if let Some(twice) = self.declared.iter().find(|column| names.iter().filter(|name| name == column).count() > 1)
         {
             bail!("two columns have a name like `{twice}`; rename one");
         }
         Ok(names)
     }
 
-    fn require_columns(&self, columns: &[String]) -> anyhow::Result<()> {
-        let all = columns.iter().chain(self.file.constants.iter().map(|(name, _)| name));
-        if let Some((missing, _)) =
-            self.fields().find(|(column, _)| !all.clone().any(|it| names::are_alike(it, column)))
-        {
-            let path = self.file.path.display();
-            let table = &self.source.name;
-            bail!(
-                "{path}: column `{missing}` is missing, which table `{table}` declares; found: {}",
-                names::listed(all)
-            );
+    fn lacking(&self, names: &[String]) -> impl Iterator<Item = u16> {
+        let has = move |column: &str| self.constants.contains_key(column) || names.iter().any(|name| name == column);
+        (0..).zip(&self.declared).filter(move |(_, column)| !has(column)).map(|(index, _)| index)
+    }
+
+    fn shape(&self, names: &[String]) -> FileShape {
+        let found = names::listed(names.iter().chain(self.constants.keys()));
+        FileShape { lacking: self.lacking(names).collect(), found, ..FileShape::default() }
+    }
+
+    fn notation(&self, flags: &TableNotation) -> TableNotation {
+        let files = self.source.files();
+        let decimal_mark = files.and_then(|files| files.decimal_mark).map(|mark| match mark {
+            plan::DecimalMark::Point => DecimalMark::Point,
+            plan::DecimalMark::Comma => DecimalMark::Comma,
+        });
+        let date_order = files.and_then(|files| files.date_order).map(|order| match order {
+            plan::DateOrder::MonthFirst => DateOrder::MonthFirst,
+            plan::DateOrder::DayFirst => DateOrder::DayFirst,
+        });
+        TableNotation {
+            decimal_mark: decimal_mark.or(flags.decimal_mark),
+            date_order: date_order.or(flags.date_order),
+            lacks_flags: true,
+            ..flags.clone()
         }
-        Ok(())
+    }
+
+    /// What all fields that read the column agree on.
+    fn of_all_fields<T>(&self, column: &str, of: impl Fn(&FieldPlan) -> Option<T>) -> Option<T> {
+        let fields = self.source.column_fields().filter(|(own, _)| *own == column);
+        let is_plain = |field: &FieldPlan| field.path.len() == 1 && field.rules.encoding.is_none();
+        fields.map(|(_, field)| of(field).filter(|_| is_plain(field))).reduce(Option::and)?
     }
 
     /// `None` if the cells of the column must stay as they are written.
-    fn notation(&self, column: &str) -> Option<ColumnKind> {
-        let kind = |field: &FieldPlan| match field.kind {
-            _ if field.path.len() > 1 || field.rules.encoding.is_some() || field.rules.pattern.is_some() => None,
-            Some(FieldKind::Number(_) | FieldKind::WideDecimal(_) | FieldKind::Float) => Some(ColumnKind::Number),
-            _ if field.kind == Some(FieldKind::Timestamp)
-                || std::ptr::eq(field, &raw const self.source.event_timestamp) =>
-            {
-                Some(field.rules.zone.map_or(ColumnKind::TimeWithoutZone { is_required: false }, |_| ColumnKind::Time))
-            }
+    fn kind(&self, column: &str) -> Option<ColumnKind> {
+        self.of_all_fields(column, |field| match field.kind? {
+            _ if field.rules.pattern.is_some() => None,
+            FieldKind::Number(_) | FieldKind::WideDecimal(_) | FieldKind::Float => Some(ColumnKind::Number),
+            FieldKind::Timestamp if field.rules.zone.is_some() => Some(ColumnKind::Time),
+            FieldKind::Timestamp => Some(ColumnKind::TimeWithoutZone { is_required: false }),
             _ => None,
-        };
-        self.fields().filter(|(own, _)| *own == column).map(|(_, field)| kind(field)).reduce(Option::and)?
+        })
     }
+
+    /// `None` unless the column has vectors that stay binary.
+    fn dimension(&self, column: &str) -> Option<u16> {
+        self.of_all_fields(column, |field| match field.kind? {
+            FieldKind::Vector(dimension) if self.has_binary_vectors => Some(dimension),
+            _ => None,
+        })
+    }
+}
+
+fn record(
+    members: &BTreeMap<&String, MemberSource<'_>>,
+    batch: &TableBatch,
+    row: usize,
+) -> anyhow::Result<TableRecord> {
+    let mut record = TableRecord::default();
+    let mut payload = Vec::with_capacity(members.len() * MEMBER_BYTES);
+    for (name, member) in members {
+        let cell = match *member {
+            MemberSource::Constant(cell) => cell.clone(),
+            MemberSource::Column { at, dimension: Some(dimension), .. }
+                if let Some(bytes) = vectors::bytes(&batch.columns[at], row, dimension) =>
+            {
+                record.add_header([RecordHeaders::VECTOR_PREFIX, name].concat(), bytes);
+                continue;
+            }
+            MemberSource::Column { at, is_time, .. } => match TableCell::of(&batch.columns[at], row) {
+                TableCell::Date(day) if is_time => TableCell::Time(day),
+                // JSON would make it null.
+                TableCell::Float(float) if float.is_infinite() => TableCell::Text(float.to_string().into()),
+                cell => cell,
+            },
+        };
+        add_member(&mut payload, name, cell)?;
+    }
+    Ok(TableRecord { payload: Some(closed(payload)), ..record })
+}
+
+/// Enough for most names with their values.
+const MEMBER_BYTES: usize = 32;
+
+fn add_member(object: &mut Vec<u8>, name: &str, cell: TableCell<'_>) -> serde_json::Result<()> {
+    object.push(if object.is_empty() { b'{' } else { b',' });
+    serde_json::to_writer(&mut *object, name)?;
+    object.push(b':');
+    match cell {
+        TableCell::Text(text) => serde_json::to_writer(object, &text)?,
+        TableCell::Int(number) => serde_json::to_writer(object, &number)?,
+        other => object.extend_from_slice(other.into_json().as_bytes()),
+    }
+    Ok(())
+}
+
+fn closed(mut object: Vec<u8>) -> Vec<u8> {
+    object.extend_from_slice(if object.is_empty() { b"{}" } else { b"}" });
+    object
 }

@@ -142,11 +142,13 @@ impl Node {
             open_log: settings.log,
             kafka: settings.kafka,
             table_sources,
+            table_logs,
+            has_read: Default::default(),
             rate: settings.backfill_rate,
             progress: settings.cluster_members.as_ref().map(|members| members.own_backfill()).unwrap_or_default(),
         });
         plan.truncated_sources(clock::wall()).for_each(|source| tracing::warn!("{}", truncation_warning(&source.name)));
-        let tables = NodeTables::new(Arc::clone(&backfills.context), table_logs);
+        let tables = NodeTables::new(Arc::clone(&backfills.context));
         let table_history = (settings.history.is_none() && has_effects).then(|| start_history(None, &parts, &objects));
         let record = settings.data.definitions_hash();
         let mut node = Self {

@@ -33,6 +33,14 @@ impl<'a> PastRecord<'a> {
         Self { offset: record.offset, visible_at, content: RecordContent::Logged(record) }
     }
 
+    /// `None` if it has columns instead of a payload.
+    pub(crate) fn raw(&self) -> Option<&RawRecord<'a>> {
+        match self.content {
+            RecordContent::Logged(raw) | RecordContent::Stored(_, raw) => Some(raw),
+            RecordContent::Parsed(_) => None,
+        }
+    }
+
     /// Passes it to a decoder, and each of its events that is accepted to `inspect`. Returns false if the decoder had
     /// passed its offset.
     pub(crate) fn decode(

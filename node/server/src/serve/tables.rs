@@ -5,6 +5,7 @@ use std::sync::Arc;
 use featuregrid_actors::tables::LoadMode;
 use featuregrid_protocol::wire::v1;
 use featuregrid_protocol::wire::v1::tables_server::Tables;
+use futures_util::TryFutureExt as _;
 use tonic::{Request, Response, Status};
 
 use super::service::deadline;
@@ -20,15 +21,20 @@ impl Tables for TableService {
     }
 
     async fn sync_table(&self, request: Request<v1::SyncTableRequest>) -> Result<Response<v1::TableSummary>, Status> {
-        let mode = match request.get_ref() {
-            v1::SyncTableRequest { accept: true, .. } => LoadMode::Accept,
-            v1::SyncTableRequest { compare: true, .. } => LoadMode::Compare,
-            _ => LoadMode::Requested,
+        let v1::SyncTableRequest { ref table, compare, accept, prune } = *request.get_ref();
+        let deadline = deadline(&request);
+        let sync = |mode| self.0.tables.sync(table, mode, deadline);
+        let synced = match (accept, prune) {
+            (true, true) => sync(LoadMode::Accept).and_then(|_| sync(LoadMode::Prune)).await,
+            (true, false) => sync(LoadMode::Accept).await,
+            (false, true) => sync(LoadMode::Prune).await,
+            (false, false) => sync(if compare { LoadMode::Compare } else { LoadMode::Requested }).await,
         };
-        let synced = self.0.tables.sync(&request.get_ref().table, mode, deadline(&request)).await;
         synced.map(Response::new).map_err(|error| match error {
             SyncError::Unknown { .. } => Status::not_found(error.to_string()),
-            SyncError::Refused(_) | SyncError::Halted(_) => Status::failed_precondition(error.to_string()),
+            SyncError::Refused(_) | SyncError::Halted(_) | SyncError::Level(_) => {
+                Status::failed_precondition(error.to_string())
+            }
             SyncError::Timeout(_) => Status::deadline_exceeded(error.to_string()),
         })
     }

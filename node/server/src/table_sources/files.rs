@@ -4,11 +4,13 @@ use std::os::unix::fs::MetadataExt as _;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
-use featuregrid_actors::tables::{LoadError, SourceFile};
+use featuregrid_actors::tables::{FileShape, LoadError, SourceFile};
 use featuregrid_base::background;
 use featuregrid_object_store::settings::StoreLocation;
 use featuregrid_object_store::{BucketFile, DownloadError, UserBucket};
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::plan::{SourcePlan, TableFiles};
+use featuregrid_protocol::table_log::TableRecord;
 use featuregrid_protocol::time::Timestamp;
 
 use super::{TableCheckError, TableSources, waiting};
@@ -85,8 +87,8 @@ impl FileSource {
     pub(crate) fn read(
         &self,
         (source, file): (&SourcePlan, &SourceFile),
-        take: &mut dyn FnMut(&[u8]) -> Result<(), LoadError>,
-    ) -> Result<(), LoadError> {
+        take: &mut dyn FnMut(TableRecord) -> Result<(), LoadError>,
+    ) -> Result<FileShape, LoadError> {
         let shown = below(&source.origin(), &file.name);
         let (path, _download) = match self {
             Self::Disk(path) => (if file.name.is_empty() { path.clone() } else { path.join(&file.name) }, None),
@@ -108,9 +110,9 @@ impl FileSource {
         // A file that cannot be opened says nothing about its content.
         std::fs::File::open(&path).map_err(|error| waiting(format!("{shown}: {error}")))?;
         let input = InputFile::of_table(path, &file.name);
-        let converter = RowConverter::new(&input, source);
-        let notation = TableNotation { lacks_flags: true, ..TableNotation::default() };
-        let read = || converter.read(converter.open()?, &notation, &mut |_, row| Ok(take(row.as_bytes())?));
+        let mut converter = RowConverter::new(&input, source);
+        converter.has_binary_vectors = source.level >= FormatLevel::FOUR;
+        let read = || converter.read(converter.open()?, &TableNotation::default(), &mut |_, row| Ok(take(row)?));
         // The Parquet library panics on some damage.
         let read = catch_unwind(AssertUnwindSafe(read))
             .unwrap_or_else(|_| Err(anyhow::anyhow!("{shown}: the file is damaged")));

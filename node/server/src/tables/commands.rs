@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::tables::{LoadError, LoadMode};
+use featuregrid_protocol::format_level::{FormatLevel, LevelTooLow};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::{Plan, SourcePlan};
-use featuregrid_protocol::table_log::LoaderCursor;
+use featuregrid_protocol::table_log::{LoadReport, LoaderCursor};
 use featuregrid_protocol::time::Span;
 use featuregrid_protocol::wire::v1;
 use futures_util::future::ready;
@@ -24,10 +25,12 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 pub enum SyncError {
     #[error("there is no table `{name}`; available: {known}")]
     Unknown { name: String, known: String },
-    #[error("the source is refused, and the table stays as it is: {0}")]
+    #[error("the source is refused, and the last good rows stay: {0}")]
     Refused(String),
     #[error("the table is halted: {0}")]
     Halted(String),
+    #[error(transparent)]
+    Level(#[from] LevelTooLow),
     /// With the state of the table.
     #[error("not all nodes serve what the source has yet; the table is {0}")]
     Timeout(String),
@@ -65,7 +68,7 @@ impl NodeTables {
             let statuses = if let TableReply::Statuses(statuses) = reply { &statuses[..] } else { &[] };
             statuses.iter().map(move |status| (node, status))
         });
-        let summaries = plan.loaded_tables().map(|(plan, table, _)| {
+        let summaries = plan.loaded_tables().map(|(plan, table)| {
             let source = plan.source_of(table);
             let log = self.logs.of(table.source);
             let last = log.last();
@@ -88,6 +91,8 @@ impl NodeTables {
                 log_end: last.end,
                 warnings: warnings(source, &last.cursor),
                 arrival_delay_micros: last.cursor.arrival_delay.map(|delay| delay.0),
+                last_load: last.cursor.ledger.report.map(last_load),
+                stale_rows: last.cursor.ledger.stale_rows,
             }
         });
         summaries.collect()
@@ -97,6 +102,9 @@ impl NodeTables {
     /// See [`SyncError`]. After a timeout, the load continues.
     pub async fn sync(&self, name: &str, mode: LoadMode, deadline: Instant) -> Result<v1::TableSummary, SyncError> {
         let table = find(&self.context.ingest.plans.latest(), name)?;
+        if mode == LoadMode::Prune {
+            self.context.ingest.plans.format_level().require(FormatLevel::FOUR, "pruning a table")?;
+        }
         let synced = async {
             let end = self.load(table, mode, deadline).await?;
             let is_reached = |(_, reply)| ready(reply == TableReply::Reached);
@@ -141,14 +149,18 @@ impl NodeTables {
 }
 
 fn find(plan: &Plan, name: &str) -> Result<SourceId, SyncError> {
-    let found = plan.loaded_tables().find(|(_, table, _)| table.name == name);
-    found.map(|(_, table, _)| table.source).ok_or_else(|| {
-        let names: Vec<&str> = plan.loaded_tables().map(|(_, table, _)| table.name.as_str()).collect();
+    let found = plan.loaded_tables().find(|(_, table)| table.name == name);
+    found.map(|(_, table)| table.source).ok_or_else(|| {
+        let names: Vec<&str> = plan.loaded_tables().map(|(_, table)| table.name.as_str()).collect();
         SyncError::Unknown {
             name: name.to_owned(),
             known: if names.is_empty() { "none".to_owned() } else { names.join(", ") },
         }
     })
+}
+
+fn last_load(LoadReport { time, loaded, changed, deleted, rejected, incomplete }: LoadReport) -> v1::TableLoad {
+    v1::TableLoad { time_micros: time.0, loaded, changed, deleted, rejected, incomplete }
 }
 
 fn warnings(source: &SourcePlan, cursor: &LoaderCursor) -> Vec<String> {
@@ -162,5 +174,5 @@ fn warnings(source: &SourcePlan, cursor: &LoaderCursor) -> Vec<String> {
         let arrival = Span::seconds(arrival.0 / 1_000_000);
         format!("the last files came {arrival} after their timestamp, but training counts them after `delay`, {delay}")
     });
-    lost.into_iter().chain(late).collect()
+    cursor.ledger.warnings.iter().cloned().chain(lost).chain(late).collect()
 }

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::tables::{LoadError, LoadMode, TableLoader};
+use featuregrid_actors::tables::{LoadError, LoadMode, Staging, TableLoader};
 use featuregrid_base::background;
-use featuregrid_protocol::ids::{ControlIndex, Offset, ViewId};
+use featuregrid_protocol::ids::{ControlIndex, Offset};
 use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::time::Span;
 use parking_lot::{Condvar, Mutex};
@@ -38,6 +38,7 @@ struct SharedLoader {
     /// Zero for a topic.
     check: Duration,
     grant: LoaderGrant,
+    staging: Option<Staging>,
     state: Mutex<LoaderState>,
     woken: Condvar,
 }
@@ -50,17 +51,21 @@ struct LoaderState {
 }
 
 impl RunningLoader {
-    /// `None` if it is not this node's turn. `rows` is the view that has the rows under the plan of `index`.
+    /// `None` if it is not this node's turn. `index` is that of the served plan. With `staging`, `plan` is its successor.
     pub(super) fn start(
         context: &Arc<BackfillContext>,
         log: impl FnOnce() -> Arc<TableLog>,
         index: ControlIndex,
-        (plan, table, rows): (&Plan, &ViewPlan, ViewId),
+        plan: &Plan,
+        table: &ViewPlan,
+        staging: Option<Staging>,
     ) -> Option<Self> {
-        let files = plan.source_of(table).table.as_ref()?.files.as_ref();
+        let files = plan.source_of(table).files();
+        let rows = staging.map_or(table.id, |staging| staging.rows);
         let shared = Arc::new(SharedLoader {
             grant: LoaderGrant::new(context, &table.name, index)?,
             table: table.name.clone(),
+            staging,
             check: Duration::from_micros(files.map_or(0, |files| files.check.0.unsigned_abs())),
             state: Mutex::new(LoaderState { requests: Vec::new(), outcome: None, at_end: Instant::now() }),
             woken: Condvar::new(),
@@ -75,6 +80,10 @@ impl RunningLoader {
 
     pub(super) fn continues(&self, context: &BackfillContext) -> bool {
         !self.thread.is_finished() && self.shared.grant.check(context).is_ok()
+    }
+
+    pub(super) fn staging(&self) -> Option<Staging> {
+        self.shared.staging
     }
 
     pub(super) fn status(&self) -> LoaderStatus {
@@ -112,9 +121,11 @@ impl SharedLoader {
             requests.append(&mut self.state.lock().requests);
             let mode = requests.iter().map(|(mode, _)| *mode).max().unwrap_or(LoadMode::Periodic);
             let began = Instant::now();
-            let loaded = load(&mut loader, ports, table, mode);
+            let loaded = load(&mut loader, ports, table, self.staging, mode);
             if let Ok(_) | Err(LoadError::Refused(_)) = loaded {
-                requests.drain(..).for_each(|(_, sender)| _ = sender.send(loaded.clone()));
+                requests
+                    .extract_if(.., |(own, _)| mode.includes(*own))
+                    .for_each(|(_, sender)| _ = sender.send(loaded.clone()));
             }
             let pause = match &loaded {
                 _ if self.check.is_zero() || !requests.is_empty() => TOPIC_INTERVAL,
@@ -143,13 +154,14 @@ fn load(
     loader: &mut Option<TableLoader>,
     ports: &NodePorts<'_>,
     table: &ViewPlan,
+    staging: Option<Staging>,
     mode: LoadMode,
 ) -> Result<Offset, LoadError> {
     let current = match loader {
         Some(current) => current,
         None => {
             let head = background::handle().block_on(ports.log.refresh()).map_err(waiting)?;
-            loader.insert(TableLoader::new(Arc::clone(ports.plan), table, ports.context.router.ranges(), head))
+            loader.insert(TableLoader::new(Arc::clone(ports.plan), table, ports.context.router.ranges(), head, staging))
         }
     };
     let loaded = current.load(ports, mode).map(|()| current.head().end);

@@ -1,6 +1,7 @@
 //! The I/O of a loader.
 
 use std::cell::RefCell;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -11,24 +12,24 @@ use featuregrid_actors::ports::{ObjectKey, PutCondition, RequestIdAllocator};
 use featuregrid_actors::schemas::NeededSchema;
 use featuregrid_actors::shard::StoredKey;
 use featuregrid_actors::tables::{
-    LoadError, LoaderPorts, RecordSort, SourceFile, TopicFingerprints, TopicOffsets, TopicState,
+    FileShape, LoadError, LoaderPorts, SourceFile, TopicFingerprints, TopicOffsets, TopicState,
 };
 use featuregrid_base::crash::{self, CrashPoint};
-use featuregrid_base::memory;
 use featuregrid_base::{background, clock, entropy};
 use featuregrid_object_store::drive_write::drive_write;
-use featuregrid_protocol::ids::{ControlIndex, Epoch, Offset, SourceId, ViewId};
+use featuregrid_protocol::ids::{ControlIndex, Epoch, Offset, PartitionId, SourceId, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::SEGMENT_BYTES;
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::schema::ParsedSchema;
 use featuregrid_protocol::table_log::{SegmentHead, TableRecord, TableSegment};
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::time::{Span, Timestamp};
 use parking_lot::Mutex;
 
+use super::logged_rows::LoggedRows;
 use crate::backfill::BackfillContext;
-use crate::import::RowSorter;
+use crate::import::DiskSort;
 use crate::ingest::table_log::TableLog;
 use crate::table_sources::{FileSource, TopicSource, waiting};
 
@@ -36,8 +37,6 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// A wait becomes the state of the table after this time.
 const REPORT_AFTER: Duration = Duration::from_secs(2);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The memory of each sort. A comparison has two.
-const SORT_BYTES_MAX: usize = 32 << 20;
 
 /// The right of a loader to write: the range of its table's name, at one epoch and under one plan.
 pub(super) struct LoaderGrant {
@@ -123,33 +122,10 @@ impl<'a> NodePorts<'a> {
     }
 
     fn with_files<T>(&self, call: impl FnOnce(&FileSource) -> Result<T, LoadError>) -> Result<T, LoadError> {
-        let files = self.source_plan().table.as_ref().and_then(|table| table.files.as_ref());
+        let files = self.source_plan().files();
         let open = || FileSource::open(&self.context.table_sources, files.ok_or(LoadError::Interrupted)?);
         let files = self.files.take().map_or_else(open, Ok)?;
         call(self.files.borrow_mut().insert(files))
-    }
-}
-
-pub(super) struct DiskSort(RowSorter);
-
-fn no_space(error: std::io::Error) -> LoadError {
-    error.downcast().unwrap_or_else(|error| {
-        waiting(format!("a temporary file: {error}; set TMPDIR to a folder with space for the source"))
-    })
-}
-
-/// The sorter orders signed times.
-fn flip(order: u64) -> u64 {
-    order ^ 1 << 63
-}
-
-impl RecordSort for DiskSort {
-    fn push(&mut self, order: u64, item: &[u8]) -> Result<(), LoadError> {
-        self.0.push(Timestamp(flip(order) as i64), item).map_err(no_space)
-    }
-
-    fn finish(self, mut take: impl FnMut(u64, &[u8]) -> Result<(), LoadError>) -> Result<(), LoadError> {
-        self.0.finish(|time, item| take(flip(time.0 as u64), item).map_err(std::io::Error::other)).map_err(no_space)
     }
 }
 
@@ -160,13 +136,22 @@ impl LoaderPorts for NodePorts<'_> {
         clock::wall()
     }
 
+    fn pause(&self, span: Span) -> Result<(), LoadError> {
+        let end = Instant::now() + Duration::from_micros(span.0.unsigned_abs());
+        while let Some(left) = end.checked_duration_since(Instant::now()) {
+            self.grant.check(self.context)?;
+            std::thread::park_timeout(left.min(PAUSE));
+        }
+        Ok(())
+    }
+
     fn sort(&self) -> Result<DiskSort, LoadError> {
-        RowSorter::new(memory::share(128, SORT_BYTES_MAX)).map(DiskSort).map_err(no_space)
+        DiskSort::new()
     }
 
     fn append(&self, segment: &TableSegment) -> Result<Option<Offset>, LoadError> {
         let is_large = segment.records.iter().map(TableRecord::bytes).sum::<usize>() > SEGMENT_BYTES / 2;
-        let body: Arc<[u8]> = segment.encode().map_err(waiting)?.into();
+        let body: Arc<[u8]> = segment.encode(self.source_plan().level).map_err(waiting)?.into();
         let store = &*self.context.objects;
         let mut requests = RequestIdAllocator::new(entropy::number(), 0);
         // A write with an unknown outcome is repeated with the same bytes, and so recognizes its own segment.
@@ -208,6 +193,23 @@ impl LoaderPorts for NodePorts<'_> {
         })
     }
 
+    fn read_log(
+        &self,
+        offsets: Range<Offset>,
+        take: &mut dyn FnMut(TableRecord) -> Result<(), LoadError>,
+    ) -> Result<Option<String>, LoadError> {
+        let mut rows = LoggedRows {
+            context: self.context,
+            plan: self.plan,
+            log: self.log,
+            partition: PartitionId::of_table(self.source),
+            is_cancelled: &self.grant.has_ended,
+            take: &mut |row| if self.grant.has_ended() { Err(LoadError::Interrupted) } else { take(row) },
+            gap: None,
+        };
+        rows.read(offsets).map(|()| rows.gap)
+    }
+
     fn schema(&self, needed: &NeededSchema) -> Result<Arc<ParsedSchema>, LoadError> {
         let schemas = &self.context.ingest.schemas;
         self.retry(|| schemas.get(needed).map_err(|pending| format!("schema {}: {}", needed.id, pending.reason())))
@@ -237,9 +239,9 @@ impl LoaderPorts for NodePorts<'_> {
     fn read_file(
         &self,
         file: &SourceFile,
-        take: &mut dyn FnMut(&[u8]) -> Result<(), LoadError>,
-    ) -> Result<(), LoadError> {
-        let mut take = |row: &[u8]| if self.grant.has_ended() { Err(LoadError::Interrupted) } else { take(row) };
+        take: &mut dyn FnMut(TableRecord) -> Result<(), LoadError>,
+    ) -> Result<FileShape, LoadError> {
+        let mut take = |row| if self.grant.has_ended() { Err(LoadError::Interrupted) } else { take(row) };
         self.with_files(|files| files.read((self.source_plan(), file), &mut take))
     }
 }

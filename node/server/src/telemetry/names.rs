@@ -484,6 +484,16 @@ pub const TABLE_LAG: MetricDescriptor = gauge(
     &["table"],
     "How long ago that loader was at the end of its source, without the `check` of files",
 );
+pub const TABLE_LOAD_ROWS: MetricDescriptor = gauge(
+    "featuregrid_table_load_rows",
+    &["table", "outcome"],
+    "Rows of its last load that read something new: `loaded`, `changed`, `deleted`, `rejected` or `incomplete`",
+);
+pub const TABLE_STALE_ROWS: MetricDescriptor = gauge(
+    "featuregrid_table_stale_rows",
+    &["table"],
+    "Rows of its table that stay although their file is gone or their new row is rejected",
+);
 pub const FEATURE_DRIFT: MetricDescriptor = gauge(
     "featuregrid_feature_drift",
     &["view", "feature"],
@@ -598,6 +608,8 @@ pub const ALL: &[&MetricDescriptor] = &[
     &MODEL,
     &TABLE_STATE,
     &TABLE_LAG,
+    &TABLE_LOAD_ROWS,
+    &TABLE_STALE_ROWS,
     &FEATURE_DRIFT,
     &FEATURE_MISSING,
     &HEALTH_DROPPED,

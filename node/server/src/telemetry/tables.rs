@@ -1,5 +1,8 @@
 //! The metrics of the loaders that a node runs.
 
+use std::collections::BTreeMap;
+
+use featuregrid_protocol::table_log::{LoadReport, TableLedger};
 use featuregrid_protocol::time::Span;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
@@ -11,6 +14,8 @@ use super::names;
 pub struct TableMeters {
     state: Family<MetricLabels, IntGauge, fn() -> IntGauge>,
     lag: Family<MetricLabels, SecondsGauge, fn() -> SecondsGauge>,
+    load_rows: Family<MetricLabels, IntGauge, fn() -> IntGauge>,
+    stale_rows: Family<MetricLabels, IntGauge, fn() -> IntGauge>,
 }
 
 impl TableMeters {
@@ -18,6 +23,8 @@ impl TableMeters {
         Self {
             state: family(registry, &names::TABLE_STATE, IntGauge::default),
             lag: family(registry, &names::TABLE_LAG, SecondsGauge::default),
+            load_rows: family(registry, &names::TABLE_LOAD_ROWS, IntGauge::default),
+            stale_rows: family(registry, &names::TABLE_STALE_ROWS, IntGauge::default),
         }
     }
 
@@ -30,6 +37,25 @@ impl TableMeters {
                 of(&self.state, &names::TABLE_STATE, &[table, state]).set((state == current).into());
             }
             of(&self.lag, &names::TABLE_LAG, &[table]).set(seconds(lag));
+        }
+    }
+
+    /// Takes the ledgers of the same tables, by name.
+    pub fn set_rows(&self, ledgers: &BTreeMap<String, TableLedger>) {
+        self.load_rows.clear();
+        self.stale_rows.clear();
+        for (table, ledger) in ledgers {
+            let LoadReport { loaded, changed, deleted, rejected, incomplete, .. } = ledger.report.unwrap_or_default();
+            for (outcome, rows) in [
+                ("loaded", loaded),
+                ("changed", changed),
+                ("deleted", deleted),
+                ("rejected", rejected),
+                ("incomplete", incomplete),
+            ] {
+                of(&self.load_rows, &names::TABLE_LOAD_ROWS, &[table, outcome]).set(rows);
+            }
+            of(&self.stale_rows, &names::TABLE_STALE_ROWS, &[table]).set(ledger.stale_rows);
         }
     }
 }

@@ -5,13 +5,14 @@
 //!
 //! `groups` lists the files, and `history` checks those of the event history. One thread splits them into blocks
 //! ([`crate::event_files`]), and several decode these (`draft`). `sink` adds the results in order, and collects the
-//! reasons for which some records do not count. `records` reads files for a topic.
+//! reasons for which some records do not count. `records` reads files for a topic, and `table_files` those of a table.
 
 mod draft;
 mod groups;
 mod history;
 mod records;
 mod sink;
+mod table_files;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Relates a training set to the control log: what its sources have from their past, and which rows of the spine were
 //! served under other definitions, by their column `control_index`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -93,6 +93,7 @@ struct StoredSourcePast {
     import: Option<ImportedPast>,
     newest_deleted: Timestamp,
     first_load_end: Option<Offset>,
+    unserved_stages: BTreeSet<ControlIndex>,
     backlog_ends: BTreeMap<u32, Offset>,
 }
 
@@ -112,6 +113,7 @@ impl StoredPast {
                     import: served.past.import.clone(),
                     newest_deleted: served.past.newest_deleted,
                     first_load_end: loads.first_load_end(id),
+                    unserved_stages: served.past.unserved_stages.clone(),
                     backlog_ends: backlog.sources.remove(&served.name).unwrap_or_default(),
                 };
                 past.sources.insert(id, stored);
@@ -126,9 +128,11 @@ impl StoredPast {
     pub fn apply(&self, plan: &Plan) -> Plan {
         let mut plan = plan.clone();
         for (id, stored) in &self.sources {
-            let StoredSourcePast { import, newest_deleted, first_load_end, backlog_ends } = stored.clone();
+            let StoredSourcePast { import, newest_deleted, first_load_end, unserved_stages, backlog_ends } =
+                stored.clone();
             let past = &mut plan.sources[usize::from(id.0)].past;
-            *past = SourcePast { import, newest_deleted, first_load_end, backlog_ends, ..past.clone() };
+            *past =
+                SourcePast { import, newest_deleted, first_load_end, unserved_stages, backlog_ends, ..past.clone() };
         }
         if !self.sources.is_empty() {
             plan.cover_from_start();

@@ -31,7 +31,7 @@ from .errors import (
     Unavailable,
     UnsupportedNode,
 )
-from .results import Identity, PushResult, Row, Rows
+from .results import Identity, PushResult, Row, Rows, TableLoad
 from .training import evaluate, training_set
 
 # Stubs that users generate from the proto files are `featuregrid.v1`, which this package would otherwise hide.
@@ -60,6 +60,7 @@ __all__ = [
     "Row",
     "Rows",
     "Status",
+    "TableLoad",
     "Token",
     "Unauthenticated",
     "Unavailable",

@@ -26,7 +26,7 @@ from .errors import (
     Unavailable,
     UnsupportedNode,
 )
-from .results import Identity, PushResult, Row
+from .results import Identity, PushResult, Row, TableLoad
 
 # Errors that a node returns before it appends an event. Another LimitExceeded can concern the reply.
 _REFUSALS = (InvalidRequest, NotFound, Unauthenticated, PermissionDenied, RateLimited, UnsupportedNode)
@@ -40,7 +40,9 @@ class Backend(Protocol):
     def write_history(self, context: CallContext) -> Steps[None]: ...
     def read(self, request: ReadRequest, context: CallContext) -> Steps[Batch]: ...
     def push(self, request: PushRequest, context: CallContext) -> Steps[PushResult]: ...
-    def sync_table(self, table: str, compare: bool, accept: bool, context: CallContext) -> Steps[None]: ...
+    def sync_table(
+        self, table: str, compare: bool, accept: bool, prune: bool, context: CallContext
+    ) -> Steps[TableLoad]: ...
     def apply(self, request: ApplyRequest, show: ShowProgress, context: CallContext) -> Steps[dict[str, Any]]: ...
 
     def import_files(self, arguments: Sequence[str], show: ShowProgress, context: CallContext) -> Steps[dict[str, Any]]:
@@ -89,9 +91,18 @@ class ClusterBackend:
         request = WAIT_DURABLE.request(history=True)
         yield from ClusterCall(self._nodes, context, WAIT_DURABLE, request, repeatable=False).run()
 
-    def sync_table(self, table: str, compare: bool, accept: bool, context: CallContext) -> Steps[None]:
-        request = SYNC_TABLE.request(table=table, compare=compare, accept=accept)
-        yield from ClusterCall(self._nodes, context, SYNC_TABLE, request, repeatable=False).run()
+    def sync_table(
+        self, table: str, compare: bool, accept: bool, prune: bool, context: CallContext
+    ) -> Steps[TableLoad]:
+        request = SYNC_TABLE.request(table=table, compare=compare, accept=accept, prune=prune)
+        reply = yield from ClusterCall(self._nodes, context, SYNC_TABLE, request, repeatable=False).run()
+        if prune and not reply.HasField("last_load"):
+            raise UnsupportedNode("the node runs a release that cannot prune a table; upgrade the cluster")
+        for warning in reply.warnings:
+            log.warning("table `%s`: %s", table, warning)
+        load = reply.last_load
+        counts = (load.loaded, load.changed, load.deleted, load.rejected, load.incomplete)
+        return TableLoad(*counts, stale_rows=reply.stale_rows, warnings=tuple(reply.warnings))
 
     def apply(self, request: ApplyRequest, show: ShowProgress, context: CallContext) -> Steps[dict[str, Any]]:
         return _changes.apply(self._nodes, request, show, context)

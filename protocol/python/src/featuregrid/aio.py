@@ -17,7 +17,7 @@ from ._requests import Event, PushRequest
 from ._tables import Table
 from ._times import Duration, Time
 from ._waiting import run_async
-from .results import Identity, PushResult, Row, Rows
+from .results import Identity, PushResult, Row, Rows, TableLoad
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
@@ -57,10 +57,10 @@ class AsyncClient(ClientBase):
         )
 
     async def sync_table(
-        self, table: str, *, compare: bool = False, accept: bool = False, timeout: Duration = 60
-    ) -> None:
+        self, table: str, *, compare: bool = False, accept: bool = False, prune: bool = False, timeout: Duration = 60
+    ) -> TableLoad:
         """See `Client.sync_table`."""
-        await run_async(partial(self._backend.sync_table, table, compare, accept), self._seconds(timeout))
+        return await run_async(partial(self._backend.sync_table, table, compare, accept, prune), self._seconds(timeout))
 
     async def apply(
         self,

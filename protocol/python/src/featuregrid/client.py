@@ -16,7 +16,7 @@ from ._requests import Event, PushRequest
 from ._tables import Table
 from ._times import Duration, Time
 from ._waiting import run_blocking
-from .results import Identity, PushResult, Row, Rows
+from .results import Identity, PushResult, Row, Rows, TableLoad
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
@@ -77,18 +77,21 @@ class Client(ClientBase):
             partial(self._backend.push, PushRequest(table, b"", key=key, deletes=True)), self._seconds(timeout)
         )
 
-    def sync_table(self, table: str, *, compare: bool = False, accept: bool = False, timeout: Duration = 60) -> None:
-        """Waits until all nodes serve what the source of a table has now.
+    def sync_table(
+        self, table: str, *, compare: bool = False, accept: bool = False, prune: bool = False, timeout: Duration = 60
+    ) -> TableLoad:
+        """Waits until all nodes serve what the source of a table has now, and returns what the last load has done.
 
         Raises `Error` if the source is refused, and `DeadlineExceeded` if the load goes on.
 
         Args:
             table: Its name.
             compare: Whether to compare the whole source with the table.
-            accept: Whether to compare, and to delete all rows that the source lacks.
+            accept: Whether to compare, and to load a source that is refused as cut off or wrong.
+            prune: Whether to withdraw the rows whose file is gone or whose new row is rejected.
             timeout: Seconds.
         """
-        run_blocking(partial(self._backend.sync_table, table, compare, accept), self._seconds(timeout))
+        return run_blocking(partial(self._backend.sync_table, table, compare, accept, prune), self._seconds(timeout))
 
     def apply(
         self,

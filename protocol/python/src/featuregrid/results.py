@@ -167,3 +167,18 @@ class Identity:
     """`token:NAME`, `ISSUER:sub=SUBJECT` or `certificate:NAME`; `anonymous` if the node needs no credential."""
     roles: list[str]
     """Some of read, push, define and operate."""
+
+
+@dataclass(frozen=True)
+class TableLoad:
+    """What the last load of a table has done, in rows. A node of an earlier release reports zeros."""
+
+    loaded: int = 0
+    changed: int = 0
+    deleted: int = 0
+    rejected: int = 0
+    incomplete: int = 0
+    """Those without a declared column."""
+    stale_rows: int = 0
+    """Those of the whole table that stay although their file is gone or their new row is rejected."""
+    warnings: tuple[str, ...] = ()

@@ -22,7 +22,7 @@ from .aio import AsyncClient
 from .client import Client
 from .definitions import Definitions, catalog_in, catalog_of, load, run_check
 from .errors import Error, InvalidRequest, NotFound
-from .results import Identity, PushResult, Row
+from .results import Identity, PushResult, Row, TableLoad
 
 __all__ = ["AsyncFake", "Fake"]
 
@@ -66,8 +66,11 @@ class _FakeBackend:
     def write_history(self, context: CallContext) -> Steps[None]:
         yield 0
 
-    def sync_table(self, table: str, compare: bool, accept: bool, context: CallContext) -> Steps[None]:
+    def sync_table(
+        self, table: str, compare: bool, accept: bool, prune: bool, context: CallContext
+    ) -> Steps[TableLoad]:
         (yield from self.fetch_catalog(context)).source(table)
+        return TableLoad()
 
     def apply(self, request: ApplyRequest, show: ShowProgress, context: CallContext) -> Steps[dict[str, Any]]:
         yield from self.fetch_catalog(context)

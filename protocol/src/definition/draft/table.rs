@@ -3,19 +3,37 @@
 use super::{FieldOrigin, SourceDraft, expression, field, format, source};
 use crate::definition::shape::{SectionKeys, YamlSection, duration, nonzero_duration, reject};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
-use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
+use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText, TextLocation};
 use crate::expression::SyntaxTree;
+use crate::format_level::FormatLevel;
 use crate::path::{PathStep, folded_name};
 use crate::plan::ErrorPolicy;
 use crate::plan::{
-    DatedRows, FieldKind, FieldPlan, FieldRules, LatePolicy, LatenessClock, ReadingVersion, RecordFormat, RecordPart,
-    TableFiles, TablePlan, UndatedPolicy,
+    DateOrder, DatedRows, DecimalMark, FieldKind, FieldPlan, FieldRules, LatePolicy, LatenessClock, ReadingVersion,
+    RecordFormat, RecordPart, RowShare, TableFiles, TablePlan, UndatedPolicy,
 };
 use crate::time::Span;
 use crate::yaml::YamlNode;
 
 pub(super) const TABLE: SectionKeys = SectionKeys {
-    known: &["entity", "kafka", "files", "format", "nulls", "fields", "delete_if", "timestamp", "delay", "ttl", "keep"],
+    known: &[
+        "entity",
+        "kafka",
+        "files",
+        "format",
+        "nulls",
+        "fields",
+        "delete_if",
+        "timestamp",
+        "delay",
+        "ttl",
+        "keep",
+        "created_timestamp",
+        "decimal_mark",
+        "date_order",
+        "max_missing",
+        "max_rejected",
+    ],
     unsupported: &[
         ("event_timestamp", "belongs to sources; a table of files can have a `timestamp`"),
         ("reading", "is always 2 in a table; remove it"),
@@ -23,10 +41,12 @@ pub(super) const TABLE: SectionKeys = SectionKeys {
 };
 pub(super) const FILES: SectionKeys = SectionKeys { known: &["connection", "path", "check"], unsupported: &[] };
 
+const LEVEL_FOUR_KEYS: [&str; 5] = ["created_timestamp", "decimal_mark", "date_order", "max_missing", "max_rejected"];
+
 const CHECK: Span = Span::seconds(60);
 /// Above the `slack` of every source, so that a sink finds the rows for all events that it can evaluate.
 const KEEP: Span = Span::seconds(6 * 3600);
-/// How far the timestamp of a row may be after its load time.
+/// How far the timestamp of a row may be after its load time, below format level 4.
 const MAX_SKEW: Span = Span::seconds(86_400);
 
 /// What a table has in addition to a source.
@@ -46,13 +66,19 @@ pub(super) fn read(
     let section = YamlSection::with_keys(node, name.at, format!("table {}", quoted(&name.value)), &TABLE, errors)?;
     section.require("entity", "entity: user", errors);
     let entity = section.text("entity", errors);
+    for (key, _) in section.entries.iter().filter(|(key, _)| LEVEL_FOUR_KEYS.contains(&key.value.as_str())) {
+        errors.require_level(FormatLevel::FOUR, key.at, quoted(&key.value));
+    }
     let (topic, format, files) = match (section.get("kafka"), section.get("files")) {
-        (Some(_), None) => (source::topic(&section, errors), source::format_of(&section, errors), None),
+        (Some(_), None) => {
+            refuse_keys(&section, &["decimal_mark", "date_order"], "needs `files`; remove it", errors);
+            (source::topic(&section, errors), source::format_of(&section, errors), None)
+        }
         (None, Some(node)) => {
             field::one_of(&section, "format", &["csv", "json", "parquet"], |name| name, errors);
             let topic = LocatedText { at: node.at, value: String::new() };
             let format = LocatedValue { at: name.at, value: RecordFormat::Json };
-            (Some(topic), Some(format), files(node, &section.label("files"), errors))
+            (Some(topic), Some(format), files(&section, node, errors))
         }
         (both, _) => {
             let advice = match both {
@@ -70,6 +96,8 @@ pub(super) fn read(
     let delete_if = section.get("delete_if").and_then(|it| expression(it, &section.label("delete_if"), text, errors));
     let keep = span(&section, "keep", errors).unwrap_or(KEEP);
     let dated = dated(&section, errors);
+    let max_missing = share(&section, "max_missing", errors);
+    let max_rejected = share(&section, "max_rejected", errors);
     let load_time = FieldPlan {
         from: RecordPart::Record,
         rules: FieldRules::of(ReadingVersion::Two),
@@ -95,7 +123,11 @@ pub(super) fn read(
         lateness_clock: LocatedValue { at, value: LatenessClock::default() },
         late_policy: LatePolicy::default(),
         undated: UndatedPolicy::Accept,
-        table: Some(TableDraft { entity, delete_if, plan: TablePlan { files, dated, keep } }),
+        table: Some(TableDraft {
+            entity,
+            delete_if,
+            plan: TablePlan { files, dated, keep, max_missing, max_rejected },
+        }),
     };
     place_fields(&mut table, section.get("files").is_some(), dated.is_some(), errors);
     format::check_paths(&table, errors);
@@ -106,8 +138,23 @@ fn span(section: &YamlSection<'_>, key: &str, errors: &mut ErrorCollector) -> Op
     duration(&section.text(key, errors)?, &section.label(key), errors)
 }
 
-fn files(node: &YamlNode, what: &str, errors: &mut ErrorCollector) -> Option<TableFiles> {
-    let section = YamlSection::with_keys(node, node.at, what, &FILES, errors)?;
+fn share(section: &YamlSection<'_>, key: &str, errors: &mut ErrorCollector) -> RowShare {
+    let Some(LocatedText { at, value }) = section.text(key, errors) else { return RowShare::HALF };
+    RowShare::parse(&value).unwrap_or_else(|| {
+        let advice = "write a share between 0 and 1, such as 0.1 or 10%";
+        errors.add(at, format!("{}: {} is not valid; {advice}", section.label(key), quoted(&value)));
+        RowShare::HALF
+    })
+}
+
+fn refuse_keys(section: &YamlSection<'_>, keys: &[&str], why: &str, errors: &mut ErrorCollector) {
+    for (key, node) in keys.iter().filter_map(|key| Some((key, section.get(key)?))) {
+        errors.add(node.at, format!("{} {why}", section.label(key)));
+    }
+}
+
+fn files(table: &YamlSection<'_>, node: &YamlNode, errors: &mut ErrorCollector) -> Option<TableFiles> {
+    let section = YamlSection::with_keys(node, node.at, table.label("files"), &FILES, errors)?;
     section.require("connection", "connection: exports", errors);
     section.require("path", "path: merchants.csv", errors);
     let check = section.text("check", errors);
@@ -119,14 +166,30 @@ fn files(node: &YamlNode, what: &str, errors: &mut ErrorCollector) -> Option<Tab
         let advice = "write a path below the URL of the connection, without `..` and without a leading `/`";
         return reject(errors, at, format!("{}: {} is not valid; {advice}", section.label("path"), quoted(path)));
     }
-    Some(TableFiles { connection: connection?.value, path: path.to_owned(), check: check.unwrap_or(CHECK) })
+    let mut created = field::of_event(table, "created_timestamp", ReadingVersion::Two, errors);
+    if let Some(LocatedValue { at, value }) = &mut created {
+        place_field(*at, value, true, errors);
+    }
+    let decimal_mark = field::one_of(table, "decimal_mark", &DecimalMark::ALL, DecimalMark::name, errors);
+    let date_order = field::one_of(table, "date_order", &DateOrder::ALL, DateOrder::name, errors);
+    Some(TableFiles {
+        connection: connection?.value,
+        path: path.to_owned(),
+        check: check.unwrap_or(CHECK),
+        created_timestamp: created.map(|field| field.value),
+        decimal_mark: decimal_mark.map(|mark| mark.value),
+        date_order: date_order.map(|order| order.value),
+    })
 }
 
 fn dated(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<DatedRows> {
     let Some(timestamp) = section.get("timestamp") else {
-        for (key, node) in ["delay", "ttl"].into_iter().filter_map(|key| Some((key, section.get(key)?))) {
-            errors.add(node.at, format!("{} needs a `timestamp`; add one, or remove it", section.label(key)));
-        }
+        refuse_keys(
+            section,
+            &["delay", "ttl", "created_timestamp"],
+            "needs a `timestamp`; add one, or remove it",
+            errors,
+        );
         return None;
     };
     if section.get("kafka").is_some() {
@@ -138,21 +201,23 @@ fn dated(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<Dated
     Some(DatedRows { delay: span(section, "delay", errors).unwrap_or(Span(0)), ttl })
 }
 
-/// Refuses the parts of a record that a table does not have, and spells columns as the loader does.
 fn place_fields(table: &mut SourceDraft, has_files: bool, is_dated: bool, errors: &mut ErrorCollector) {
     let declared = table.fields.iter_mut().flatten().filter_map(|field| match &mut field.origin {
         FieldOrigin::Path(plan) => Some((field.name.at, plan)),
         FieldOrigin::Computed(_) => None,
     });
     let timestamp = table.event_timestamp.iter_mut().filter(|_| is_dated).map(|field| (field.at, &mut field.value));
-    for (at, field) in declared.chain(timestamp) {
-        if field.from == RecordPart::Record || has_files && field.from != RecordPart::Payload {
-            let rows = if has_files { "the rows of files" } else { "the rows of a table" };
-            let name = quoted(&field.name);
-            errors.add(at, format!("{name}: {rows} have no `from: {}`; write a `path`", field.from.name()));
-        }
-        if let (true, Some(PathStep::Name(column))) = (has_files, field.path.first_mut()) {
-            *column = folded_name(column).collect();
-        }
+    declared.chain(timestamp).for_each(|(at, field)| place_field(at, field, has_files, errors));
+}
+
+/// Refuses the parts of a record that a table does not have, and spells columns as the loader does.
+fn place_field(at: TextLocation, field: &mut FieldPlan, has_files: bool, errors: &mut ErrorCollector) {
+    if field.from == RecordPart::Record || has_files && field.from != RecordPart::Payload {
+        let rows = if has_files { "the rows of files" } else { "the rows of a table" };
+        let name = quoted(&field.name);
+        errors.add(at, format!("{name}: {rows} have no `from: {}`; write a `path`", field.from.name()));
+    }
+    if let (true, Some(PathStep::Name(column))) = (has_files, field.path.first_mut()) {
+        *column = folded_name(column).collect();
     }
 }

@@ -39,6 +39,7 @@ pub(super) async fn sample(node: &Node) {
     node.metrics.health.set(&health.features, node.health.sampler.dropped());
     let loaders = node.tables.statuses();
     node.metrics.tables.set(LoaderStatus::STATES, loaders.iter().map(|it| (&*it.table, it.state().0, it.lag)));
+    node.metrics.tables.set_rows(&node.tables.ledgers());
 }
 
 async fn refresh_log_ends(node: &Node) -> Result<(), LogError> {

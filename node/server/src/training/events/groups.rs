@@ -11,7 +11,7 @@ use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::history::{HistoryGroup, first_needed};
-use super::{EventInput, replaced_tables, source_of};
+use super::{EventInput, replaced_tables, source_of, table_files};
 use crate::event_files::{BlockRows, EventFeed, EventFile};
 use crate::input;
 use crate::past::{fetch_import_file, open_import};
@@ -118,6 +118,9 @@ impl FileGroup {
                     feed.register_partition(PartitionId::of_table(id))?;
                     // The later of two rows counts, in the order of the files.
                     feed.order = Some(EventOrder::Arrival);
+                }
+                if plan.sources[usize::from(id.0)].files().is_some() {
+                    return table_files::read(id, path, feed);
                 }
                 input::list_files(path)?.into_iter().try_for_each(|file| EventFile::new(plan, id, file).read(feed))
             }

@@ -1,0 +1,132 @@
+//! Loads a dated table, whose versions must be those of its files, however these have arrived (PROTOCOLS T R10).
+//!
+//! Pages forget old versions, so the files are compared with the table log. `scope` finds the times for which that is
+//! needed, and `merge` compares.
+
+mod merge;
+mod scope;
+
+use featuregrid_protocol::limits::TABLE_FILES_MAX;
+use featuregrid_protocol::plan::DatedRows;
+use featuregrid_protocol::table_log::{LoadedFile, SourcePosition, TableLedger, TableRecord};
+use featuregrid_protocol::varint::ByteReader;
+
+use self::merge::VersionMerge;
+use self::scope::LoadScope;
+use super::files::{count_rows, note_findings, position};
+use super::ports::{LoadError, LoaderPorts, RecordSort, SourceFile};
+use super::spool::{KeyVisitor as _, sort_by_key};
+use super::survey::FileSurvey;
+use super::writer::SegmentWriter;
+use super::{LoadMode, TableLoader, verdict};
+
+impl TableLoader {
+    /// A file that is refused keeps its last good rows, and does not hold up the others.
+    pub(super) fn load_dated(
+        &mut self,
+        ports: &impl LoaderPorts,
+        listed: &[SourceFile],
+        dated: DatedRows,
+        mode: LoadMode,
+    ) -> Result<(), LoadError> {
+        let mut survey = self.survey(ports, listed, self.compares_all(mode), mode)?;
+        let outcome = verdict::outcome(&survey.files);
+        let needs_all = self.is_awaited() || mode == LoadMode::Prune;
+        if needs_all || survey.files.iter().all(|file| file.obstacle.is_some()) {
+            outcome.clone()?;
+        }
+        let mut ledger = self.head.cursor.ledger.clone();
+        let scope = LoadScope::new(self, &mut ledger, &survey.files, dated, mode);
+        if !scope.has_news {
+            return self.note_versions(ports, &survey.files).and(outcome);
+        }
+        self.read_scope(ports, listed, &scope, &mut survey, &mut ledger)?;
+
+        let FileSurvey { files, rows, .. } = survey;
+        let rows = sort_by_key(rows, ports.sort()?)?;
+        let mut merge = VersionMerge::new(self, &scope, &files, &mut ledger, ports.now(), ports.sort()?);
+        merge.visit(rows)?;
+        let mut found = merge.found;
+        let rows_before = if scope.is_whole { found.stored } else { versions(&self.head.cursor.ledger) };
+        self.check_missing(found.missing, rows_before.max(found.stored), mode)?;
+
+        let compared = files.iter().filter(|file| scope.compares(file));
+        count_rows(&mut found.report, compared.clone());
+        if scope.is_whole || compared.clone().next().is_some() || found.report.changed + found.report.deleted > 0 {
+            ledger.report = Some(found.report);
+        }
+        note_findings(&mut ledger, self.source_plan(), &files, &found.ties);
+        self.count_stale_rows(&mut ledger, &scope, found.unwithdrawn);
+        let times = compared.map(|file| file.facts.times).filter(|times| !times.is_empty());
+        let newest = times.map(|times| times.newest - dated.delay).max().filter(|_| !scope.is_whole);
+
+        let mut writer = SegmentWriter::new(ports, self);
+        writer.cursor.position = SourcePosition::Unknown;
+        found.changes.finish(|_, item| writer.push(TableRecord::take(&mut ByteReader(item))?))?;
+        let cursor = &mut writer.cursor;
+        cursor.position = position(&files);
+        cursor.ledger = ledger;
+        cursor.expired_until = cursor.expired_until.max(found.expired_until);
+        cursor.arrival_delay = newest.map(|newest| ports.now() - newest).or(cursor.arrival_delay);
+        writer.finish(true).and(outcome)
+    }
+
+    /// Adds the unchanged files and the part of the table log that the scope needs.
+    fn read_scope<P: LoaderPorts>(
+        &self,
+        ports: &P,
+        listed: &[SourceFile],
+        scope: &LoadScope,
+        survey: &mut FileSurvey<P::Sort>,
+        ledger: &mut TableLedger,
+    ) -> Result<(), LoadError> {
+        for (place, file) in listed.iter().enumerate() {
+            if scope.needs(&survey.files[place]) {
+                survey.read(place, |take| ports.read_file(file, take))?;
+                if survey.files[place].has_new_rows() {
+                    return Err(LoadError::Interrupted);
+                }
+            }
+        }
+        let since = scope.logged_since(&ledger.versions, ports.now());
+        let offsets = scope::first_offset(&ledger.versions, since)..self.head.end;
+        if !scope.times.is_empty()
+            && let Some(gap) = ports.read_log(offsets, &mut |record| survey.add_logged(record, since))?
+        {
+            ledger.versions.gap = Some(gap);
+        }
+        Ok(())
+    }
+
+    /// Also forgets the files that are gone, if they have no rows or are too many.
+    fn count_stale_rows(&self, ledger: &mut TableLedger, scope: &LoadScope, unwithdrawn: u64) {
+        let TableLedger { files, versions, warnings, .. } = ledger;
+        // Otherwise the table may have more of their rows than this load has seen.
+        if self.staging.is_none() && versions.gap.is_none() {
+            files.retain(|_, file| !file.is_gone || file.versions > 0);
+            versions.are_all_listed |= scope.is_whole && versions.unlisted == 0;
+        }
+        let mut gone: Vec<_> = files.iter().filter(|(_, it)| it.is_gone).map(|(id, it)| (it.since, *id)).collect();
+        gone.sort_unstable();
+        for (_, id) in gone.iter().rev().skip(TABLE_FILES_MAX) {
+            versions.unlisted += files.remove(id).map_or(0, |file| file.versions);
+            versions.are_all_listed = false;
+        }
+        let table = &self.source_plan().name;
+        warnings.extend(versions.gap.iter().map(|gap| {
+            format!(
+                "some rows cannot be withdrawn: {gap}; restore it, then run `featuregrid tables sync {table} --compare`"
+            )
+        }));
+        warnings.extend((unwithdrawn > 0).then(|| {
+            format!("{unwithdrawn} rows stay that no file has; `featuregrid upgrade` and `featuregrid tables sync {table} --prune` withdraw them")
+        }));
+        let stale = |file: &LoadedFile| if file.is_gone { file.versions } else { file.kept };
+        let listed: u64 = files.values().map(stale).sum();
+        ledger.stale_rows = if self.has_ledger() { listed + versions.unlisted } else { unwithdrawn };
+    }
+}
+
+fn versions(ledger: &TableLedger) -> u64 {
+    ledger.files.values().map(|file| file.versions).sum::<u64>() + ledger.versions.unlisted
+}

@@ -1,0 +1,281 @@
+//! Walks through the rows of the files and of the table log, by key and then by time, and collects what must change.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use featuregrid_protocol::plan::SourcePlan;
+use featuregrid_protocol::table_log::{LoadReport, PathHash, TableLedger, TableRecord, TimeRange};
+use featuregrid_protocol::time::Timestamp;
+
+use super::scope::LoadScope;
+use crate::decode::RecordHeaders;
+use crate::tables::compare::deletion;
+use crate::tables::ports::{LoadError, RecordSort};
+use crate::tables::spool::{KeyVisitor, RowEffect, SpooledRecord, record_bytes};
+use crate::tables::survey::{SurveyedFile, shown};
+use crate::tables::ties::TieBreaker;
+use crate::tables::trial::copy_record;
+use crate::tables::{TableLoader, table_of};
+
+pub(super) struct VersionMerge<'a, S> {
+    source: &'a SourcePlan,
+    scope: &'a LoadScope,
+    files: &'a [SurveyedFile],
+    places: BTreeMap<PathHash, u32>,
+    ledger: &'a mut TableLedger,
+    has_ledger: bool,
+    ahead_max: usize,
+    pub(super) found: VersionChanges<S>,
+}
+
+pub(super) struct VersionChanges<S> {
+    /// The records to append.
+    pub(super) changes: S,
+    pub(super) report: LoadReport,
+    pub(super) ties: TieBreaker,
+    /// The versions that the table had in the scope.
+    pub(super) stored: u64,
+    /// Those that replaced files lack, less the new ones of their keys.
+    pub(super) missing: u64,
+    /// Those that no file has, and that stay because the format level has no withdrawals.
+    pub(super) unwithdrawn: u64,
+    pub(super) expired_until: Option<Timestamp>,
+}
+
+/// The versions of one key so far.
+#[derive(Default)]
+pub(super) struct KeyTimeline {
+    open: Option<VersionSlot>,
+    /// The newest row before `open` that the table has after this load.
+    previous: Option<SpooledRecord>,
+    missing: u64,
+    added: u64,
+    ahead: usize,
+    /// A file that adds a row which is dated ahead.
+    adds_ahead: Option<u32>,
+}
+
+/// The records of one key and time.
+#[derive(Default)]
+struct VersionSlot {
+    time: Timestamp,
+    /// The last one of the table log.
+    logged: Option<SpooledRecord>,
+    /// The best one of the files.
+    best: Option<SpooledRecord>,
+    /// The files that have a rejected one.
+    rejecting: BTreeSet<u32>,
+}
+
+/// What becomes of a version that no file has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OrphanFate {
+    /// Its file is only gone.
+    Stays,
+    /// The row that its file has in its place is rejected.
+    IsKept,
+    /// Its file or its day is replaced.
+    IsMissing,
+}
+
+fn header<'r>(row: &'r SpooledRecord, name: &str) -> Option<&'r [u8]> {
+    RecordHeaders::new(&row.record.headers).last(name)
+}
+
+fn file_of(row: &SpooledRecord) -> Option<PathHash> {
+    header(row, RecordHeaders::FILE).map(PathHash::of)
+}
+
+impl<S: RecordSort> KeyVisitor for VersionMerge<'_, S> {
+    type State = KeyTimeline;
+
+    fn record(&mut self, timeline: &mut KeyTimeline, mut row: SpooledRecord) -> Result<(), LoadError> {
+        if let Some(slot) = timeline.open.take_if(|slot| slot.time != row.time) {
+            self.settle(timeline, slot)?;
+        }
+        let slot = timeline.open.get_or_insert_with(|| VersionSlot { time: row.time, ..VersionSlot::default() });
+        if row.origin == SpooledRecord::OF_LOG {
+            slot.logged = Some(row);
+            return Ok(());
+        }
+        let file = &self.files[row.origin as usize];
+        if self.has_ledger {
+            row.record.add_header(RecordHeaders::FILE, file.name.as_str());
+        }
+        if row.effect == RowEffect::Nothing {
+            slot.rejecting.insert(row.origin);
+            return if self.scope.compares(file) { self.push(&row.record) } else { Ok(()) };
+        }
+        if file.is_read() && self.scope.times.contains(row.time) {
+            self.found.ties.challenge(&mut slot.best, row);
+        }
+        Ok(())
+    }
+
+    fn end(&mut self, _: &[u8], mut timeline: KeyTimeline) -> Result<(), LoadError> {
+        if let Some(slot) = timeline.open.take() {
+            self.settle(&mut timeline, slot)?;
+        }
+        self.found.missing += timeline.missing.saturating_sub(timeline.added);
+        let Some(file) = timeline.adds_ahead.filter(|_| timeline.ahead > self.ahead_max) else { return Ok(()) };
+        Err(LoadError::Refused(format!(
+            "{}: a key would have {} rows that are dated ahead, and the limit is {}; export the later ones nearer to their time",
+            shown(&self.source.origin(), &self.files[file as usize].name),
+            timeline.ahead,
+            self.ahead_max
+        )))
+    }
+}
+
+impl<'a, S: RecordSort> VersionMerge<'a, S> {
+    pub(super) fn new(
+        loader: &'a TableLoader,
+        scope: &'a LoadScope,
+        files: &'a [SurveyedFile],
+        ledger: &'a mut TableLedger,
+        now: Timestamp,
+        changes: S,
+    ) -> Self {
+        let source = loader.source_plan();
+        let row = loader.plan.view(&source.name).and_then(|view| view.table.as_ref());
+        let found = VersionChanges {
+            changes,
+            report: LoadReport { time: now, ..LoadReport::default() },
+            ties: TieBreaker::new(source),
+            stored: 0,
+            missing: 0,
+            unwithdrawn: 0,
+            expired_until: None,
+        };
+        let places = files.iter().map(SurveyedFile::id).zip(0..).collect();
+        let has_ledger = loader.has_ledger();
+        let ahead_max = row.filter(|_| has_ledger).map_or(usize::MAX, |row| row.versions_ahead_max());
+        Self { source, scope, files, places, ledger, has_ledger, ahead_max, found }
+    }
+
+    /// Makes the table have the right version for one key and time.
+    fn settle(&mut self, timeline: &mut KeyTimeline, mut slot: VersionSlot) -> Result<(), LoadError> {
+        if slot.logged.is_none() && slot.best.is_none() {
+            return Ok(());
+        }
+        self.ledger.versions.newest = self.ledger.versions.newest.max(Some(slot.time));
+        if slot.time > self.found.report.time {
+            timeline.ahead += 1;
+            let added = slot.best.as_ref().filter(|_| slot.logged.is_none());
+            timeline.adds_ahead = added.map(|row| row.origin).or(timeline.adds_ahead);
+        }
+        let withdrawal = slot.logged.take_if(|logged| header(logged, RecordHeaders::WITHDRAWS).is_some());
+        let row = match withdrawal {
+            Some(withdrawal) if slot.best.is_none() => return self.withdraw(timeline, &withdrawal),
+            None if !self.scope.times.contains(slot.time) => slot.logged,
+            None if slot.logged.is_none() && self.skips_expired(slot.time) => None,
+            _ => self.decide(timeline, slot)?,
+        };
+        timeline.previous = row.or(timeline.previous.take());
+        Ok(())
+    }
+
+    /// Whether no read can need a new row of this time. Training sets are told so.
+    fn skips_expired(&mut self, time: Timestamp) -> bool {
+        let earliest_read = self.found.report.time - table_of(self.source).keep;
+        let end = self.scope.dated.ttl.map(|ttl| time + ttl).filter(|end| *end < earliest_read);
+        self.found.expired_until = self.found.expired_until.max(end);
+        end.is_some()
+    }
+
+    /// Returns the row that the table has afterwards.
+    fn decide(&mut self, timeline: &mut KeyTimeline, slot: VersionSlot) -> Result<Option<SpooledRecord>, LoadError> {
+        let VersionSlot { logged, mut best, rejecting, .. } = slot;
+        if let Some(logged) = &logged {
+            self.found.stored += 1;
+            if !self.scope.is_whole {
+                let count = self.versions_of(logged);
+                *count = count.saturating_sub(1);
+            }
+            if let Some(origin) = self.place_of(logged).filter(|place| !self.files[*place as usize].is_read()) {
+                self.found.ties.challenge(&mut best, SpooledRecord { origin, ..logged.clone() });
+            }
+        }
+        let row = match (best, logged) {
+            (Some(best), logged) => {
+                timeline.added += u64::from(logged.is_none());
+                self.put(&best, logged.as_ref())?;
+                Some(best)
+            }
+            (None, Some(orphan)) => self.keep_or_withdraw(timeline, orphan, &rejecting)?,
+            (None, None) => None,
+        };
+        row.iter().for_each(|row| *self.versions_of(row) += 1);
+        Ok(row)
+    }
+
+    fn put(&mut self, row: &SpooledRecord, logged: Option<&SpooledRecord>) -> Result<(), LoadError> {
+        let same = logged.filter(|logged| logged.effect == row.effect && logged.record.payload == row.record.payload);
+        self.found.report.changed += u64::from(same.is_none());
+        if same.is_some_and(|same| file_of(same) == file_of(row)) { Ok(()) } else { self.push(&row.record) }
+    }
+
+    fn keep_or_withdraw(
+        &mut self,
+        timeline: &mut KeyTimeline,
+        orphan: SpooledRecord,
+        rejecting: &BTreeSet<u32>,
+    ) -> Result<Option<SpooledRecord>, LoadError> {
+        if !self.has_ledger {
+            self.found.unwithdrawn += 1;
+            return Ok(Some(orphan));
+        }
+        let fate = self.fate(&orphan, rejecting);
+        if self.scope.prunes || fate == OrphanFate::IsMissing {
+            timeline.missing += u64::from(fate == OrphanFate::IsMissing);
+            self.found.report.deleted += 1;
+            return self.withdraw(timeline, &orphan).map(|()| None);
+        }
+        let is_compared = self.place_of(&orphan).is_some_and(|place| self.scope.compares(&self.files[place as usize]));
+        if let Some(file) = file_of(&orphan).and_then(|file| self.ledger.files.get_mut(&file)) {
+            file.kept += u64::from(fate == OrphanFate::IsKept && is_compared);
+            file.facts.times.extend(TimeRange::at(orphan.time));
+        }
+        Ok(Some(orphan))
+    }
+
+    fn fate(&self, orphan: &SpooledRecord, rejecting: &BTreeSet<u32>) -> OrphanFate {
+        let known = file_of(orphan).filter(|file| self.ledger.files.contains_key(file));
+        match (self.place_of(orphan), known) {
+            (Some(place), _) if rejecting.contains(&place) => OrphanFate::IsKept,
+            (None, Some(gone)) if !self.scope.replaced.contains(&gone) => OrphanFate::Stays,
+            (None, None) if !self.ledger.versions.are_all_listed => OrphanFate::Stays,
+            _ => OrphanFate::IsMissing,
+        }
+    }
+
+    /// Puts the previous row, or else a deletion, in the place of a version. That may be a withdrawal itself.
+    fn withdraw(&mut self, timeline: &KeyTimeline, logged: &SpooledRecord) -> Result<(), LoadError> {
+        let versions = &mut self.ledger.versions;
+        versions.newest_withdrawn = versions.newest_withdrawn.max(Some(logged.time));
+        let holds = |row: &&SpooledRecord| self.scope.dated.ttl.is_none_or(|ttl| logged.time - row.time <= ttl);
+        let restored = timeline.previous.as_ref().filter(holds).filter(|row| row.effect != RowEffect::Delete);
+        let is_done = header(logged, RecordHeaders::WITHDRAWS).is_some()
+            && logged.effect == restored.map_or(RowEffect::Delete, |row| row.effect);
+        // Before the scope, the previous row may not have been read.
+        if is_done || logged.time < self.scope.times.oldest {
+            return Ok(());
+        }
+        let mut record = restored.map_or_else(|| deletion(&logged.key), |row| copy_record(&(&row.record).into()));
+        record.add_header(RecordHeaders::WITHDRAWS, (logged.time - self.scope.dated.delay).0.to_string());
+        self.push(&record)
+    }
+
+    /// `None` if the file of the row is not listed.
+    fn place_of(&self, row: &SpooledRecord) -> Option<u32> {
+        self.places.get(&file_of(row)?).copied()
+    }
+
+    fn versions_of(&mut self, row: &SpooledRecord) -> &mut u64 {
+        let file = file_of(row).and_then(|file| self.ledger.files.get_mut(&file));
+        file.map_or(&mut self.ledger.versions.unlisted, |file| &mut file.versions)
+    }
+
+    fn push(&mut self, record: &TableRecord) -> Result<(), LoadError> {
+        self.found.changes.push(0, &record_bytes(record))
+    }
+}

@@ -1,0 +1,164 @@
+//! Finds the times of a dated table that its changed files can affect. A new day thus costs what its own files cost.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use featuregrid_protocol::ids::Offset;
+use featuregrid_protocol::plan::DatedRows;
+use featuregrid_protocol::table_log::{LoadedFile, LoggedVersions, PathHash, TableLedger, TimeRange};
+use featuregrid_protocol::time::{Span, Timestamp};
+
+use crate::tables::files::entry;
+use crate::tables::survey::SurveyedFile;
+use crate::tables::{LoadMode, TableLoader};
+
+const DAY: Span = Span::seconds(86_400);
+/// The offsets at which a reading of the table log may begin. Beyond this number, every other one is dropped.
+const STARTS_MAX: usize = 256;
+
+pub(super) struct LoadScope {
+    pub(super) dated: DatedRows,
+    /// The versions of other times stay as they are.
+    pub(super) times: TimeRange,
+    /// Whether all files are compared with the whole table log.
+    pub(super) is_whole: bool,
+    pub(super) prunes: bool,
+    /// Whether any file has other rows, or is gone.
+    pub(super) has_news: bool,
+    /// The files that are gone because their day was exported again.
+    pub(super) replaced: BTreeSet<PathHash>,
+    /// Whether rows may go, so that those which they have hidden count again.
+    uncovers: bool,
+    /// Whether the table log names the files of its rows.
+    has_names: bool,
+}
+
+impl LoadScope {
+    /// Also notes in `ledger` which files have come, changed and gone.
+    pub(super) fn new(
+        loader: &TableLoader,
+        ledger: &mut TableLedger,
+        files: &[SurveyedFile],
+        dated: DatedRows,
+        mode: LoadMode,
+    ) -> Self {
+        let is_whole = loader.compares_all(mode);
+        let mut scope = Self {
+            dated,
+            times: if is_whole { TimeRange::ALL } else { TimeRange::default() },
+            is_whole,
+            prunes: mode == LoadMode::Prune || loader.starts_over(),
+            has_news: is_whole,
+            replaced: BTreeSet::new(),
+            uncovers: false,
+            has_names: loader.has_ledger(),
+        };
+        scope.add_listed(ledger, files, loader.head.end);
+        scope.add_gone(ledger, files, loader.head.end);
+        if is_whole {
+            ledger.files.values_mut().for_each(|file| file.versions = 0);
+            ledger.versions =
+                LoggedVersions { are_all_listed: ledger.versions.are_all_listed, ..LoggedVersions::default() };
+        } else {
+            note_start(&mut ledger.versions, loader.head.end);
+        }
+        scope
+    }
+
+    /// Whether all rows of the file are compared with the table.
+    pub(super) fn compares(&self, file: &SurveyedFile) -> bool {
+        file.is_read() && (self.is_whole || file.is_changed())
+    }
+
+    /// Whether an unchanged file must be read, because the table log does not tell how its rows stand in a tie.
+    pub(super) fn needs(&self, file: &SurveyedFile) -> bool {
+        let is_unread = file.shape.is_none() && file.obstacle.is_none();
+        is_unread && (self.uncovers || !self.has_names) && file.facts.times.overlaps(self.times)
+    }
+
+    /// The time from which the versions of the table log are needed.
+    pub(super) fn logged_since(&self, logged: &LoggedVersions, now: Timestamp) -> Timestamp {
+        // The rows that are dated ahead are counted.
+        let oldest = self.times.oldest.min(now);
+        // What stands in the place of a withdrawn row depends on the row before it.
+        let needs_earlier = self.uncovers && self.has_names || logged.newest_withdrawn >= Some(self.times.oldest);
+        if needs_earlier { self.dated.ttl.map_or(Timestamp::MIN, |ttl| oldest - ttl) } else { oldest }
+    }
+
+    fn add_listed(&mut self, ledger: &mut TableLedger, files: &[SurveyedFile], end: Offset) {
+        let mut compared = BTreeSet::new();
+        for file in files {
+            if self.compares(file) {
+                self.has_news = true;
+                self.times.extend(file.facts.times);
+                if let Some(before) = ledger.files.insert(file.id(), entry(file, end)) {
+                    self.uncover(&before);
+                }
+                compared.insert(file.id());
+            } else if let Some(known) = ledger.files.get_mut(&file.id()) {
+                known.version = file.obstacle.is_none().then_some(file.version);
+            }
+        }
+        for file in ledger.files.values_mut() {
+            file.ties_with.take_if(|other| compared.contains(other));
+        }
+    }
+
+    fn add_gone(&mut self, ledger: &mut TableLedger, files: &[SurveyedFile], end: Offset) {
+        let mut folders: BTreeMap<PathHash, FolderNews> = BTreeMap::new();
+        for (folder, file) in files.iter().filter_map(|file| Some((file.folder()?, file))) {
+            let since = ledger.files.get(&file.id()).filter(|_| file.obstacle.is_none()).map(|known| known.since);
+            let news = folders.entry(folder).or_insert(FolderNews { since, times: TimeRange::default() });
+            news.since = news.since.min(since);
+            news.times.extend(file.facts.times);
+        }
+        let listed: BTreeSet<PathHash> = files.iter().map(SurveyedFile::id).collect();
+        for (id, file) in ledger.files.iter_mut().filter(|(id, _)| !listed.contains(id)) {
+            if !std::mem::replace(&mut file.is_gone, true) {
+                self.has_news = true;
+                file.version = None;
+                file.since = end;
+                if file.hides_rows {
+                    self.uncover(file);
+                }
+            }
+            if file.folder.and_then(|folder| folders.get(&folder)).is_some_and(|news| self.replaces(news, file)) {
+                self.replaced.insert(*id);
+                self.uncover(file);
+            }
+        }
+    }
+
+    /// Whether all files of a folder have come since this one is gone, for the same date.
+    fn replaces(&self, folder: &FolderNews, gone: &LoadedFile) -> bool {
+        let date = |time: Timestamp| (time - self.dated.delay).floor(DAY);
+        let dates = |times: TimeRange| TimeRange { oldest: date(times.oldest), newest: date(times.newest) };
+        // A day may be exported again without any row.
+        let has_same_date = || folder.times.is_empty() || dates(folder.times).overlaps(dates(gone.facts.times));
+        folder.since >= Some(gone.since) && !gone.facts.times.is_empty() && has_same_date()
+    }
+
+    fn uncover(&mut self, file: &LoadedFile) {
+        self.has_news = true;
+        self.uncovers = true;
+        self.times.extend(file.facts.times);
+    }
+}
+
+/// The files that one folder has now.
+struct FolderNews {
+    /// When the earliest of them was loaded; `None` if one is not.
+    since: Option<Offset>,
+    times: TimeRange,
+}
+
+fn note_start(logged: &mut LoggedVersions, end: Offset) {
+    if logged.newest_before.len() >= STARTS_MAX {
+        logged.newest_before = std::mem::take(&mut logged.newest_before).into_iter().step_by(2).collect();
+    }
+    logged.newest_before.insert(end, logged.newest.unwrap_or(Timestamp::MIN));
+}
+
+/// An offset before which the table log has no version from `since` on.
+pub(super) fn first_offset(logged: &LoggedVersions, since: Timestamp) -> Offset {
+    logged.newest_before.iter().rfind(|(_, newest)| **newest < since).map_or(0, |(offset, _)| *offset)
+}

@@ -1,0 +1,53 @@
+//! Loads a table under definitions that a backfill prepares, before they are served (PROTOCOLS T R11).
+
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::ids::{ControlIndex, ViewId};
+use featuregrid_protocol::plan::{Plan, RecordFormat, SourcePlan};
+use featuregrid_protocol::table_log::TableLedger;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Staging {
+    /// The entry that began the backfill.
+    pub index: ControlIndex,
+    /// The prepared view.
+    pub rows: ViewId,
+    /// Whether the table is changed, and not added.
+    pub is_served: bool,
+    /// Whether it is added, or gets another topic or path.
+    pub has_new_source: bool,
+}
+
+impl Staging {
+    /// `None` unless the running backfill of `served` loads this table before its switch.
+    #[must_use]
+    pub fn of(served: &Plan, table: &str) -> Option<Self> {
+        let backfill = served.backfill()?;
+        let prepared = backfill.views.iter().find(|view| view.table.is_some() && view.name == table)?;
+        let before = served.source_of(prepared);
+        let after = backfill.target.source_of(prepared);
+        let is_served = served.view(table).is_some();
+        let has_new_source = !is_served || before.origin() != after.origin();
+        let staging = Self { index: backfill.index, rows: prepared.id, is_served, has_new_source };
+        (!is_served || Self::is_possible(before, after)).then_some(staging)
+    }
+
+    /// Whether a table that is served can be loaded for a change. Records are decoded with the format and the schemas
+    /// that were in force when they were written (trace G10).
+    #[must_use]
+    pub fn is_possible(before: &SourcePlan, after: &SourcePlan) -> bool {
+        let has_same_schemas = before.topic == after.topic || !matches!(after.format, RecordFormat::Binary(_));
+        before.level >= FormatLevel::FOUR && before.format == after.format && has_same_schemas
+    }
+}
+
+/// Whether the position that was stored with `ledger` holds for a loader with this plan and staging.
+pub(super) fn continues(ledger: &TableLedger, plan: &Plan, staging: Option<Staging>) -> bool {
+    match (ledger.stage, staging) {
+        (stage, Some(staging)) => stage.is_some_and(|stage| stage.index == staging.index),
+        // A prepared view has no dead letters, so rejected rows are loaded again.
+        (Some(stage), None) => {
+            plan.backfills.switched.contains(&stage.index) && ledger.report.is_none_or(|report| report.rejected == 0)
+        }
+        (None, None) => true,
+    }
+}

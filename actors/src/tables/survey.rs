@@ -1,0 +1,115 @@
+//! Reads the files of a table: sorts their rows, and collects the facts by which they are judged.
+
+use std::sync::Arc;
+
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::table_log::{FileFacts, LoadedFile, PathHash, TableRecord, TimeRange};
+use featuregrid_protocol::time::Timestamp;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::ports::{FileShape, LoadError, RecordSort};
+use super::spool::{RowEffect, SpooledRecord};
+use super::trial::VersionDecoder;
+
+pub(super) struct FileSurvey<S> {
+    /// In their order.
+    pub(super) files: Vec<SurveyedFile>,
+    /// By time for a dated table, and else by key. It may have rows of files that are refused.
+    pub(super) rows: S,
+    is_dated: bool,
+    decoder: VersionDecoder,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct SurveyedFile {
+    pub(super) name: String,
+    pub(super) version: u64,
+    /// What the ledger has under its name.
+    pub(super) before: Option<LoadedFile>,
+    /// Those of `before`, unless it was read.
+    pub(super) facts: FileFacts,
+    /// Set if it was read to its end.
+    pub(super) shape: Option<FileShape>,
+    /// Why its first rejected row is rejected.
+    pub(super) first_problem: Option<String>,
+    /// Why it is not loaded.
+    pub(super) obstacle: Option<LoadError>,
+}
+
+/// A file below `origin`, for a message.
+pub(super) fn shown(origin: &str, name: &str) -> String {
+    if origin.is_empty() || name.is_empty() { [origin, name].concat() } else { format!("{origin}/{name}") }
+}
+
+impl SurveyedFile {
+    pub(super) fn id(&self) -> PathHash {
+        PathHash::of(&self.name)
+    }
+
+    pub(super) fn folder(&self) -> Option<PathHash> {
+        self.name.rsplit_once('/').map(|(folder, _)| PathHash::of(folder))
+    }
+
+    /// Whether its rows are others than those that were loaded under its name.
+    pub(super) fn has_new_rows(&self) -> bool {
+        self.before.as_ref().is_none_or(|before| before.facts.content != self.facts.content)
+    }
+
+    /// Whether the table may differ from it.
+    pub(super) fn is_changed(&self) -> bool {
+        self.has_new_rows() || self.before.as_ref().is_some_and(|before| before.version.is_none())
+    }
+
+    /// Whether the survey has its rows, and they count.
+    pub(super) fn is_read(&self) -> bool {
+        self.shape.is_some() && self.obstacle.is_none()
+    }
+}
+
+impl<S: RecordSort> FileSurvey<S> {
+    pub(super) fn new(plan: &Arc<Plan>, source: SourceId, now: Timestamp, rows: S) -> Self {
+        let is_dated = super::table_of(&plan.sources[usize::from(source.0)]).dated.is_some();
+        Self { files: Vec::new(), rows, is_dated, decoder: VersionDecoder::new(plan, source, now) }
+    }
+
+    /// Takes the rows that `read` passes on as those of the file at this place.
+    pub(super) fn read<E>(
+        &mut self,
+        place: usize,
+        read: impl FnOnce(&mut dyn FnMut(TableRecord) -> Result<(), LoadError>) -> Result<FileShape, E>,
+    ) -> Result<(), E> {
+        let mut facts = FileFacts::default();
+        self.decoder.first_problem = None;
+        let shape = read(&mut |record| {
+            let row = self.decoder.decode(record, place as u32);
+            facts.rows += 1;
+            facts.content = match row.effect.checksum() {
+                Some(checksum) => xxh3_64_with_seed(&checksum.to_le_bytes(), facts.content),
+                None => xxh3_64_with_seed(row.record.payload.as_deref().unwrap_or_default(), facts.content),
+            };
+            match row.effect {
+                RowEffect::Nothing => facts.rejected += 1,
+                _ if self.is_dated => facts.times.extend(TimeRange::at(row.time)),
+                _ => {}
+            }
+            self.push(&row)
+        })?;
+        let FileShape { has_schema, has_line_end, .. } = shape;
+        let file = &mut self.files[place];
+        file.facts = FileFacts { lacking: shape.lacking.clone(), has_schema, has_line_end, ..facts };
+        file.shape = Some(shape);
+        file.first_problem = self.decoder.first_problem.take();
+        Ok(())
+    }
+
+    /// Takes a record of the table log, if it is a version from `since` on.
+    pub(super) fn add_logged(&mut self, record: TableRecord, since: Timestamp) -> Result<(), LoadError> {
+        let row = self.decoder.decode(record, SpooledRecord::OF_LOG);
+        if row.effect != RowEffect::Nothing && row.time >= since { self.push(&row) } else { Ok(()) }
+    }
+
+    fn push(&mut self, row: &SpooledRecord) -> Result<(), LoadError> {
+        self.rows.push(if self.is_dated { row.time_order() } else { row.key_order() }, &row.to_bytes())
+    }
+}

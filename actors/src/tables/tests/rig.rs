@@ -1,0 +1,197 @@
+//! A table `t` of files in memory, with its table log and one shard.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use featuregrid_protocol::definition::compile;
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::PartitionPosition;
+use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::schema::ParsedSchema;
+use featuregrid_protocol::table_log::{SegmentHead, TableLedger, TableRecord, TableSegment};
+use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::value::ValueStatus;
+use serde_json::Value as Json;
+
+use crate::decode::{RawRecord, RecordDecoder};
+use crate::schemas::NeededSchema;
+use crate::shard::{Shard, StoredKey};
+use crate::tables::{
+    FileShape, LoadError, LoadMode, LoaderPorts, SourceFile, TableLoader, TopicFingerprints, TopicOffsets, TopicState,
+};
+use crate::window::AsOf;
+
+const PARTITION: PartitionId = PartitionId(0);
+
+/// All loads are at hour 0.
+pub(super) fn hour(hours: i64) -> Timestamp {
+    Timestamp(1_767_268_800_000_000) + Span::seconds(3600 * hours)
+}
+
+pub(super) struct TableRig {
+    plan: Arc<Plan>,
+    pub(super) files: BTreeMap<String, MemoryFile>,
+    pub(super) log: RefCell<Vec<TableSegment>>,
+    shard: RefCell<Shard>,
+    /// From files and from the log.
+    pub(super) rows_read: Cell<usize>,
+    writes: u64,
+    /// The size of the file `growing`.
+    pauses: Cell<u64>,
+}
+
+#[derive(Default)]
+pub(super) struct MemoryFile {
+    version: u64,
+    rows: Vec<Json>,
+    shape: FileShape,
+}
+
+impl TableRig {
+    pub(super) fn new(settings: &str) -> Self {
+        let table = "entity: e, files: { connection: c, path: t }, fields: { k: k, v: { path: v, type: int } }";
+        let text =
+            format!("project: p\nentities: {{ e: {{ join_keys: [k] }} }}\ntables:\n  t: {{ {table}, {settings} }}");
+        Self::of(compile(&text, "test", None, ControlIndex(0)).unwrap())
+    }
+
+    pub(super) fn at_level_three(self) -> Self {
+        let mut plan = Plan::clone(&self.plan);
+        plan.sources[0].level = FormatLevel::THREE;
+        Self::of(plan)
+    }
+
+    fn of(plan: Plan) -> Self {
+        let plan = Arc::new(plan);
+        let mut shard = Shard::new(Arc::clone(&plan));
+        shard.add_range(RangeId::WHOLE, [(PARTITION, PartitionPosition::start(0))].into());
+        Self {
+            plan,
+            files: BTreeMap::new(),
+            log: RefCell::default(),
+            shard: shard.into(),
+            rows_read: 0.into(),
+            writes: 0,
+            pauses: 0.into(),
+        }
+    }
+
+    pub(super) fn write(&mut self, name: &str, rows: impl IntoIterator<Item = Json>) -> &mut FileShape {
+        self.writes += 1;
+        let shape = FileShape { has_schema: true, has_line_end: Some(true), ..FileShape::default() };
+        let file = self.files.entry(name.to_owned()).or_default();
+        *file = MemoryFile { version: self.writes, rows: rows.into_iter().collect(), shape };
+        &mut file.shape
+    }
+
+    pub(super) fn head(&self) -> SegmentHead {
+        self.log.borrow().last().map(|last| last.head.clone()).unwrap_or_default()
+    }
+
+    /// With a new loader.
+    pub(super) fn load(&self, mode: LoadMode) -> Result<TableLedger, LoadError> {
+        TableLoader::new(Arc::clone(&self.plan), &self.plan.views[0], 1, self.head(), None).load(self, mode)?;
+        Ok(self.head().cursor.ledger)
+    }
+
+    pub(super) fn read(&self, key: &str, at: i64) -> Option<i64> {
+        let key = self.plan.encode_read_key(&self.plan.views[0], [key].into_iter());
+        let reading = self.shard.borrow_mut().read(0, &key, AsOf::At(hour(at))).unwrap().readings.pop().unwrap();
+        assert_ne!(reading.status, ValueStatus::OutOfRange);
+        reading.value.to_string().parse().ok()
+    }
+}
+
+impl LoaderPorts for TableRig {
+    type Sort = Vec<(u64, Vec<u8>)>;
+
+    fn now(&self) -> Timestamp {
+        hour(0)
+    }
+
+    fn pause(&self, _: Span) -> Result<(), LoadError> {
+        self.pauses.update(|pauses| pauses + 1);
+        Ok(())
+    }
+
+    fn sort(&self) -> Result<Self::Sort, LoadError> {
+        Ok(Vec::new())
+    }
+
+    fn append(&self, segment: &TableSegment) -> Result<Option<Offset>, LoadError> {
+        let shard = &mut *self.shard.borrow_mut();
+        let from = shard.positions(RangeId::WHOLE).unwrap()[&PARTITION].clone();
+        let mut decoder = RecordDecoder::new(Arc::clone(&self.plan), PARTITION, from);
+        for (offset, record) in (segment.head.first..).zip(&segment.records) {
+            decoder.record(&RawRecord { offset, log_timestamp: segment.head.load_time, ..record.into() });
+        }
+        decoder.advance_to(segment.head.end);
+        shard.apply(&decoder.cut().unwrap().into_local_frame(PARTITION), &shard.ranges().collect());
+        // Every page must survive a snapshot.
+        let snapshot = shard.snapshot(RangeId::WHOLE).unwrap();
+        *shard = Shard::new(Arc::clone(&self.plan));
+        shard.install(&[snapshot], |_| Some(Arc::clone(&self.plan))).unwrap();
+        self.log.borrow_mut().push(segment.clone());
+        Ok(None)
+    }
+
+    fn stored_keys(&self, range: RangeId, end: Offset) -> Result<Vec<StoredKey>, LoadError> {
+        Ok(self.shard.borrow_mut().stored_keys(self.plan.views[0].id, range, end).unwrap())
+    }
+
+    fn read_log(
+        &self,
+        offsets: Range<Offset>,
+        take: &mut dyn FnMut(TableRecord) -> Result<(), LoadError>,
+    ) -> Result<Option<String>, LoadError> {
+        for segment in self.log.borrow().iter().filter(|segment| offsets.contains(&segment.head.first)) {
+            self.rows_read.update(|rows| rows + segment.records.len());
+            segment.records.iter().cloned().try_for_each(&mut *take)?;
+        }
+        Ok(None)
+    }
+
+    fn files(&self) -> Result<Vec<SourceFile>, LoadError> {
+        let listed = |name: &str, version: u64| {
+            let bytes = if name == "growing" { 1 + self.pauses.get() } else { 1 };
+            SourceFile { name: name.to_owned(), bytes, modified: hour(0), etag: version.to_string() }
+        };
+        Ok(self.files.iter().map(|(name, file)| listed(name, file.version)).chain([listed("_SUCCESS", 0)]).collect())
+    }
+
+    fn read_file(
+        &self,
+        file: &SourceFile,
+        take: &mut dyn FnMut(TableRecord) -> Result<(), LoadError>,
+    ) -> Result<FileShape, LoadError> {
+        let MemoryFile { rows, shape, .. } = &self.files[&file.name];
+        self.rows_read.update(|read| read + rows.len());
+        let record = |row: &Json| TableRecord { payload: Some(row.to_string().into_bytes()), ..TableRecord::default() };
+        rows.iter().map(record).try_for_each(take).map(|()| shape.clone())
+    }
+
+    fn schema(&self, _: &NeededSchema) -> Result<Arc<ParsedSchema>, LoadError> {
+        unreachable!("files have no schemas")
+    }
+
+    fn topic(&self) -> Result<TopicState, LoadError> {
+        unreachable!("there is no topic")
+    }
+
+    fn earliest_offsets(&self) -> Result<TopicOffsets, LoadError> {
+        unreachable!("there is no topic")
+    }
+
+    fn read_topic(
+        &self,
+        _: (&TopicOffsets, &TopicFingerprints),
+        _: &TopicOffsets,
+        _: &mut dyn FnMut(u32, &RawRecord<'_>) -> Result<(), LoadError>,
+    ) -> Result<(), LoadError> {
+        unreachable!("there is no topic")
+    }
+}

@@ -1,0 +1,86 @@
+//! Decides between rows of files that have the same key and, in a dated table, the same timestamp.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::plan::SourcePlan;
+use featuregrid_protocol::time::Timestamp;
+
+use super::spool::SpooledRecord;
+use super::survey::shown;
+use super::table_of;
+use crate::decode::{FieldExtractor, RawRecord};
+
+/// Names files by their places in the order of all.
+pub(super) struct TieBreaker {
+    created: Option<CreatedTimes>,
+    /// The files with a row that has won against one of another file.
+    pub(super) hiding: BTreeSet<u32>,
+    /// For a file that has won by nothing but the order, one that has lost with other values.
+    pub(super) by_order: BTreeMap<u32, u32>,
+}
+
+/// Reads the `created_timestamp` of rows, as the only field of a source.
+struct CreatedTimes {
+    source: SourcePlan,
+    extractor: FieldExtractor,
+}
+
+impl TieBreaker {
+    pub(super) fn new(source: &SourcePlan) -> Self {
+        let created = source.files().and_then(|files| files.created_timestamp.clone()).map(|event_timestamp| {
+            let source = SourcePlan { fields: Vec::new(), event_timestamp, ..source.clone() };
+            CreatedTimes { extractor: FieldExtractor::new(&source, PartitionId::default()), source }
+        });
+        Self { created, hiding: BTreeSet::new(), by_order: BTreeMap::new() }
+    }
+
+    /// Leaves the winner in `best`, and returns whether that is `row`. The rows of one file must come in their order.
+    pub(super) fn challenge(&mut self, best: &mut Option<SpooledRecord>, mut row: SpooledRecord) -> bool {
+        let Some(best) = best else {
+            *best = Some(row);
+            return true;
+        };
+        let [old, new] = [&*best, &row].map(|row| self.created.as_ref().and_then(|created| created.of(row)));
+        let wins = (new, row.origin) >= (old, best.origin);
+        if wins {
+            std::mem::swap(best, &mut row);
+        }
+        if best.origin != row.origin {
+            self.hiding.insert(best.origin);
+        }
+        let is_decided = old.zip(new).is_some_and(|(old, new)| old != new);
+        if !is_decided && best.effect.values() != row.effect.values() {
+            // Another file is harder to find than a second row.
+            let loser = self.by_order.entry(best.origin).or_insert(row.origin);
+            *loser = row.origin.min(*loser);
+        }
+        wins
+    }
+}
+
+impl CreatedTimes {
+    fn of(&self, row: &SpooledRecord) -> Option<Timestamp> {
+        let record = RawRecord::from(&row.record);
+        let mut fields = Vec::new();
+        self.extractor.payload(&record, &mut fields).ok()?;
+        self.extractor.complete(&record, &mut fields);
+        fields[0].event_time(&self.source.event_timestamp.rules, self.source.level)
+    }
+}
+
+/// The warning about two files below `origin`, which may be the same one.
+pub(super) fn warning(source: &SourcePlan, origin: &str, winner: &str, loser: &str) -> String {
+    let has_created = source.files().is_some_and(|files| files.created_timestamp.is_some());
+    let (same, advice) = match table_of(source).dated {
+        None => ("key", "remove one"),
+        Some(_) if has_created => ("key and timestamp", "give each another `created_timestamp` that can be read"),
+        Some(_) => ("key and timestamp", "remove one, or set `created_timestamp`"),
+    };
+    let [winner, loser] = [winner, loser].map(|name| shown(origin, name));
+    if winner == loser {
+        format!("{winner} has different rows with the same {same}, and only one counts; {advice}")
+    } else {
+        format!("{loser} and {winner} have different rows with the same {same}, and the second counts; {advice}")
+    }
+}

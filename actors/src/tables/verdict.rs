@@ -1,0 +1,123 @@
+//! Refuses the files of a table that look cut off or wrong. Loads and training sets share these rules.
+
+use featuregrid_protocol::plan::SourcePlan;
+
+use super::ports::LoadError;
+use super::survey::{SurveyedFile, shown};
+use super::table_of;
+
+/// Whether a person can overrule the doubts about a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Acceptance {
+    Given,
+    /// With `tables sync --accept`.
+    Possible,
+    /// No table has these definitions yet.
+    Impossible,
+}
+
+pub(super) struct FileJudge<'a> {
+    pub(super) source: &'a SourcePlan,
+    /// What precedes the names of files in messages.
+    pub(super) origin: &'a str,
+    pub(super) acceptance: Acceptance,
+}
+
+impl FileJudge<'_> {
+    /// Sets the obstacle of each file that is refused. Files that have one take no part.
+    pub(super) fn judge(&self, files: &mut [SurveyedFile]) {
+        let mut files: Vec<&mut SurveyedFile> = files.iter_mut().filter(|file| file.obstacle.is_none()).collect();
+        // The names of a dated table need not follow its times, as in `country=DE/day=2026-01-14`.
+        files.sort_by_key(|file| Some(file.facts.times).filter(|it| !it.is_empty()).map_or(i64::MAX, |it| it.newest.0));
+        self.check_columns(&mut files);
+        self.check_line_ends(&mut files);
+        match table_of(self.source).dated {
+            Some(_) => files.chunks_mut(1).for_each(|file| self.check_rejected(file)),
+            None => self.check_rejected(&mut files),
+        }
+    }
+
+    fn check_columns(&self, files: &mut [&mut SurveyedFile]) {
+        let table = &self.source.name;
+        let is_blank = |file: &SurveyedFile| file.facts.rows == 0 && !file.facts.has_schema;
+        for (index, column) in (0..).zip(self.source.columns()) {
+            let lacks = |file: &SurveyedFile| file.facts.lacking.contains(&index);
+            let first = files.iter().position(|file| !lacks(file) && !is_blank(file));
+            let why = match first {
+                Some(first) => format!("which {} has; export it again", shown(self.origin, &files[first].name)),
+                None => format!("which table `{table}` declares"),
+            };
+            for file in &mut files[first.unwrap_or(0)..] {
+                if lacks(file) && !is_blank(file) && (first.is_none() || file.facts.has_schema) {
+                    let found = file.shape.as_ref().map(|shape| format!("; found: {}", shape.found));
+                    self.refuse(file, &format!("column `{column}` is missing, {why}{}", found.unwrap_or_default()));
+                }
+            }
+        }
+    }
+
+    fn check_line_ends(&self, files: &mut [&mut SurveyedFile]) {
+        let count = |has_end| files.iter().filter(|file| file.facts.has_line_end == Some(has_end)).count();
+        let [ended, open] = [true, false].map(count);
+        for file in files.iter_mut().filter(|file| file.facts.has_line_end == Some(false) && self.doubts(file)) {
+            let unlike = match &file.before {
+                Some(before) if before.facts.has_line_end == Some(true) => "before",
+                _ if ended > 0 && ended >= open - 1 => "in the other files",
+                _ => continue,
+            };
+            let advice = self.advice("write it again with a line end");
+            self.refuse(
+                file,
+                &format!("the last line has no line end, unlike {unlike}, so the file may be cut off; {advice}"),
+            );
+        }
+    }
+
+    /// Judges files that stand or fall together.
+    fn check_rejected(&self, files: &mut [&mut SurveyedFile]) {
+        let rows: u64 = files.iter().map(|file| file.facts.rows).sum();
+        let rejected: u64 = files.iter().map(|file| file.facts.rejected).sum();
+        let allowed = table_of(self.source).max_rejected;
+        let of = if files.len() > 1 { " of the folder" } else { "" };
+        let why = if rejected == rows {
+            format!("none of the {rows} rows{of} can be used")
+        } else if !allowed.allows(rejected, rows) && files.iter().any(|file| self.doubts(file)) {
+            let advice = self.advice("correct them or raise that share");
+            format!("{rejected} of the {rows} rows{of} are rejected, and `max_rejected` is {allowed}; {advice}")
+        } else {
+            return;
+        };
+        if let Some(file) = files.iter_mut().find(|file| file.facts.rejected > 0) {
+            let why = format!("{why}; the first: {}", file.first_problem.as_deref().unwrap_or_default());
+            self.refuse(file, &why);
+        }
+    }
+
+    /// Rows that were loaded before have been accepted then.
+    fn doubts(&self, file: &SurveyedFile) -> bool {
+        self.acceptance != Acceptance::Given && file.has_new_rows()
+    }
+
+    fn advice(&self, remedy: &str) -> String {
+        match self.acceptance {
+            Acceptance::Possible => {
+                format!("{remedy}, or load it with `featuregrid tables sync {} --accept`", self.source.name)
+            }
+            Acceptance::Given | Acceptance::Impossible => remedy.to_owned(),
+        }
+    }
+
+    fn refuse(&self, file: &mut SurveyedFile, why: &str) {
+        file.obstacle.get_or_insert(LoadError::Refused(format!("{}: {why}", shown(self.origin, &file.name))));
+    }
+}
+
+/// The first refusal, or else the first reason to wait.
+pub(super) fn outcome(files: &[SurveyedFile]) -> Result<(), LoadError> {
+    let mut obstacles = files.iter().filter_map(|file| file.obstacle.as_ref());
+    let mut refusals = obstacles.clone().filter(|obstacle| matches!(obstacle, LoadError::Refused(_)));
+    match (refusals.next(), refusals.count()) {
+        (Some(first), more @ 1..) => Err(LoadError::Refused(format!("{first}; {} files are refused", more + 1))),
+        (first, _) => first.or(obstacles.next()).cloned().map_or(Ok(()), Err),
+    }
+}

@@ -22,6 +22,7 @@ pub mod entity;
 pub mod window;
 pub mod aggregate;
 pub mod joins;
+pub mod file_order;
 pub mod tables;
 pub mod history;
 pub mod training;

@@ -2,8 +2,9 @@
 
 use featuregrid_protocol::limits::TABLE_FILES_MAX;
 
-use super::TableLoader;
 use super::ports::{LoadError, LoaderPorts, SourceFile};
+use super::{TableLoader, table_of};
+use crate::file_order::natural_order;
 
 /// The file with which Spark and Hadoop complete a folder.
 const SUCCESS: &str = "_SUCCESS";
@@ -33,13 +34,9 @@ impl TableLoader {
                 "{origin} has {count} files; the limit is {TABLE_FILES_MAX}: remove old ones"
             )));
         }
-        if source.table.as_ref().is_some_and(|table| table.dated.is_some()) {
-            files.sort_by(|one, other| (one.modified, &one.name).cmp(&(other.modified, &other.name)));
-            return if files.is_empty() {
-                Err(LoadError::Waiting(format!("{origin} has no files with rows")))
-            } else {
-                Ok(files)
-            };
+        files.sort_by_cached_key(|file| natural_order(file.name.as_bytes()));
+        if table_of(source).dated.is_some() {
+            return Ok(files);
         }
         let completed = others.iter().find(|file| file.name == SUCCESS).map(|marker| marker.modified);
         let is_complete = match &files[..] {
@@ -51,7 +48,6 @@ impl TableLoader {
                 "{origin} is not complete; write the file {SUCCESS} after all others"
             )));
         }
-        files.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(files)
     }
 }

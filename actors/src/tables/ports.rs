@@ -54,7 +54,7 @@ pub struct SourceFile {
     pub name: String,
     pub bytes: u64,
     pub modified: Timestamp,
-    /// Empty on a local disk.
+    /// On a local disk, its inode and the time of its last change.
     pub etag: String,
 }
 
@@ -136,7 +136,7 @@ pub trait LoaderPorts {
         take: &mut dyn FnMut(u32, &RawRecord<'_>) -> Result<(), LoadError>,
     ) -> Result<(), LoadError>;
 
-    /// All files at the path of the table, also markers. Never empty.
+    /// All files at the path of the table, also markers.
     fn files(&self) -> Result<Vec<SourceFile>, LoadError>;
 
     /// Passes on each row, as a record whose payload is a JSON object.

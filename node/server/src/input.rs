@@ -2,7 +2,7 @@
 //!
 //! Parts: `folder` lists the files, `stream` decompresses and transcodes one, and `json`, `csv` and `parquet` split it
 //! into rows. `cell` and `column` read the values of a table, and `names` finds its columns. `notation` rewrites the
-//! numbers and dates of spreadsheets. `table_rows` turns rows into the payloads of a table.
+//! numbers and dates of spreadsheets. `table_rows` turns rows into the payloads of a table, which heeds `text_signs`.
 
 pub(crate) mod cell;
 pub(crate) mod column;
@@ -14,10 +14,12 @@ mod notation;
 mod parquet;
 mod table_rows;
 mod stream;
+mod text_signs;
 
 use std::fmt;
 use std::fs::File;
 use std::path::Path;
+use std::rc::Rc;
 
 use anyhow::{Context, bail};
 use arrow_array::ArrayRef;
@@ -31,6 +33,7 @@ pub use self::notation::{DateOrder, DecimalMark, TableNotation};
 pub(crate) use self::parquet::{ParquetTable, ParquetTypes};
 use self::stream::PeekedStream;
 pub(crate) use self::table_rows::RowConverter;
+use self::text_signs::TextSigns;
 
 /// Rows per batch, chosen so that a few columns fit in the L2 cache.
 pub(crate) const BATCH_ROWS: usize = 8192;
@@ -91,7 +94,8 @@ fn detect(path: &Path, expected: &ExpectedRows<'_>) -> anyhow::Result<FileRows> 
     }
     let is_marked = stream.head().starts_with("\u{feff}".as_bytes()) && !expected.plain_lines;
     let extension = path.extension().unwrap_or_default().to_string_lossy().to_lowercase();
-    let text = stream.decompressed(&extension)?.into_utf8()?;
+    let signs = Rc::<TextSigns>::default();
+    let text = stream.decompressed(&extension)?.into_utf8(Rc::clone(&signs))?;
     if extension == "parquet" {
         bail!("it is not a Parquet file; export it again, or correct its name");
     }
@@ -105,10 +109,10 @@ fn detect(path: &Path, expected: &ExpectedRows<'_>) -> anyhow::Result<FileRows> 
             || head.starts_with(b"[")
             || head.windows(2).any(|pair| pair == b"\n{");
         if csv.known_columns > 1 || !has_lines {
-            return Ok(FileRows::Csv(Box::new(CsvTable::open(path, text.into_reader(), csv, is_marked)?)));
+            return Ok(FileRows::Csv(Box::new(CsvTable::open(path, text.into_reader(), csv, is_marked, signs)?)));
         }
     }
-    Ok(FileRows::Json(JsonRows::new(path, text.into_reader(), layout, is_marked)))
+    Ok(FileRows::Json(JsonRows::new(path, text.into_reader(), layout, is_marked, signs)))
 }
 
 #[cfg(test)]

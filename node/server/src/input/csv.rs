@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::io::{BufRead, Chain, Read, Take};
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
@@ -19,6 +20,7 @@ use featuregrid_protocol::limits::FILE_LINE_BYTES_MAX;
 use self::encoding::{CsvEncoding, windows_1252};
 use self::quotes::{RecordedInput, stray_quote};
 use super::notation::{ColumnKind, ColumnRewriter, TableNotation};
+use super::text_signs::TextSigns;
 use super::{BATCH_BYTES, BATCH_ROWS, RowLocation, TableBatch, names};
 
 const SEPARATORS: [u8; 4] = *b",;\t|";
@@ -78,6 +80,7 @@ type BoundedInput = RecordedInput<Take<Chain<Box<dyn BufRead>, &'static [u8]>>>;
 /// Yields batches in which empty cells are null.
 pub(crate) struct CsvTable {
     pub(crate) names: Vec<String>,
+    pub(super) signs: Rc<TextSigns>,
     path: PathBuf,
     layout: CsvLayout,
     parser: Reader<BoundedInput>,
@@ -98,9 +101,11 @@ impl CsvTable {
         input: Box<dyn BufRead>,
         layout: CsvLayout,
         is_marked: bool,
+        signs: Rc<TextSigns>,
     ) -> anyhow::Result<Self> {
         let mut table = Self {
             names: Vec::new(),
+            signs,
             path: path.to_owned(),
             layout,
             parser: layout.parser(RecordedInput::new(input.chain(SENTINEL).take(0))),

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
+use featuregrid_actors::file_order::natural_order;
 
 /// Ends cycles of symbolic links.
 const DEPTH_MAX: usize = 16;
@@ -47,7 +48,7 @@ fn collect(entry: InputFile, depth: usize, files: &mut Vec<InputFile>) -> anyhow
     }
     let names = entry.path.read_dir().and_then(|entries| entries.map(|entry| Ok(entry?.file_name())).collect());
     let mut names: Vec<_> = names.with_context(|| folder.to_string())?;
-    names.sort_by_cached_key(|name| (natural_order(name.as_encoded_bytes()), name.clone()));
+    names.sort_by_cached_key(|name| natural_order(name.as_encoded_bytes()));
     for name in names {
         let mut child = InputFile { path: entry.path.join(&name), constants: entry.constants.clone() };
         let name = name.to_string_lossy();
@@ -60,12 +61,6 @@ fn collect(entry: InputFile, depth: usize, files: &mut Vec<InputFile>) -> anyhow
         collect(child, depth + 1, files)?;
     }
     Ok(())
-}
-
-/// A sort key with which `part-2` precedes `part-10`.
-fn natural_order(name: &[u8]) -> Vec<(usize, Vec<u8>)> {
-    let runs = name.chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit());
-    runs.map(|run| (if run[0].is_ascii_digit() { run.len() } else { 0 }, run.to_vec())).collect()
 }
 
 fn constant(folder: &str) -> Option<(String, Option<String>)> {

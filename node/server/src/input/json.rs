@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::BufRead;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
 use anyhow::{Context, bail};
 use featuregrid_protocol::limits::FILE_LINE_BYTES_MAX;
@@ -10,6 +11,7 @@ use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
 use super::RowLocation;
+use super::text_signs::TextSigns;
 use crate::files;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +47,7 @@ pub(crate) struct JsonRows {
     pub(crate) layout: JsonLayout,
     /// Whether the file is uncompressed JSON from which the byte order mark of UTF-8 was removed.
     pub(crate) is_marked: bool,
+    pub(super) signs: Rc<TextSigns>,
     path: PathBuf,
     input: Box<dyn BufRead>,
     /// The line of the next byte.
@@ -56,8 +59,24 @@ pub(crate) struct JsonRows {
 }
 
 impl JsonRows {
-    pub(super) fn new(path: &Path, input: Box<dyn BufRead>, layout: JsonLayout, is_marked: bool) -> Self {
-        Self { layout, is_marked, path: path.to_owned(), input, line: 1, start: 1, in_array: false, peeked: None }
+    pub(super) fn new(
+        path: &Path,
+        input: Box<dyn BufRead>,
+        layout: JsonLayout,
+        is_marked: bool,
+        signs: Rc<TextSigns>,
+    ) -> Self {
+        Self {
+            layout,
+            is_marked,
+            signs,
+            path: path.to_owned(),
+            input,
+            line: 1,
+            start: 1,
+            in_array: false,
+            peeked: None,
+        }
     }
 
     /// The text of the next row.

@@ -145,8 +145,8 @@ impl ColumnRewriter {
         let place = |name: &str, row| format!("{}, column `{name}`", locate(row));
         let advised =
             |convention, advice| if self.lacks_flags { Convention { advice, ..convention } } else { convention };
-        let of_numbers = &advised(NUMBERS, "write all numbers as 1250.75");
-        let of_dates = &advised(DATES, "write all dates as 2026-03-25");
+        let of_numbers = &advised(NUMBERS, "give the table `decimal_mark: point` or `decimal_mark: comma`");
+        let of_dates = &advised(DATES, "give the table `date_order: month-first` or `date_order: day-first`");
         let mut ambiguous = Vec::new();
         for RewrittenColumn { index, name, numbers, .. } in &mut self.columns {
             ambiguous.push(numbers.learn(of_numbers, &batch[*index], |row| place(name, row))?);

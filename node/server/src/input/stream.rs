@@ -2,11 +2,14 @@
 //! final Ctrl-Z.
 
 use std::io::{self, BufRead, BufReader, Cursor, Read, Write as _};
+use std::rc::Rc;
 
 use anyhow::{Context, bail};
 use lz4_flex::frame::FrameDecoder;
 
 use featuregrid_base::text_file::utf16_unit;
+
+use super::text_signs::{TextSigns, WatchedText};
 
 /// The bytes from which the format is detected, and the size of buffers.
 const HEAD_BYTES: usize = 64 << 10;
@@ -67,7 +70,7 @@ impl PeekedStream {
         stream.context("the compressed file is damaged or incomplete")
     }
 
-    pub(super) fn into_utf8(self) -> anyhow::Result<Self> {
+    pub(super) fn into_utf8(self, signs: Rc<TextSigns>) -> anyhow::Result<Self> {
         if let Some((_, reason)) = UNSUPPORTED.iter().find(|(magic, _)| self.head.starts_with(magic)) {
             bail!(*reason);
         }
@@ -78,7 +81,7 @@ impl PeekedStream {
             Some(unit) => Self::new(Utf16Reader { input: self.into_reader(), unit, output: Cursor::default() })?,
             None => self,
         };
-        let mut text = Self::new(WithoutFinalCtrlZ(text.into_reader()))?;
+        let mut text = Self::new(WatchedText { text: WithoutFinalCtrlZ(text.into_reader()), signs })?;
         if let Some(rest) = text.head.strip_prefix("\u{feff}".as_bytes()) {
             text.head = rest.to_vec();
         }

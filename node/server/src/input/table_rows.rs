@@ -4,6 +4,7 @@
 mod vectors;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use anyhow::{Context as _, bail};
 use featuregrid_actors::decode::RecordHeaders;
@@ -13,8 +14,8 @@ use featuregrid_protocol::table_log::TableRecord;
 
 use super::cell::TableCell;
 use super::{
-    ColumnKind, DateOrder, DecimalMark, ExpectedRows, FileRows, InputFile, ParquetTypes, RowLocation, TableBatch,
-    TableNotation, members, names,
+    ColumnKind, DateOrder, DecimalMark, ExpectedRows, FileRows, InputFile, JsonLayout, ParquetTypes, RowLocation,
+    TableBatch, TableNotation, members, names,
 };
 
 /// Takes the number and the record of each row.
@@ -64,20 +65,28 @@ impl<'a> RowConverter<'a> {
         take: &mut TakeRow<'_>,
     ) -> anyhow::Result<FileShape> {
         let path = || self.file.path.display().to_string();
+        let signs = match &rows {
+            FileRows::Csv(table) => Rc::clone(&table.signs),
+            FileRows::Json(rows) if rows.layout == JsonLayout::Lines => Rc::clone(&rows.signs),
+            FileRows::Json(_) | FileRows::Parquet(_) => Rc::default(),
+        };
         let shape = match rows {
-            FileRows::Json(rows) => self.read_json(rows, take)?,
+            FileRows::Json(rows) => self.read_json(rows, take),
             FileRows::Csv(mut table) => {
                 let names = self.folded(table.names.iter()).with_context(path)?;
                 let kinds = names.iter().enumerate().filter_map(|(at, name)| Some((at, self.kind(name)?)));
                 table.rewrite(kinds, &self.notation(flags));
-                self.read_batches(&names, table, take)?
+                self.read_batches(&names, table, take)
             }
             FileRows::Parquet(table) => {
                 let names = self.folded(table.schema().fields().iter().map(|field| field.name())).with_context(path)?;
-                self.read_batches(&names, table.batches(&self.file.path, (0..names.len()).collect())?, take)?
+                self.read_batches(&names, table.batches(&self.file.path, (0..names.len()).collect())?, take)
             }
         };
-        Ok(FileShape { has_line_end: None, ..shape })
+        if signs.has_nul.get() {
+            bail!("{}: the text has NUL characters, as after a crash of its writer; export it again", path());
+        }
+        Ok(FileShape { has_line_end: signs.has_line_end.get(), ..shape? })
     }
 
     fn read_json(

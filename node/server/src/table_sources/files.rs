@@ -50,8 +50,13 @@ impl FileSource {
     }
 
     pub(super) fn check(&self) -> Result<(), TableCheckError> {
-        let Self::Bucket(bucket, key) = self else {
-            return self.list().map(drop).map_err(|error| TableCheckError::Missing(error.to_string()));
+        let (bucket, key) = match self {
+            Self::Bucket(bucket, key) => (bucket, key),
+            Self::Disk(path) => {
+                let files = self.list().map_err(|error| TableCheckError::Missing(error.to_string()))?;
+                let empty = || TableCheckError::Missing(format!("{}: the folder is empty", path.display()));
+                return files.first().map(drop).ok_or_else(empty);
+            }
         };
         background::handle().block_on(bucket.list(key)).map(drop).map_err(|error| match error {
             DownloadError::Unavailable(..) => TableCheckError::Unavailable(error.to_string()),
@@ -67,11 +72,7 @@ impl FileSource {
                 let advice = "correct `path`, or write the files";
                 walk(path, "", &mut files)
                     .map_err(|error| waiting(format!("{}: {error}; {advice}", path.display())))?;
-                return if files.is_empty() {
-                    Err(waiting(format!("{}: the folder is empty", path.display())))
-                } else {
-                    Ok(files)
-                };
+                return Ok(files);
             }
         };
         let listed = background::handle().block_on(bucket.list(key)).map_err(waiting)?;
@@ -127,7 +128,8 @@ fn walk(path: &Path, name: &str, files: &mut Vec<SourceFile>) -> std::io::Result
     let metadata = path.metadata()?;
     if metadata.is_file() {
         let modified = Timestamp(metadata.mtime().saturating_mul(1_000_000) + metadata.mtime_nsec() / 1000);
-        files.push(SourceFile { name: name.to_owned(), bytes: metadata.len(), modified, etag: String::new() });
+        let etag = format!("{} {}.{}", metadata.ino(), metadata.ctime(), metadata.ctime_nsec());
+        files.push(SourceFile { name: name.to_owned(), bytes: metadata.len(), modified, etag });
     } else if name.split('/').count() > DEPTH_MAX {
         return Err(std::io::Error::other(format!("folders are nested more than {DEPTH_MAX} deep")));
     } else if metadata.is_dir() {

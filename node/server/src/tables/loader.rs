@@ -112,6 +112,16 @@ impl Drop for RunningLoader {
 }
 
 impl SharedLoader {
+    fn note(&self, began: Instant, outcome: Result<(), LoadError>) {
+        let mut state = self.state.lock();
+        if outcome.is_ok() {
+            state.at_end = began;
+        }
+        if state.outcome.replace(outcome.clone()).as_ref() != Some(&outcome) {
+            log_change(&self.table, &outcome);
+        }
+    }
+
     fn run(&self, ports: &NodePorts<'_>, table: &ViewPlan) {
         let mut loader = None;
         let mut requests: Vec<LoadRequest> = Vec::new();
@@ -122,6 +132,8 @@ impl SharedLoader {
             let mode = requests.iter().map(|(mode, _)| *mode).max().unwrap_or(LoadMode::Periodic);
             let began = Instant::now();
             let loaded = load(&mut loader, ports, table, self.staging, mode);
+            // Before the answers, whose receivers ask for the state.
+            self.note(began, loaded.clone().map(drop));
             if let Ok(_) | Err(LoadError::Refused(_)) = loaded {
                 requests
                     .extract_if(.., |(own, _)| mode.includes(*own))
@@ -137,13 +149,6 @@ impl SharedLoader {
                 background::handle().block_on(old_segments::delete(ports.context, ports.log, table));
             }
             let mut state = self.state.lock();
-            if loaded.is_ok() {
-                state.at_end = began;
-            }
-            let outcome = loaded.map(drop);
-            if state.outcome.replace(outcome.clone()).as_ref() != Some(&outcome) {
-                log_change(&self.table, &outcome);
-            }
             self.woken.wait_while_for(&mut state, |state| state.requests.is_empty() && !self.grant.has_ended(), pause);
         }
     }

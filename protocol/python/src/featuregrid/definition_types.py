@@ -231,6 +231,11 @@ class TableDict(TypedDict, total=False):
     timestamp: str | list[str | SupportsIndex] | EventTimestampDict
     delay: Duration
     ttl: Duration
+    created_timestamp: str | list[str | SupportsIndex] | EventTimestampDict
+    decimal_mark: Literal["point", "comma"]
+    date_order: Literal["month-first", "day-first"]
+    max_missing: SupportsFloat | str
+    max_rejected: SupportsFloat | str
     keep: Duration
     nulls: list[str | SupportsFloat | None]
 

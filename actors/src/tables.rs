@@ -33,7 +33,7 @@ pub use self::check::{CheckedSource, SourceCheck};
 pub use self::ports::{
     FileShape, LoadError, LoaderPorts, RecordSort, SourceFile, TopicFingerprints, TopicOffsets, TopicState,
 };
-pub use self::staging::Staging;
+pub use self::staging::TableStaging;
 
 /// Why a loader looks at its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -62,7 +62,7 @@ pub struct TableLoader {
     plan: Arc<Plan>,
     source: SourceId,
     ranges: u32,
-    staging: Option<Staging>,
+    staging: Option<TableStaging>,
     /// That of the last segment, with the position that has been reached since.
     head: SegmentHead,
     /// Whether this loader has been at the end of the source.
@@ -79,7 +79,7 @@ impl TableLoader {
         table: &ViewPlan,
         ranges: u32,
         mut head: SegmentHead,
-        staging: Option<Staging>,
+        staging: Option<TableStaging>,
     ) -> Self {
         let source = plan.source_of(table);
         let rules = if source.level >= FormatLevel::FOUR { source.loading_rules() } else { source.origin() };
@@ -89,7 +89,7 @@ impl TableLoader {
             cursor.position = SourcePosition::Unknown;
             cursor.expired_until = None;
         }
-        cursor.ledger.stage = staging.map(|Staging { index, .. }| {
+        cursor.ledger.stage = staging.map(|TableStaging { index, .. }| {
             cursor.ledger.stage.filter(|stage| stage.index == index).unwrap_or(StagedLoad { index, end: None })
         });
         Self { source: table.source, plan, ranges, staging, head, is_running: false, refusal: None }

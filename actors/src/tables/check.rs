@@ -12,7 +12,7 @@ use super::spool::{KeyVisitor, RowEffect, SpooledRecord, sort_by_key};
 use super::survey::{FileSurvey, SurveyedFile};
 use super::table_of;
 use super::ties::{self, TieBreaker};
-use super::verdict::{self, Acceptance, FileJudge};
+use super::verdict::{self, FileAcceptance, FileJudge};
 
 /// For a reader that takes the files in their order, and lets the later of two rows count.
 pub struct SourceCheck<'p, S> {
@@ -50,7 +50,7 @@ impl<'p, S: RecordSort> SourceCheck<'p, S> {
     /// A loader would refuse one of the files.
     pub fn finish(self, sort: impl Fn() -> Result<S, LoadError>) -> Result<CheckedSource<S>, LoadError> {
         let Self { source, survey: FileSurvey { mut files, rows, .. } } = self;
-        FileJudge { source, origin: "", acceptance: Acceptance::Impossible }.judge(&mut files);
+        FileJudge { source, origin: "", acceptance: FileAcceptance::Impossible }.judge(&mut files);
         verdict::outcome(&files)?;
         let rows = if table_of(source).dated.is_some() { sort_by_key(rows, sort()?)? } else { rows };
         let mut search = WinnerSearch { ties: TieBreaker::new(source), earlier_winners: sort()? };
@@ -69,15 +69,15 @@ struct WinnerSearch<S> {
 
 /// The rows of one key and time so far.
 #[derive(Default)]
-struct Contest {
+struct TiedRows {
     best: Option<SpooledRecord>,
     is_last: bool,
 }
 
 impl<S: RecordSort> KeyVisitor for WinnerSearch<S> {
-    type State = Contest;
+    type State = TiedRows;
 
-    fn record(&mut self, contest: &mut Contest, row: SpooledRecord) -> Result<(), LoadError> {
+    fn record(&mut self, contest: &mut TiedRows, row: SpooledRecord) -> Result<(), LoadError> {
         if contest.best.as_ref().is_some_and(|best| best.time != row.time) {
             self.end(&row.key, std::mem::take(contest))?;
         }
@@ -87,7 +87,7 @@ impl<S: RecordSort> KeyVisitor for WinnerSearch<S> {
         Ok(())
     }
 
-    fn end(&mut self, _: &[u8], Contest { best, is_last }: Contest) -> Result<(), LoadError> {
+    fn end(&mut self, _: &[u8], TiedRows { best, is_last }: TiedRows) -> Result<(), LoadError> {
         let payload = best.filter(|_| !is_last).and_then(|best| best.record.payload);
         payload.map_or(Ok(()), |payload| self.earlier_winners.push(0, &payload))
     }

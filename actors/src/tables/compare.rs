@@ -27,7 +27,7 @@ const MISSING: u64 = 2;
 const EPOCH: &str = "1970-01-01T00:00:00Z";
 
 /// The differences between a source and its table.
-pub(super) struct Comparison<S> {
+pub(super) struct SourceComparison<S> {
     changes: S,
     /// By the last record of each key, and without the missing rows.
     pub(super) report: LoadReport,
@@ -36,7 +36,7 @@ pub(super) struct Comparison<S> {
     /// The rows for which the source has no record. They stay if this is set to 0.
     pub(super) missing: u64,
     /// The rows that stay because the source has only rejected records for them.
-    kept: u64,
+    last_good: u64,
 }
 
 /// The records of one key that count.
@@ -58,7 +58,7 @@ struct Merge<'a, P: LoaderPorts> {
     stored: VecDeque<StoredKey>,
     dates_back: bool,
     prunes: bool,
-    found: Comparison<P::Sort>,
+    found: SourceComparison<P::Sort>,
 }
 
 impl TableLoader {
@@ -69,7 +69,7 @@ impl TableLoader {
         source: P::Sort,
         ties: Option<&mut TieBreaker>,
         prunes: bool,
-    ) -> Result<Comparison<P::Sort>, LoadError> {
+    ) -> Result<SourceComparison<P::Sort>, LoadError> {
         let cursor = &self.head.cursor;
         let report = LoadReport { time: ports.now(), ..LoadReport::default() };
         let mut merge = Merge {
@@ -80,7 +80,7 @@ impl TableLoader {
             stored: VecDeque::new(),
             dates_back: cursor.first_load.is_none() && !cursor.has_deletion,
             prunes,
-            found: Comparison { changes: ports.sort()?, report, rows: 0, missing: 0, kept: 0 },
+            found: SourceComparison { changes: ports.sort()?, report, rows: 0, missing: 0, last_good: 0 },
         };
         merge.visit(source)?;
         merge.find(None)?;
@@ -91,7 +91,7 @@ impl TableLoader {
     pub(super) fn write_comparison<'a, P: LoaderPorts>(
         &'a mut self,
         ports: &'a P,
-        Comparison { changes, report, rows, missing, kept }: Comparison<P::Sort>,
+        SourceComparison { changes, report, rows, missing, last_good }: SourceComparison<P::Sort>,
         mode: LoadMode,
     ) -> Result<SegmentWriter<'a, P>, LoadError> {
         self.check_missing(missing, rows, mode)?;
@@ -105,7 +105,7 @@ impl TableLoader {
             writer.push(TableRecord::take(&mut ByteReader(item))?)
         })?;
         writer.cursor.ledger.report = Some(LoadReport { deleted: report.deleted + missing, ..report });
-        writer.cursor.ledger.stale_rows = kept;
+        writer.cursor.ledger.stale_rows = last_good;
         Ok(writer)
     }
 }
@@ -152,7 +152,7 @@ impl<P: LoaderPorts> KeyVisitor for Merge<'_, P> {
             Some(last) if last.effect == RowEffect::Delete => self.delete(&last.record)?,
             Some(last) => self.put(last, stored.is_none())?,
             None if stored.is_some() && self.prunes => self.delete(&deletion(key))?,
-            None => self.found.kept += u64::from(stored.is_some()),
+            None => self.found.last_good += u64::from(stored.is_some()),
         }
         dead.map_or(Ok(()), |dead| self.reject(&dead.record))
     }

@@ -121,7 +121,7 @@ impl TableLoader {
         warnings.extend((unwithdrawn > 0).then(|| {
             format!("{unwithdrawn} rows stay that no file has; `featuregrid upgrade` and `featuregrid tables sync {table} --prune` withdraw them")
         }));
-        let stale = |file: &LoadedFile| if file.is_gone { file.versions } else { file.kept };
+        let stale = |file: &LoadedFile| if file.is_gone { file.versions } else { file.last_good };
         let listed: u64 = files.values().map(stale).sum();
         ledger.stale_rows = if self.has_ledger() { listed + versions.unlisted } else { unwithdrawn };
     }

@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::ports::{LoadError, LoaderPorts, SourceFile};
 use super::survey::{FileSurvey, SurveyedFile, shown};
 use super::ties::{self, TieBreaker};
-use super::verdict::{self, Acceptance, FileJudge};
+use super::verdict::{self, FileAcceptance, FileJudge};
 use super::writer::SegmentWriter;
 use super::{LoadMode, TableLoader, table_of};
 
@@ -108,9 +108,9 @@ impl TableLoader {
             }
         }
         let acceptance = match mode {
-            LoadMode::Accept => Acceptance::Given,
-            _ if self.staging.is_some() => Acceptance::Impossible,
-            _ => Acceptance::Possible,
+            LoadMode::Accept => FileAcceptance::Given,
+            _ if self.staging.is_some() => FileAcceptance::Impossible,
+            _ => FileAcceptance::Possible,
         };
         FileJudge { source, origin, acceptance }.judge(&mut survey.files);
         Ok(survey)

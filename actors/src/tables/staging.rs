@@ -6,7 +6,7 @@ use featuregrid_protocol::plan::{Plan, RecordFormat, SourcePlan};
 use featuregrid_protocol::table_log::TableLedger;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Staging {
+pub struct TableStaging {
     /// The entry that began the backfill.
     pub index: ControlIndex,
     /// The prepared view.
@@ -17,7 +17,7 @@ pub struct Staging {
     pub has_new_source: bool,
 }
 
-impl Staging {
+impl TableStaging {
     /// `None` unless the running backfill of `served` loads this table before its switch.
     #[must_use]
     pub fn of(served: &Plan, table: &str) -> Option<Self> {
@@ -41,7 +41,7 @@ impl Staging {
 }
 
 /// Whether the position that was stored with `ledger` holds for a loader with this plan and staging.
-pub(super) fn continues(ledger: &TableLedger, plan: &Plan, staging: Option<Staging>) -> bool {
+pub(super) fn continues(ledger: &TableLedger, plan: &Plan, staging: Option<TableStaging>) -> bool {
     match (ledger.stage, staging) {
         (stage, Some(staging)) => stage.is_some_and(|stage| stage.index == staging.index),
         // A prepared view has no dead letters, so rejected rows are loaded again.

@@ -8,7 +8,7 @@ use super::table_of;
 
 /// Whether a person can overrule the doubts about a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Acceptance {
+pub(super) enum FileAcceptance {
     Given,
     /// With `tables sync --accept`.
     Possible,
@@ -20,7 +20,7 @@ pub(super) struct FileJudge<'a> {
     pub(super) source: &'a SourcePlan,
     /// What precedes the names of files in messages.
     pub(super) origin: &'a str,
-    pub(super) acceptance: Acceptance,
+    pub(super) acceptance: FileAcceptance,
 }
 
 impl FileJudge<'_> {
@@ -95,15 +95,15 @@ impl FileJudge<'_> {
 
     /// Rows that were loaded before have been accepted then.
     fn doubts(&self, file: &SurveyedFile) -> bool {
-        self.acceptance != Acceptance::Given && file.has_new_rows()
+        self.acceptance != FileAcceptance::Given && file.has_new_rows()
     }
 
     fn advice(&self, remedy: &str) -> String {
         match self.acceptance {
-            Acceptance::Possible => {
+            FileAcceptance::Possible => {
                 format!("{remedy}, or load it with `featuregrid tables sync {} --accept`", self.source.name)
             }
-            Acceptance::Given | Acceptance::Impossible => remedy.to_owned(),
+            FileAcceptance::Given | FileAcceptance::Impossible => remedy.to_owned(),
         }
     }
 

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use featuregrid_actors::tables::{LoadError, Staging};
+use featuregrid_actors::tables::{LoadError, TableStaging};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
@@ -116,8 +116,8 @@ impl NodeTables {
     }
 
     /// A table that is served no longer follows its source once it is staged, so that is the last step of a backfill.
-    fn staging(&self, served: &Plan, table: &ViewPlan) -> Option<Staging> {
-        Staging::of(served, &table.name).filter(|staging| {
+    fn staging(&self, served: &Plan, table: &ViewPlan) -> Option<TableStaging> {
+        TableStaging::of(served, &table.name).filter(|staging| {
             let has_begun = || self.logs.of(table.source).stage(staging.index).is_some();
             !staging.is_served || *self.context.has_read.lock() == Some(staging.index) || has_begun()
         })

@@ -70,7 +70,7 @@ pub struct LoadedFile {
     /// The versions of a dated table that come from it.
     pub versions: u64,
     /// Those of them that stay because their new rows are rejected.
-    pub kept: u64,
+    pub last_good: u64,
     /// Whether one of its rows has won against a row of another file.
     pub hides_rows: bool,
     /// A file with a different row that has lost to one of its own, by nothing but their order.

@@ -232,7 +232,7 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
         }
         let is_compared = self.place_of(&orphan).is_some_and(|place| self.scope.compares(&self.files[place as usize]));
         if let Some(file) = file_of(&orphan).and_then(|file| self.ledger.files.get_mut(&file)) {
-            file.kept += u64::from(fate == OrphanFate::IsKept && is_compared);
+            file.last_good += u64::from(fate == OrphanFate::IsKept && is_compared);
             file.facts.times.extend(TimeRange::at(orphan.time));
         }
         Ok(Some(orphan))

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use featuregrid_actors::backfill::{needed_from, views_before};
-use featuregrid_actors::tables::Staging;
+use featuregrid_actors::tables::TableStaging;
 use featuregrid_base::background;
 use featuregrid_base::log::backoff::OutagePolicy;
 use featuregrid_kafka::missing_topics;
@@ -210,7 +210,7 @@ impl BackfillDraft<'_> {
             if !table.is_backfilled_at(target.index) && before.loading_rules() == after.loading_rules() {
                 continue;
             }
-            if Staging::is_possible(before, after) {
+            if TableStaging::is_possible(before, after) {
                 self.request.rebuild.insert(name.clone());
                 continue;
             }

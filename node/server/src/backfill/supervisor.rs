@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::backfill::{BackfillProgress, may_switch};
 use featuregrid_actors::ownership::control::ActivationHistory;
-use featuregrid_actors::tables::Staging;
+use featuregrid_actors::tables::TableStaging;
 use featuregrid_base::background;
 use featuregrid_base::crash::{self, CrashPoint};
 use featuregrid_protocol::backfill::BackfillEnd;
@@ -123,7 +123,7 @@ async fn publish_progress(context: &BackfillContext, backfill: &BackfillPlan, st
             positions.values().any(|at| at.get(&PartitionId::of_table(table.source)).is_none_or(|it| it.next < end))
         };
         let loading =
-            backfill.target.tables().filter(|table| Staging::of(&served, &table.name).is_some()).find(lacks_load);
+            backfill.target.tables().filter(|table| TableStaging::of(&served, &table.name).is_some()).find(lacks_load);
         progress.is_complete &= loading.is_none();
         let is_durable = progress.durable.len() == owned.len();
         if progress.is_complete && !is_durable && requested.is_none_or(|at| at.elapsed() >= RETRY_INTERVAL) {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::tables::{LoadError, LoadMode, Staging, TableLoader};
+use featuregrid_actors::tables::{LoadError, LoadMode, TableLoader, TableStaging};
 use featuregrid_base::background;
 use featuregrid_protocol::ids::{ControlIndex, Offset};
 use featuregrid_protocol::plan::{Plan, ViewPlan};
@@ -38,7 +38,7 @@ struct SharedLoader {
     /// Zero for a topic.
     check: Duration,
     grant: LoaderGrant,
-    staging: Option<Staging>,
+    staging: Option<TableStaging>,
     state: Mutex<LoaderState>,
     woken: Condvar,
 }
@@ -58,7 +58,7 @@ impl RunningLoader {
         index: ControlIndex,
         plan: &Plan,
         table: &ViewPlan,
-        staging: Option<Staging>,
+        staging: Option<TableStaging>,
     ) -> Option<Self> {
         let files = plan.source_of(table).files();
         let rows = staging.map_or(table.id, |staging| staging.rows);
@@ -82,7 +82,7 @@ impl RunningLoader {
         !self.thread.is_finished() && self.shared.grant.check(context).is_ok()
     }
 
-    pub(super) fn staging(&self) -> Option<Staging> {
+    pub(super) fn staging(&self) -> Option<TableStaging> {
         self.shared.staging
     }
 
@@ -159,7 +159,7 @@ fn load(
     loader: &mut Option<TableLoader>,
     ports: &NodePorts<'_>,
     table: &ViewPlan,
-    staging: Option<Staging>,
+    staging: Option<TableStaging>,
     mode: LoadMode,
 ) -> Result<Offset, LoadError> {
     let current = match loader {

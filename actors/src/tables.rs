@@ -30,6 +30,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub use self::check::{CheckedSource, SourceCheck};
+pub use self::listing::path_below;
 pub use self::ports::{
     FileShape, LoadError, LoaderPorts, RecordSort, SourceFile, TopicFingerprints, TopicOffsets, TopicState,
 };

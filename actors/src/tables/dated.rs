@@ -68,7 +68,7 @@ impl TableLoader {
         cursor.ledger = ledger;
         cursor.expired_until = cursor.expired_until.max(found.expired_until);
         cursor.arrival_delay = newest.map(|newest| ports.now() - newest).or(cursor.arrival_delay);
-        writer.finish(true).and(outcome)
+        writer.finish().and(outcome)
     }
 
     /// Adds the unchanged files and the part of the table log that the scope needs.

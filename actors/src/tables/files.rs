@@ -8,8 +8,9 @@ use featuregrid_protocol::table_log::{LoadReport, LoadedFile, PathHash, SourcePo
 use featuregrid_protocol::time::Span;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::listing::path_below;
 use super::ports::{LoadError, LoaderPorts, SourceFile};
-use super::survey::{FileSurvey, SurveyedFile, shown};
+use super::survey::{FileSurvey, SurveyedFile};
 use super::ties::{self, TieBreaker};
 use super::verdict::{self, FileAcceptance, FileJudge};
 use super::writer::SegmentWriter;
@@ -100,7 +101,7 @@ impl TableLoader {
             ports.pause((modified.min(listed_at) + QUIET - ports.now()).max(Span(0)))?;
             let again = versions(&self.list(ports)?);
             for place in read.into_iter().filter(|place| !again.contains(&files[*place].version())) {
-                let why = format!("{} is still being written", shown(origin, &files[place].name));
+                let why = format!("{} is still being written", path_below(origin, &files[place].name));
                 survey.files[place].obstacle = Some(LoadError::Waiting(why));
             }
             if table_of(source).dated.is_none() && again.len() != files.len() {
@@ -140,7 +141,7 @@ impl TableLoader {
         let ledger = &mut writer.cursor.ledger;
         ledger.files = files.iter().map(|file| (file.id(), entry(file, 0))).collect();
         note_findings(ledger, &source, &files, &ties);
-        writer.finish(true)
+        writer.finish()
     }
 
     /// Ends a load that has found the same rows, which is not worth a segment.
@@ -192,7 +193,7 @@ pub(super) fn note_findings(ledger: &mut TableLedger, source: &SourcePlan, files
     let empty =
         (rows == 0 && !files.iter().any(|file| file.obstacle.is_some())).then(|| format!("{origin} has no rows"));
     let rejections = loaded.clone().find(|(_, entry)| entry.facts.rejected > 0).map(|(name, _)| {
-        let file = shown(origin, name);
+        let file = path_below(origin, name);
         format!("{rejected} of {rows} rows are rejected, the last in {file}; `featuregrid dlq ls` shows why")
     });
     let tied =

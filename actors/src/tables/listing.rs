@@ -9,6 +9,12 @@ use crate::file_order::natural_order;
 /// The file with which Spark and Hadoop complete a folder.
 const SUCCESS: &str = "_SUCCESS";
 
+/// Joins a path and a name below it. Either may be empty.
+#[must_use]
+pub fn path_below(path: &str, name: &str) -> String {
+    if name.is_empty() || path.is_empty() { [path, name].concat() } else { format!("{path}/{name}") }
+}
+
 impl SourceFile {
     /// Markers, checksums and unfinished files begin with `.` or `_`, or lie in such a folder.
     fn has_rows(&self) -> bool {

@@ -37,11 +37,6 @@ pub(super) struct SurveyedFile {
     pub(super) obstacle: Option<LoadError>,
 }
 
-/// A file below `origin`, for a message.
-pub(super) fn shown(origin: &str, name: &str) -> String {
-    if origin.is_empty() || name.is_empty() { [origin, name].concat() } else { format!("{origin}/{name}") }
-}
-
 impl SurveyedFile {
     pub(super) fn id(&self) -> PathHash {
         PathHash::of(&self.name)

@@ -6,8 +6,8 @@ use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::time::Timestamp;
 
+use super::listing::path_below;
 use super::spool::SpooledRecord;
-use super::survey::shown;
 use super::table_of;
 use crate::decode::{FieldExtractor, RawRecord};
 
@@ -51,7 +51,7 @@ impl TieBreaker {
         }
         let is_decided = old.zip(new).is_some_and(|(old, new)| old != new);
         if !is_decided && best.effect.values() != row.effect.values() {
-            // Another file is harder to find than a second row.
+            // The warning names the earliest file that has lost.
             let loser = self.by_order.entry(best.origin).or_insert(row.origin);
             *loser = row.origin.min(*loser);
         }
@@ -77,7 +77,7 @@ pub(super) fn warning(source: &SourcePlan, origin: &str, winner: &str, loser: &s
         Some(_) if has_created => ("key and timestamp", "give each another `created_timestamp` that can be read"),
         Some(_) => ("key and timestamp", "remove one, or set `created_timestamp`"),
     };
-    let [winner, loser] = [winner, loser].map(|name| shown(origin, name));
+    let [winner, loser] = [winner, loser].map(|name| path_below(origin, name));
     if winner == loser {
         format!("{winner} has different rows with the same {same}, and only one counts; {advice}")
     } else {

@@ -125,7 +125,7 @@ impl TableLoader {
         let mut comparison = self.compare(ports, rows, None, self.starts_over())?;
         let LoadReport { loaded, rejected, .. } = comparison.report;
         let allowed = table_of(self.source_plan()).max_rejected;
-        // Otherwise nobody could mend a topic, whose records stay.
+        // Only `apply` checks `max_rejected` for a topic. Rejected records stay in it, and would block every comparison.
         let is_change = self.is_awaited() && self.staging.is_some_and(|staging| staging.is_served);
         if is_change && !allowed.allows(rejected, loaded + rejected) {
             return Err(LoadError::Refused(format!(
@@ -143,7 +143,7 @@ impl TableLoader {
         writer.cursor.retained_rows = retained_rows;
         writer.cursor.ledger.stale_rows = 0;
         writer.cursor.ledger.warnings = warnings;
-        writer.finish(true)
+        writer.finish()
     }
 }
 

@@ -2,8 +2,9 @@
 
 use featuregrid_protocol::plan::SourcePlan;
 
+use super::listing::path_below;
 use super::ports::LoadError;
-use super::survey::{SurveyedFile, shown};
+use super::survey::SurveyedFile;
 use super::table_of;
 
 /// Whether a person can overrule the doubts about a file.
@@ -44,7 +45,7 @@ impl FileJudge<'_> {
             let lacks = |file: &SurveyedFile| file.facts.lacking.contains(&index);
             let first = files.iter().position(|file| !lacks(file) && !is_blank(file));
             let why = match first {
-                Some(first) => format!("which {} has; export it again", shown(self.origin, &files[first].name)),
+                Some(first) => format!("which {} has; export it again", path_below(self.origin, &files[first].name)),
                 None => format!("which table `{table}` declares"),
             };
             for file in &mut files[first.unwrap_or(0)..] {
@@ -73,7 +74,7 @@ impl FileJudge<'_> {
         }
     }
 
-    /// Judges files that stand or fall together.
+    /// Applies `max_rejected` to the rows of these files together.
     fn check_rejected(&self, files: &mut [&mut SurveyedFile]) {
         let rows: u64 = files.iter().map(|file| file.facts.rows).sum();
         let rejected: u64 = files.iter().map(|file| file.facts.rejected).sum();
@@ -108,7 +109,7 @@ impl FileJudge<'_> {
     }
 
     fn refuse(&self, file: &mut SurveyedFile, why: &str) {
-        file.obstacle.get_or_insert(LoadError::Refused(format!("{}: {why}", shown(self.origin, &file.name))));
+        file.obstacle.get_or_insert(LoadError::Refused(format!("{}: {why}", path_below(self.origin, &file.name))));
     }
 }
 

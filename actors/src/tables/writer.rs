@@ -49,17 +49,16 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
         Ok(())
     }
 
-    /// Ends a load, which has reached the end of the source if `is_complete`.
-    pub(super) fn finish(mut self, is_complete: bool) -> Result<(), LoadError> {
-        let ends_first_load = is_complete && self.lacks_first_load();
+    /// Ends a load, which has reached the end of the source.
+    pub(super) fn finish(mut self) -> Result<(), LoadError> {
         let is_new = !self.records.is_empty() || self.cursor != self.head.cursor;
-        if is_new || ends_first_load { self.append(is_complete) } else { Ok(()) }
+        if is_new || self.lacks_first_load() { self.append(true) } else { Ok(()) }
     }
 
     /// Like [`Self::finish`], where a position without records is not worth a segment.
     pub(super) fn finish_unless_empty(self) -> Result<(), LoadError> {
         if !self.records.is_empty() || self.lacks_first_load() {
-            return self.finish(true);
+            return self.finish();
         }
         self.head.cursor = self.cursor;
         Ok(())

@@ -250,7 +250,8 @@ impl<H: QueryHandler> ReplayRun<'_, H> {
             self.advance_to(step);
             let is_as_known = !matches!(self.steps[step].visible, VisibleRows::HappenedBefore(_));
             // The T of a table is its newest load, and its rows may be dated ahead of that.
-            let is_table = self.queries.view_of(&self.queries.list[self.steps[step].query as usize]).table.is_some();
+            let is_table = || self.queries.view_of(&self.queries.list[self.steps[step].query as usize]).table.is_some();
+            let advances_clock = is_as_known && !is_table();
             for index in by_step.of(step - first) {
                 let ((_, partition), row) = &rows[*index as usize];
                 if self.shard.frame.partition != *partition || self.shard.frame.chunk.rows.len() == FRAME_ROWS {
@@ -258,7 +259,7 @@ impl<H: QueryHandler> ReplayRun<'_, H> {
                     self.shard.frame.partition = *partition;
                 }
                 // A row that is known from its own time may follow a newer one that is not known yet.
-                if is_as_known && !is_table {
+                if advances_clock {
                     self.shard.frame.chunk.max_after = self.shard.frame.chunk.max_after.max(row.head.ts);
                 }
                 self.shard.frame.chunk.rows.copy(&Row { id: None, ..*row });

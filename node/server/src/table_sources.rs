@@ -53,7 +53,7 @@ impl TableSources {
     /// Fails if the topic, the files or the connection of a table are missing.
     pub(crate) fn check(&self, plan: &Plan, table: &ViewPlan) -> Result<(), TableCheckError> {
         let source = plan.source_of(table);
-        if let Some(files) = source.table.as_ref().and_then(|table| table.files.as_ref()) {
+        if let Some(files) = source.files() {
             return FileSource::open(self, files).map_err(|error| TableCheckError::Missing(error.to_string()))?.check();
         }
         let Some(cluster) = &self.kafka else { return Ok(()) };

@@ -24,7 +24,6 @@ use tokio::task::JoinHandle;
 pub use self::commands::SyncError;
 use self::loader::RunningLoader;
 use crate::backfill::BackfillContext;
-use crate::ingest::table_log::TableLogs;
 use crate::routing::{LoaderStatus, TableReply, TableRequest};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -34,7 +33,6 @@ const REACH_TIMEOUT: Duration = Duration::from_secs(1);
 /// The tables of a node.
 pub struct NodeTables {
     context: Arc<BackfillContext>,
-    logs: Arc<TableLogs>,
     loaders: Mutex<BTreeMap<SourceId, RunningLoader>>,
 }
 
@@ -58,8 +56,7 @@ impl Drop for TableTask {
 impl NodeTables {
     #[must_use]
     pub fn new(context: Arc<BackfillContext>) -> Arc<Self> {
-        let logs = Arc::clone(&context.table_logs);
-        let tables = Arc::new(Self { context, logs, loaders: Mutex::default() });
+        let tables = Arc::new(Self { context, loaders: Mutex::default() });
         let weak = Arc::downgrade(&tables);
         tables.context.router.set_table_handler(Box::new(move |request| {
             let tables = weak.upgrade();
@@ -78,7 +75,7 @@ impl NodeTables {
 
     /// Those of the tables whose loaders this node runs, by name.
     pub fn ledgers(&self) -> BTreeMap<String, TableLedger> {
-        let ledger = |source: SourceId| self.logs.of(source).last().cursor.ledger;
+        let ledger = |source: SourceId| self.context.table_logs.of(source).last().cursor.ledger;
         self.loaders.lock().iter().map(|(source, loader)| (loader.status().table, ledger(*source))).collect()
     }
 
@@ -103,7 +100,7 @@ impl NodeTables {
                 loaders.remove(&table.source);
                 let plan = staging.and(served.backfill()).map_or(served, |backfill| &backfill.target);
                 let table = plan.view(&table.name).unwrap_or(table);
-                let log = || self.logs.of(table.source);
+                let log = || self.context.table_logs.of(table.source);
                 let started = RunningLoader::start(&self.context, log, served.index, plan, table, staging);
                 loaders.extend(started.map(|loader| (table.source, loader)));
             }
@@ -118,7 +115,7 @@ impl NodeTables {
     /// A table that is served no longer follows its source once it is staged, so that is the last step of a backfill.
     fn staging(&self, served: &Plan, table: &ViewPlan) -> Option<TableStaging> {
         TableStaging::of(served, &table.name).filter(|staging| {
-            let has_begun = || self.logs.of(table.source).stage(staging.index).is_some();
+            let has_begun = || self.context.table_logs.of(table.source).stage(staging.index).is_some();
             !staging.is_served || *self.context.has_read.lock() == Some(staging.index) || has_begun()
         })
     }
@@ -143,7 +140,7 @@ impl NodeTables {
     }
 
     async fn reach(&self, table: SourceId, end: Offset) -> bool {
-        let log = self.logs.of(table);
+        let log = self.context.table_logs.of(table);
         if log.last().end < end && !log.refresh().await.is_ok_and(|last| last.end >= end) {
             return false;
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_actors::decode::{RawRecord, RecordDecoder, RecordHeaders};
+use featuregrid_actors::decode::{RawRecord, RecordDecoder};
 use featuregrid_actors::shard::{InstallError, RangeSnapshot, Shard};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
@@ -44,15 +44,7 @@ impl TableReplica {
         let mut decoder = RecordDecoder::new(Arc::clone(self.shard.plan()), partition, from);
         for TableSegment { head, records } in segments.iter().filter(|segment| segment.head.end > next) {
             for (offset, record) in (head.first..end).zip(records).filter(|(offset, _)| *offset >= next) {
-                decoder.record(&RawRecord {
-                    offset,
-                    log_timestamp: head.load_time,
-                    admit: false,
-                    payload: record.payload.as_deref(),
-                    key: record.key.as_deref(),
-                    headers: RecordHeaders::new(&record.headers),
-                    leader_epoch: None,
-                });
+                decoder.record(&RawRecord { offset, log_timestamp: head.load_time, ..record.into() });
             }
         }
         decoder.advance_to(end);

@@ -60,7 +60,10 @@ def test_rows_are_withdrawn_after_their_segments_are_deleted(servers):
     t.sync()
     t.sync(files={files[0]: None, files[2]: "k,v\nu2,3\n"})
     t.train(["u1"], history=True)
+    t.node.command("snapshot", "wait")
+    t.node.stop()
     min(file for file in (t.store / "table").rglob("*") if file.is_file()).unlink()
+    t.node.start().ready()
     assert "cannot be withdrawn" not in str(t.sync(files={files[1]: "k,v\nu3,2\n"}))
     assert t.served(["u1", "u2", "u3"]) == [1, 3, 2]
 

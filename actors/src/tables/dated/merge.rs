@@ -9,9 +9,10 @@ use featuregrid_protocol::time::Timestamp;
 use super::scope::LoadScope;
 use crate::decode::RecordHeaders;
 use crate::tables::compare::deletion;
+use crate::tables::listing::path_below;
 use crate::tables::ports::{LoadError, RecordSort};
 use crate::tables::spool::{KeyVisitor, RowEffect, SpooledRecord, record_bytes};
-use crate::tables::survey::{SurveyedFile, shown};
+use crate::tables::survey::SurveyedFile;
 use crate::tables::ties::TieBreaker;
 use crate::tables::trial::copy_record;
 use crate::tables::{TableLoader, table_of};
@@ -119,7 +120,7 @@ impl<S: RecordSort> KeyVisitor for VersionMerge<'_, S> {
         let Some(file) = timeline.adds_ahead.filter(|_| timeline.ahead > self.ahead_max) else { return Ok(()) };
         Err(LoadError::Refused(format!(
             "{}: a key would have {} rows that are dated ahead, and the limit is {}; export the later ones nearer to their time",
-            shown(&self.source.origin(), &self.files[file as usize].name),
+            path_below(&self.source.origin(), &self.files[file as usize].name),
             timeline.ahead,
             self.ahead_max
         )))

@@ -48,7 +48,7 @@ pub struct ChaosSample {
 }
 
 pub(super) fn has_topic(source: &SourcePlan) -> bool {
-    source.table.as_ref().is_none_or(|table| table.files.is_none())
+    source.files().is_none()
 }
 
 /// A table has one partition, so that the order of its records decides.

@@ -100,13 +100,7 @@ impl BackfillContext {
 
     /// Refuses tables that are new or changed, if their source is missing.
     async fn check_table_sources(&self, served: &Plan, target: &Plan) -> Result<(), ChangeError> {
-        let is_known = |table: &ViewPlan| {
-            !table.is_backfilled_at(target.index)
-                && served
-                    .view(&table.name)
-                    .is_some_and(|it| served.source_of(it).loading_rules() == target.source_of(table).loading_rules())
-        };
-        for table in target.tables().filter(|table| !is_known(table)) {
+        for table in new_or_changed_tables(served, target) {
             let inputs = (Arc::clone(&self.table_sources), target.clone(), table.clone());
             let checked = background::run(move || inputs.0.check(&inputs.1, &inputs.2)).await;
             let about = |why| format!("table `{}`: {why}", table.name);
@@ -155,7 +149,7 @@ impl BackfillContext {
         }
         self.check_table_sources(&served, &target).await?;
         draft.stage_tables(&target);
-        let target = draft.compile()?;
+        let target = if draft.request.rebuild == change.rebuild { target } else { draft.compile()? };
         let is_needed = |target: &Plan| change.import.is_some() || target.needs_backfill(&served);
         // Without T, no column with a later start counts as whole.
         if is_needed(&target) {
@@ -188,6 +182,13 @@ impl BackfillContext {
     }
 }
 
+/// The tables of `target` that must be loaded from their sources.
+fn new_or_changed_tables<'p>(served: &Plan, target: &'p Plan) -> Vec<&'p ViewPlan> {
+    let rules = |plan: &Plan, name: &str| plan.view(name).map(|table| plan.source_of(table).loading_rules());
+    let differs = |table: &ViewPlan| rules(served, &table.name) != rules(target, &table.name);
+    target.tables().filter(|table| table.is_backfilled_at(target.index) || differs(table)).collect()
+}
+
 fn with_ids(sources: &[SourcePlan]) -> impl Iterator<Item = (SourceId, &SourcePlan)> {
     (0..).map(SourceId).zip(sources)
 }
@@ -203,13 +204,10 @@ impl BackfillDraft<'_> {
 
     /// Rebuilds the tables that read their source in another way, so that they are loaded before the switch.
     fn stage_tables(&mut self, target: &Plan) {
-        for table in target.tables() {
+        for table in new_or_changed_tables(self.served, target) {
             let name = &table.name;
             let Some(before) = self.served.view(name).map(|before| self.served.source_of(before)) else { continue };
             let after = target.source_of(table);
-            if !table.is_backfilled_at(target.index) && before.loading_rules() == after.loading_rules() {
-                continue;
-            }
             if TableStaging::is_possible(before, after) {
                 self.request.rebuild.insert(name.clone());
                 continue;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::decode::{RawRecord, RecordHeaders};
+use featuregrid_actors::decode::RawRecord;
 use featuregrid_base::background;
 use featuregrid_base::log::{LogError, LogEvent, POLL_RECORDS_MAX, PartitionBounds};
 use featuregrid_protocol::ids::{Offset, PartitionId};
@@ -43,15 +43,7 @@ impl SegmentReader {
         if let Some(TableSegment { head, records }) = &self.segment {
             let left = records.get((self.next - head.first) as usize..).unwrap_or_default();
             for (offset, record) in (self.next..).zip(left).take(POLL_RECORDS_MAX) {
-                let record = RawRecord {
-                    offset,
-                    log_timestamp: head.load_time,
-                    admit: false,
-                    payload: record.payload.as_deref(),
-                    key: record.key.as_deref(),
-                    headers: RecordHeaders::new(&record.headers),
-                    leader_epoch: None,
-                };
+                let record = RawRecord { offset, log_timestamp: head.load_time, ..record.into() };
                 sink(LogEvent::Record(partition, record));
             }
             self.next = if left.len() > POLL_RECORDS_MAX { self.next + POLL_RECORDS_MAX as Offset } else { head.end };

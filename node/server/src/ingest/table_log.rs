@@ -69,7 +69,7 @@ impl TableLogs {
 
 async fn follow(log: Weak<TableLog>) {
     while let Some(log) = log.upgrade() {
-        let failure = log.refresh().await.err();
+        let failure = log.catch_up().await.err();
         log.known.lock().failure = failure.map(|error| error.to_string());
         drop(log);
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -87,6 +87,10 @@ impl TableLog {
     /// # Errors
     /// The store does not answer, or a segment is damaged.
     pub async fn refresh(&self) -> Result<SegmentHead, LogError> {
+        self.catch_up().await.map(|()| self.last())
+    }
+
+    async fn catch_up(&self) -> Result<(), LogError> {
         if self.known.lock().listed_at.is_none_or(|at| at.elapsed() >= LISTING_INTERVAL) {
             self.list().await?;
         }
@@ -94,7 +98,7 @@ impl TableLog {
             let end = self.known.lock().last.end;
             match self.head(end).await? {
                 Some(head) => self.add(head),
-                None => return Ok(self.last()),
+                None => return Ok(()),
             }
         }
     }

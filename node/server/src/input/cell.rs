@@ -11,6 +11,8 @@ use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
+/// An object with a few members needs one allocation.
+const OBJECT_BYTES_USUAL: usize = 128;
 const DAY_MICROS: i64 = 86_400_000_000;
 /// From here on, a double no longer tells neighbouring whole numbers apart.
 pub(crate) const EXACT_FLOAT_LIMIT: f64 = (1u64 << f64::MANTISSA_DIGITS) as f64;
@@ -193,8 +195,30 @@ impl<'a> TableCell<'a> {
 }
 
 pub(crate) fn json_object<'a>(members: impl Iterator<Item = (impl AsRef<str>, TableCell<'a>)>) -> String {
-    let members = members.map(|(name, cell)| format!("{}:{}", Json::from(name.as_ref()), cell.into_json()));
-    format!("{{{}}}", members.collect::<Vec<_>>().join(","))
+    let mut object = Vec::with_capacity(OBJECT_BYTES_USUAL);
+    let written = write_object(members, &mut object).ok().and_then(|()| String::from_utf8(object).ok());
+    written.unwrap_or_else(|| unreachable!("JSON is UTF-8, and a write to memory does not fail"))
+}
+
+fn write_object<'a>(
+    members: impl Iterator<Item = (impl AsRef<str>, TableCell<'a>)>,
+    out: &mut Vec<u8>,
+) -> serde_json::Result<()> {
+    out.push(b'{');
+    for (at, (name, cell)) in members.enumerate() {
+        if at > 0 {
+            out.push(b',');
+        }
+        serde_json::to_writer(&mut *out, name.as_ref())?;
+        out.push(b':');
+        match cell {
+            TableCell::Text(text) => serde_json::to_writer(&mut *out, &text)?,
+            TableCell::Int(number) => serde_json::to_writer(&mut *out, &number)?,
+            other => out.extend_from_slice(other.into_json().as_bytes()),
+        }
+    }
+    out.push(b'}');
+    Ok(())
 }
 
 /// Whether text is a number in JSON notation, which excludes codes such as `007` and `+49`.

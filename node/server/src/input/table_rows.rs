@@ -12,7 +12,7 @@ use featuregrid_actors::tables::FileShape;
 use featuregrid_protocol::plan::{self, FieldKind, FieldPlan, SourcePlan, folded_name};
 use featuregrid_protocol::table_log::TableRecord;
 
-use super::cell::TableCell;
+use super::cell::{TableCell, json_object};
 use super::{
     ColumnKind, DateOrder, DecimalMark, ExpectedRows, FileRows, InputFile, JsonLayout, ParquetTypes, RowLocation,
     TableBatch, TableNotation, members, names,
@@ -105,9 +105,8 @@ impl<'a> RowConverter<'a> {
             let own = names.iter().zip(members.values().map(|value| TableCell::of_json(value.get())));
             let mut cells: BTreeMap<_, _> = self.constants.iter().map(|(name, cell)| (name, cell.clone())).collect();
             cells.extend(own);
-            let mut payload = Vec::with_capacity(text.len());
-            cells.into_iter().try_for_each(|(name, cell)| add_member(&mut payload, name, cell))?;
-            take(line, TableRecord { payload: Some(closed(payload)), ..TableRecord::default() })?;
+            let payload = json_object(cells.into_iter()).into_bytes();
+            take(line, TableRecord { payload: Some(payload), ..TableRecord::default() })?;
             incomplete_rows += u64::from(self.lacking(&names).next().is_some());
             let is_first = seen.is_empty();
             seen.extend(names.into_iter().filter(|name| is_first || self.declared.contains(&name.as_str())));
@@ -132,7 +131,7 @@ impl<'a> RowConverter<'a> {
             let batch = batch?;
             rows += batch.numbers.len() as u64;
             for (row, number) in batch.numbers.iter().enumerate() {
-                take(*number, record(&members, &batch, row)?)?;
+                take(*number, record(&members, &batch, row))?;
             }
         }
         let shape = self.shape(names);
@@ -203,21 +202,16 @@ impl<'a> RowConverter<'a> {
     }
 }
 
-fn record(
-    members: &BTreeMap<&String, MemberSource<'_>>,
-    batch: &TableBatch,
-    row: usize,
-) -> anyhow::Result<TableRecord> {
+fn record(members: &BTreeMap<&String, MemberSource<'_>>, batch: &TableBatch, row: usize) -> TableRecord {
     let mut record = TableRecord::default();
-    let mut payload = Vec::with_capacity(members.len() * MEMBER_BYTES);
-    for (name, member) in members {
+    let cells = members.iter().filter_map(|(name, member)| {
         let cell = match *member {
             MemberSource::Constant(cell) => cell.clone(),
             MemberSource::Column { at, dimension: Some(dimension), .. }
                 if let Some(bytes) = vectors::bytes(&batch.columns[at], row, dimension) =>
             {
                 record.add_header([RecordHeaders::VECTOR_PREFIX, name].concat(), bytes);
-                continue;
+                return None;
             }
             MemberSource::Column { at, is_time, .. } => match TableCell::of(&batch.columns[at], row) {
                 TableCell::Date(day) if is_time => TableCell::Time(day),
@@ -226,27 +220,8 @@ fn record(
                 cell => cell,
             },
         };
-        add_member(&mut payload, name, cell)?;
-    }
-    Ok(TableRecord { payload: Some(closed(payload)), ..record })
-}
-
-/// Enough for most names with their values.
-const MEMBER_BYTES: usize = 32;
-
-fn add_member(object: &mut Vec<u8>, name: &str, cell: TableCell<'_>) -> serde_json::Result<()> {
-    object.push(if object.is_empty() { b'{' } else { b',' });
-    serde_json::to_writer(&mut *object, name)?;
-    object.push(b':');
-    match cell {
-        TableCell::Text(text) => serde_json::to_writer(object, &text)?,
-        TableCell::Int(number) => serde_json::to_writer(object, &number)?,
-        other => object.extend_from_slice(other.into_json().as_bytes()),
-    }
-    Ok(())
-}
-
-fn closed(mut object: Vec<u8>) -> Vec<u8> {
-    object.extend_from_slice(if object.is_empty() { b"{}" } else { b"}" });
-    object
+        Some((name, cell))
+    });
+    record.payload = Some(json_object(cells).into_bytes());
+    record
 }

@@ -4,7 +4,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
-use featuregrid_actors::tables::{FileShape, LoadError, SourceFile};
+use featuregrid_actors::tables::{FileShape, LoadError, SourceFile, path_below};
 use featuregrid_base::background;
 use featuregrid_object_store::settings::StoreLocation;
 use featuregrid_object_store::{BucketFile, DownloadError, UserBucket};
@@ -23,10 +23,6 @@ pub(crate) enum FileSource {
     Disk(PathBuf),
     /// With the key of the file or folder.
     Bucket(UserBucket, String),
-}
-
-fn below(path: &str, name: &str) -> String {
-    if name.is_empty() || path.is_empty() { [path, name].concat() } else { format!("{path}/{name}") }
 }
 
 impl FileSource {
@@ -90,7 +86,7 @@ impl FileSource {
         (source, file): (&SourcePlan, &SourceFile),
         take: &mut dyn FnMut(TableRecord) -> Result<(), LoadError>,
     ) -> Result<FileShape, LoadError> {
-        let shown = below(&source.origin(), &file.name);
+        let shown = path_below(&source.origin(), &file.name);
         let (path, _download) = match self {
             Self::Disk(path) => (if file.name.is_empty() { path.clone() } else { path.join(&file.name) }, None),
             Self::Bucket(bucket, key) => {
@@ -99,7 +95,7 @@ impl FileSource {
                 let path = folder.path().join(Path::new(&shown).file_name().unwrap_or_default());
                 let SourceFile { bytes, modified, etag, name } = file.clone();
                 let listed = BucketFile {
-                    name: below(key, &name),
+                    name: path_below(key, &name),
                     bytes,
                     modified,
                     etag: Some(etag).filter(|it| !it.is_empty()),
@@ -135,7 +131,7 @@ fn walk(path: &Path, name: &str, files: &mut Vec<SourceFile>) -> std::io::Result
     } else if metadata.is_dir() {
         for entry in path.read_dir()? {
             let entry = entry?;
-            walk(&entry.path(), &below(name, &entry.file_name().to_string_lossy()), files)?;
+            walk(&entry.path(), &path_below(name, &entry.file_name().to_string_lossy()), files)?;
         }
     }
     Ok(())

@@ -70,7 +70,7 @@ impl NodeTables {
         });
         let summaries = plan.loaded_tables().map(|(plan, table)| {
             let source = plan.source_of(table);
-            let log = self.logs.of(table.source);
+            let log = self.context.table_logs.of(table.source);
             let last = log.last();
             let loader = statuses.clone().find(|(_, status)| status.table == table.name);
             let halted = self.halted(table.source);

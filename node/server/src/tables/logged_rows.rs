@@ -43,7 +43,7 @@ impl LoggedRows<'_> {
         Ok(())
     }
 
-    /// Leaves out what the history and backfills do: the records that had no usable time under the definitions of then.
+    /// Like the history and backfills, it skips records without a usable time under the plan in force at their offset.
     /// Returns the end of the segment.
     fn read_segment(&mut self, TableSegment { head, records }: TableSegment) -> Result<Offset, LoadError> {
         let history = self.context.ingest.plans.history();

@@ -80,10 +80,7 @@ impl RecordVisitor for RecordSampler<'_> {
             || RecordDecoder::new(Arc::clone(self.plan), PartitionId::of_table(source), PartitionPosition::start(0));
         let decoder = self.decoders.entry(source).or_insert_with(new_decoder);
         let source_plan = decoder.source_plan();
-        if record.is_json
-            && !source_plan.format.is_json()
-            && source_plan.table.as_ref().is_none_or(|it| it.files.is_none())
-        {
+        if record.is_json && !source_plan.format.is_json() && source_plan.files().is_none() {
             bail!(
                 "it is JSON, but the topic of `{}` has another format; take files of the event history",
                 source_plan.name

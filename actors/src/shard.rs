@@ -66,7 +66,9 @@ pub use read::{ReadingContext, ResultSelection, ViewReading};
 pub use scan::{ScanProgress, ScannedRange};
 use smallvec::SmallVec;
 pub use snapshot::RangeSnapshot;
-pub use table::StoredKey;
+#[cfg(feature = "host")]
+pub(crate) use table::ascending;
+pub use table::{StoredKey, TableSection};
 
 pub use self::apply::AppliedFrame;
 use self::eviction::EvictionState;

@@ -1,7 +1,8 @@
 //! The loader of a table, which copies a topic or files to the table log (PROTOCOLS T).
 //!
-//! [`TableLoader`] has the decisions, and works through [`LoaderPorts`]. `topic` follows a topic. `files` takes files:
-//! `listing` finds them, `survey` reads them, `verdict` refuses some, and `ties` decides between their rows. `compare`
+//! [`TableLoader`] has the decisions, and works through [`LoaderPorts`]. `topic` follows a topic, and dates its records by the `version_clock`.
+//! `files` takes files:
+//! `survey` reads them, `verdict` refuses some, and `ties` decides between their rows. `compare`
 //! finds the differences between a source and an undated table, and `dated` those of a dated one. `writer` appends
 //! segments, also for the `staging` of a change. [`SourceCheck`] applies the same rules to the files of a training set.
 
@@ -9,7 +10,6 @@ mod check;
 mod compare;
 mod dated;
 mod files;
-mod listing;
 mod ports;
 mod spool;
 mod staging;
@@ -18,6 +18,7 @@ mod ties;
 mod topic;
 mod trial;
 mod verdict;
+mod version_clock;
 mod writer;
 
 use std::sync::Arc;
@@ -26,14 +27,12 @@ use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::{Plan, SourcePlan, TablePlan, ViewPlan};
 use featuregrid_protocol::table_log::{SegmentHead, SourcePosition, StagedLoad};
+use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub use self::check::{CheckedSource, SourceCheck};
-pub use self::listing::path_below;
-pub use self::ports::{
-    FileShape, LoadError, LoaderPorts, RecordSort, SourceFile, TopicFingerprints, TopicOffsets, TopicState,
-};
+pub use self::ports::{FileShape, LoadError, LoaderPorts, RecordSort, TopicFingerprints, TopicOffsets, TopicState};
 pub use self::staging::TableStaging;
 
 /// Why a loader looks at its source.
@@ -66,6 +65,8 @@ pub struct TableLoader {
     staging: Option<TableStaging>,
     /// That of the last segment, with the position that has been reached since.
     head: SegmentHead,
+    /// No version in the table log of an undated table has a later time.
+    newest_version: Timestamp,
     /// Whether this loader has been at the end of the source.
     is_running: bool,
     /// A hash of the state of the source when it was refused, and the reason.
@@ -93,7 +94,8 @@ impl TableLoader {
         cursor.ledger.stage = staging.map(|TableStaging { index, .. }| {
             cursor.ledger.stage.filter(|stage| stage.index == index).unwrap_or(StagedLoad { index, end: None })
         });
-        Self { source: table.source, plan, ranges, staging, head, is_running: false, refusal: None }
+        let newest_version = head.load_time;
+        Self { source: table.source, plan, ranges, staging, head, newest_version, is_running: false, refusal: None }
     }
 
     /// Appends what the source has now and the table log lacks.

@@ -2,6 +2,7 @@
 //! notations than RFC 3339.
 
 pub mod civil;
+mod cycle;
 pub mod epoch;
 mod utc;
 pub mod zone;
@@ -11,6 +12,8 @@ use std::ops::{Add, Sub};
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
+
+use self::cycle::{CYCLE_YEARS, LAST_YEAR};
 
 /// Microseconds since 1970-01-01T00:00:00Z.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -39,6 +42,11 @@ impl Timestamp {
     /// After every event.
     pub const MAX: Self = Self(i64::MAX);
 
+    /// The last microsecond of the year 9999.
+    pub const LATEST: Self = Self(253_402_300_799_999_999);
+    /// The same below format level 4: 9999-12-30T22:00:00.999999Z.
+    pub const LATEST_OF_LEVEL_THREE: Self = Self(253_402_207_200_999_999);
+
     /// Rounds down to a multiple of `hop`.
     #[must_use]
     pub fn floor(self, hop: Span) -> Self {
@@ -49,8 +57,13 @@ impl Timestamp {
     /// From milliseconds since 1970; `None` outside the years that can be formatted.
     #[must_use]
     pub fn from_millis(millis: i64) -> Option<Self> {
-        let micros = millis.checked_mul(1_000)?;
-        jiff::Timestamp::from_microsecond(micros).is_ok().then_some(Self(micros))
+        Self::from_micros(millis.checked_mul(1_000)?)
+    }
+
+    /// `None` outside the years that can be formatted.
+    #[must_use]
+    pub fn from_micros(micros: i64) -> Option<Self> {
+        cycle::split(Self(micros)).map(|_| Self(micros))
     }
 
     /// Parses RFC 3339 (`2026-01-01T12:00:00.000001+02:00`), truncating to microseconds.
@@ -58,9 +71,11 @@ impl Timestamp {
         if let Some(timestamp) = utc::parse(text.as_bytes()) {
             return Ok(timestamp);
         }
-        text.parse::<jiff::Timestamp>()
-            .map(|timestamp| Self(timestamp.as_nanosecond().div_euclid(1_000) as i64))
-            .map_err(|_| TimeError::Timestamp(text.to_owned()))
+        let in_last_year = || {
+            let rest = text.strip_prefix(&format!("{LAST_YEAR}-"))?;
+            format!("{}-{rest}", LAST_YEAR - CYCLE_YEARS).parse().ok().map(cycle::later)
+        };
+        text.parse().ok().map(cycle::floor).or_else(in_last_year).ok_or_else(|| TimeError::Timestamp(text.to_owned()))
     }
 }
 
@@ -131,9 +146,10 @@ impl Add for Span {
 impl fmt::Display for Timestamp {
     /// RFC 3339 where the year fits four digits, else the number of microseconds.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match jiff::Timestamp::from_microsecond(self.0) {
-            Ok(timestamp) => write!(f, "{timestamp}"),
-            Err(_) => write!(f, "{}us", self.0),
+        match cycle::split(*self) {
+            Some((same, 0)) => write!(f, "{same}"),
+            Some((earlier, _)) => write!(f, "{LAST_YEAR}{}", &earlier.to_string()[4..]),
+            None => write!(f, "{}us", self.0),
         }
     }
 }

@@ -29,6 +29,8 @@ pub(super) enum FaultKind {
     Rounded,
     /// The remaining kinds are those of tables. This one has the length of the list, if all its items are numbers.
     Vector(Option<u32>),
+    /// A join key that is not of its declared type.
+    KeyType,
     LongText,
     /// The value with which the row passes its limit.
     LargeRow,

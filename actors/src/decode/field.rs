@@ -212,13 +212,20 @@ impl<'a> DecodedField<'a> {
     #[inline]
     pub fn event_time(&self, rules: &FieldRules, level: FormatLevel) -> Option<Timestamp> {
         let has_unit = rules.unit.is_some() || rules.reading == ReadingVersion::Two;
-        self.time(rules, has_unit).or_else(|| self.exported_time(rules, level))
+        self.time_at_level(rules, has_unit, level)
     }
 
     /// The value as any other time. It may be a birthday, so its size does not tell its unit.
     #[must_use]
     pub fn timestamp(&self, rules: &FieldRules, level: FormatLevel) -> Option<Timestamp> {
-        self.time(rules, rules.unit.is_some()).or_else(|| self.exported_time(rules, level))
+        self.time_at_level(rules, rules.unit.is_some(), level)
+    }
+
+    /// Nodes of earlier releases must decode a record alike.
+    #[inline]
+    fn time_at_level(&self, rules: &FieldRules, has_unit: bool, level: FormatLevel) -> Option<Timestamp> {
+        let time = self.time(rules, has_unit).or_else(|| self.exported_time(rules, level));
+        time.filter(|time| *time <= Timestamp::LATEST_OF_LEVEL_THREE || level >= FormatLevel::FOUR)
     }
 
     #[cold]

@@ -8,7 +8,7 @@ use featuregrid_protocol::expression::{
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::number::ParsedNumber;
-use featuregrid_protocol::time::{Timestamp, zone};
+use featuregrid_protocol::time::{civil, zone};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::shared::{CompiledOperand, both, bucket, fold, operands, unchecked};
@@ -182,15 +182,13 @@ fn calendar(part: DatePart, name: &str, at: &Expression, inputs: &mut Expression
     let zone = zone::find(name)?;
     let at = CompiledOperand::new(at, inputs, timestamp::compile);
     Some(Arc::new(move |row| {
-        let Timestamp(micros) = at.evaluate(row)?;
-        let timestamp = jiff::Timestamp::from_microsecond(micros).map_err(|_| AbsenceReason::Bad)?;
-        let date = zone.to_datetime(timestamp);
+        let (date, years) = civil::local_parts(at.evaluate(row)?, &zone).ok_or(AbsenceReason::Bad)?;
         Ok(match part {
             DatePart::Hour => date.hour().into(),
             DatePart::Weekday => date.weekday().to_monday_one_offset().into(),
             DatePart::Day => date.day().into(),
             DatePart::Month => date.month().into(),
-            DatePart::Year => date.year().into(),
+            DatePart::Year => (date.year() + years).into(),
         })
     }))
 }

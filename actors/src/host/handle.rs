@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::ids::ViewId;
-use featuregrid_protocol::ids::{ControlIndex, Offset};
-use featuregrid_protocol::limits::{SHARD_READ_BATCHES_MAX, SHARD_ROW_BATCHES_MAX};
+use featuregrid_protocol::limits::{RELOAD_BATCH_MAX, SHARD_READ_BATCHES_MAX, SHARD_ROW_BATCHES_MAX};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, RangePositions};
 use featuregrid_protocol::range::RangeId;
@@ -13,8 +13,8 @@ use ractor::ActorRef;
 use thiserror::Error;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-use crate::shard::StoredKey;
 use crate::shard::{ActorFacts, EntityExplanation, ExplainQuery, FrameShare};
+use crate::shard::{StoredKey, TableSection, ascending};
 use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
 
 use super::mailbox::ShardMailbox;
@@ -101,17 +101,21 @@ impl ShardHandle {
         self.call_with_permit(|permit, reply| ShardMessage::Pages(view, range, permit, reply)).await
     }
 
-    /// See [`Shard::stored_keys`](crate::shard::Shard::stored_keys).
+    /// The rows of an undated table in ascending order; `None` if the range is absent or behind. It asks for one slice
+    /// at a time, so that reads and frames come between them.
     ///
     /// # Errors
     /// [`ShardStopped`].
-    pub async fn stored_keys(
-        &self,
-        view: ViewId,
-        range: RangeId,
-        end: Offset,
-    ) -> Result<Option<Vec<StoredKey>>, ShardStopped> {
-        self.call_with_permit(|permit, reply| ShardMessage::StoredKeys(view, range, end, permit, reply)).await
+    pub async fn stored_keys(&self, section: TableSection) -> Result<Option<Vec<StoredKey>>, ShardStopped> {
+        let hashes = self.call_with_permit(|permit, reply| ShardMessage::RowHashes(section, permit, reply)).await?;
+        let Some(hashes) = hashes.map(ascending) else { return Ok(None) };
+        let mut keys = Vec::with_capacity(hashes.len());
+        for slice in hashes.chunks(RELOAD_BATCH_MAX) {
+            let message = |permit, reply| ShardMessage::StoredKeys(section, slice.to_vec(), permit, reply);
+            let Some(rows) = self.call_with_permit(message).await? else { return Ok(None) };
+            keys.extend(rows);
+        }
+        Ok(Some(keys))
     }
 
     /// Diagnostics for one view of an entity; `None` if the shard lacks the range or view.

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::ids::{ControlIndex, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
@@ -17,7 +16,7 @@ use crate::shard::{
     ActorFacts, AnswerTable, EntityExplanation, ExplainQuery, FrameBatch, HotKey, ResultSelection, RowCounts,
     ScannedRange,
 };
-use crate::shard::{InstallError, RestoreSlice, StoredKey};
+use crate::shard::{InstallError, RestoreSlice, StoredKey, TableSection};
 use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
 
 use crate::window::AsOf;
@@ -109,6 +108,8 @@ pub struct ShardStatus {
     pub evicted: usize,
     /// Bytes evicted to disk.
     pub evicted_bytes: u64,
+    /// How many times an evicted entity was brought back into memory.
+    pub reloaded: u64,
     /// Bytes of pages and index in memory.
     pub bytes: usize,
     /// The part of them that cannot be evicted.
@@ -137,8 +138,10 @@ pub enum ShardMessage {
     Switch(Arc<Plan>, OffsetVector),
     /// Return the canonical pages of one view in a range; `None` if the range is absent.
     Pages(ViewId, RangeId, OwnedSemaphorePermit, oneshot::Sender<Option<RangePages>>),
-    /// Return the rows of a table in a range; `None` unless it has reached this offset of the table log.
-    StoredKeys(ViewId, RangeId, Offset, OwnedSemaphorePermit, oneshot::Sender<Option<Vec<StoredKey>>>),
+    /// Return the hashes of the rows of a table; `None` if the range is absent or behind.
+    RowHashes(TableSection, OwnedSemaphorePermit, oneshot::Sender<Option<Vec<KeyHash>>>),
+    /// Return the rows that have these hashes; `None` as before.
+    StoredKeys(TableSection, Vec<KeyHash>, OwnedSemaphorePermit, oneshot::Sender<Option<Vec<StoredKey>>>),
     /// Return diagnostics for one view of an entity; `None` if the range or view is absent.
     Inspect(usize, Arc<[u8]>, OwnedSemaphorePermit, oneshot::Sender<Option<ActorFacts>>),
     /// Explain one view of an entity; `None` if its range is absent or has another plan.
@@ -171,7 +174,8 @@ impl ShardMessage {
     pub(super) fn ranges(&self) -> impl Iterator<Item = RangeId> {
         let (ranges, tasks): (&[RangeId], &[RangeTask]) = match self {
             Self::Pages(_, range, ..)
-            | Self::StoredKeys(_, range, ..)
+            | Self::RowHashes(TableSection { range, .. }, ..)
+            | Self::StoredKeys(TableSection { range, .. }, ..)
             | Self::Scan(range, ..)
             | Self::Changed(range, ..) => (std::slice::from_ref(range), &[]),
             Self::Positions(ranges, ..) => (ranges, &[]),

@@ -136,9 +136,13 @@ impl Actor for ShardActor {
                 drop(permit);
                 let _ = reply.send(pages);
             }
-            ShardMessage::StoredKeys(view, range, end, permit, reply) => {
-                let keys = state.shard.with_range(range)?.stored_keys(view, range, end);
-                state.enforce_memory_limit()?;
+            ShardMessage::RowHashes(section, permit, reply) => {
+                let hashes = state.shard.shard().row_hashes(section);
+                drop(permit);
+                let _ = reply.send(hashes);
+            }
+            ShardMessage::StoredKeys(section, hashes, permit, reply) => {
+                let keys = state.shard.stored_keys(section, &hashes)?;
                 drop(permit);
                 let _ = reply.send(keys);
             }
@@ -337,6 +341,7 @@ impl ShardState {
             entities: shard.entities(),
             evicted: shard.evicted(),
             evicted_bytes: self.shard.evicted_bytes(),
+            reloaded: self.shard.reloaded(),
             bytes: shard.bytes(),
             index_bytes: shard.index_bytes(),
             merged_tiles: shard.merged_tiles(),

@@ -15,7 +15,7 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::{seal_pages, unseal_pages};
 
-use super::{EvictedRecord, ScanProgress, Shard};
+use super::{EvictedRecord, ScanProgress, Shard, StoredKey, TableSection};
 
 /// Storage for evicted entities. Each record is written once, under an increasing number.
 ///
@@ -101,13 +101,14 @@ pub struct BoundedShard {
     shard: Shard,
     /// `None`: everything stays in memory.
     bound: Option<MemoryBound>,
+    reloaded: u64,
 }
 
 impl BoundedShard {
     /// `shard` must have no evicted entities.
     #[must_use]
     pub fn new(shard: Shard, bound: Option<MemoryBound>) -> Self {
-        Self { shard, bound }
+        Self { shard, bound, reloaded: 0 }
     }
 
     /// For operations that access no page.
@@ -124,6 +125,24 @@ impl BoundedShard {
     #[must_use]
     pub fn evicted_bytes(&self) -> u64 {
         self.bound.as_ref().map_or(0, |bound| bound.store.bytes())
+    }
+
+    /// How many times an evicted entity was brought back into memory.
+    #[must_use]
+    pub fn reloaded(&self) -> u64 {
+        self.reloaded
+    }
+
+    /// The rows of an undated table that have these hashes, in ascending order. It reloads none. `None` unless the
+    /// range is here, and has reached the end of the section.
+    ///
+    /// # Errors
+    /// As [`BoundedShard::with_entities`].
+    pub fn stored_keys(&mut self, section: TableSection, hashes: &[KeyHash]) -> io::Result<Option<Vec<StoredKey>>> {
+        let numbers = self.shard.evicted_records(hashes.iter().copied());
+        let records = if numbers.is_empty() { Vec::new() } else { self.read(&numbers)? };
+        let pages = records.into_iter().flat_map(|record| record.pages);
+        self.shard.rows_with(section, hashes, pages).map_err(io::Error::other)
     }
 
     /// Reloads the entities with these hashes and returns the shard.
@@ -242,6 +261,7 @@ impl BoundedShard {
         for numbers in numbers.chunks(RELOAD_BATCH_MAX) {
             let records = self.read(numbers)?;
             self.shard.reload(records).map_err(io::Error::other)?;
+            self.reloaded += numbers.len() as u64;
         }
         Ok(&mut self.shard)
     }

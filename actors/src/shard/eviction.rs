@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::SnapshotPage;
 use featuregrid_protocol::time::Timestamp;
@@ -34,6 +35,20 @@ struct EvictedEntity {
     keys: u16,
     /// Whether it has a page of a prepared view.
     is_prepared: bool,
+    /// Those in which it has a row.
+    tables: TableSet,
+}
+
+/// Fits into the padding of an entry of the index. Beyond eight tables, some share a bit.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct TableSet(u8);
+
+impl TableSet {
+    /// Empty for a source of events. A source keeps its number and its kind in all later plans.
+    pub(super) fn of(plan: &Plan, source: SourceId) -> Self {
+        let earlier = || (0..source.0).filter(|other| plan.is_table(SourceId(*other))).count();
+        Self(if plan.is_table(source) { 1 << (earlier() % 8) } else { 0 })
+    }
 }
 
 /// The evicted entities of one range.
@@ -87,6 +102,10 @@ impl EvictedIndex {
 
     pub(super) fn hashes(&self) -> impl Iterator<Item = u64> {
         self.entities.iter().map(|evicted| evicted.hash)
+    }
+
+    pub(super) fn hashes_in(&self, tables: TableSet) -> impl Iterator<Item = u64> {
+        self.entities.iter().filter(move |evicted| evicted.tables.0 & tables.0 != 0).map(|evicted| evicted.hash)
     }
 
     /// The records of the entities that changed in or after `generation`, ascending, as they lie on the disk.
@@ -174,6 +193,7 @@ impl Shard {
             mark: PageMark::restored(state.generation),
             keys: 0,
             is_prepared: false,
+            tables: TableSet::default(),
         };
         let mut pages: Vec<SnapshotPage> = Vec::new();
         for (ladder, shape) in layout.shapes.iter().enumerate() {
@@ -191,6 +211,8 @@ impl Shard {
                     let is_known = |other: &SnapshotPage| (other.view, &other.key) == (page.view, &page.key);
                     evicted.keys += u16::from(!pages.iter().any(is_known));
                     evicted.is_prepared |= layout.plan.backfill().is_some_and(|it| it.prepares(page.view));
+                    let view = layout.views.iter().find(|view| view.ladders.contains(&ladder));
+                    evicted.tables.0 |= view.map_or(0, |view| TableSet::of(&layout.plan, view.source).0);
                     pages.push(page);
                 }
                 self.slab.free(entry.slot);

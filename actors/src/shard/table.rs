@@ -1,18 +1,22 @@
 //! Reads the rows of a table, and lists them for a comparison with its source.
 
-use featuregrid_protocol::ids::{Offset, PartitionId, ViewId};
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::ROW_VERSIONS_MAX;
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::row::unpack_values;
+use featuregrid_protocol::snapshot::SnapshotPage;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 use serde::{Deserialize, Serialize};
 
-use super::Shard;
+use super::eviction::TableSet;
+use super::install::decode_page;
+use super::range::{RangeState, spread};
 use super::read::{ReadingContext, ReadingList};
-use crate::entity::EntityPage;
+use super::{InstallError, Shard};
+use crate::entity::{EntityPage, PageMemory};
 use crate::window::{AsOf, TableShape};
 
 /// A row that a table has now.
@@ -22,6 +26,30 @@ pub struct StoredKey {
     pub key: Vec<u8>,
     /// That of its record.
     pub checksum: u64,
+}
+
+impl StoredKey {
+    /// `None` for a deleted row.
+    fn of(page: &EntityPage<'_, impl PageMemory>) -> Option<Self> {
+        let checksum = *page.versions().last()?.words.first()?;
+        let key = page.key();
+        Some(Self { hash: KeyHash::of(&key), key, checksum })
+    }
+}
+
+/// The rows of a table in one range, which must have reached an offset of the table log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TableSection {
+    pub view: ViewId,
+    pub range: RangeId,
+    pub end: Offset,
+}
+
+struct TablePlace {
+    /// The index of the range in the shard.
+    at: usize,
+    ladder: usize,
+    source: SourceId,
 }
 
 impl Shard {
@@ -72,29 +100,64 @@ impl Shard {
         }
     }
 
-    /// The rows of an undated table in a range whose entities are all in memory, in ascending order. `None` unless the
-    /// range has all records of the table log before `end`.
-    pub fn stored_keys(&mut self, view: ViewId, range: RangeId, end: Offset) -> Option<Vec<StoredKey>> {
+    /// Where a range has the pages of a table; `None` unless it has all records of the table log before `end`.
+    fn table_place(&self, TableSection { view, range, end }: TableSection) -> Option<TablePlace> {
         let at = self.find_range(range)?;
-        let state = &mut self.ranges[at];
+        let state = &self.ranges[at];
         let view = &state.layout.views[state.layout.view(view)?];
         let partition = PartitionId::of_table(view.source);
         let positions = self.frontiers.positions(state.frontier);
         let backfill = state.layout.plan.backfill().filter(|backfill| backfill.prepares(view.id));
-        if positions.get(&partition).map_or(0, |position| position.next) < end
-            || backfill.is_some_and(|backfill| backfill.cursor(partition, positions).is_some())
-        {
-            return None;
-        }
-        let ladder = view.ladders.start;
-        let keys = state.tables[ladder].iter_mut().filter_map(|entry| {
-            let mut memory = self.slab.lend(&mut entry.slot);
-            let page = EntityPage::open(&state.layout.shapes[ladder], &mut memory);
-            let checksum = *page.versions().last()?.words.first()?;
-            Some(StoredKey { hash: KeyHash(entry.hash), key: page.key(), checksum })
-        });
-        let mut keys: Vec<StoredKey> = keys.collect();
-        keys.sort_unstable();
-        Some(keys)
+        let is_behind = positions.get(&partition).map_or(0, |position| position.next) < end
+            || backfill.is_some_and(|backfill| backfill.cursor(partition, positions).is_some());
+        (!is_behind).then_some(TablePlace { at, ladder: view.ladders.start, source: view.source })
     }
+
+    /// The hashes of the rows of a table, in any order. A few may be those of another table. It reads no page.
+    #[must_use]
+    pub fn row_hashes(&self, section: TableSection) -> Option<Vec<KeyHash>> {
+        let TablePlace { at, ladder, source } = self.table_place(section)?;
+        let state = &self.ranges[at];
+        let evicted = state.evicted.hashes_in(TableSet::of(&state.layout.plan, source));
+        Some(state.tables[ladder].iter().map(|entry| entry.hash).chain(evicted).map(KeyHash).collect())
+    }
+
+    /// The rows of an undated table that have these hashes, in ascending order. `evicted` has the pages of those that
+    /// are not in memory, which stay evicted.
+    pub(super) fn rows_with(
+        &mut self,
+        section: TableSection,
+        hashes: &[KeyHash],
+        evicted: impl Iterator<Item = SnapshotPage>,
+    ) -> Result<Option<Vec<StoredKey>>, InstallError> {
+        let Some(TablePlace { at, ladder, .. }) = self.table_place(section) else { return Ok(None) };
+        let RangeState { tables, layout, .. } = &mut self.ranges[at];
+        let shape = &layout.shapes[ladder];
+        let mut keys = Vec::with_capacity(hashes.len());
+        for hash in hashes {
+            for entry in tables[ladder].iter_hash_mut(spread(hash.0)).filter(|entry| entry.hash == hash.0) {
+                keys.extend(StoredKey::of(&EntityPage::open(shape, &mut self.slab.lend(&mut entry.slot))));
+            }
+        }
+        for stored in evicted.filter(|page| layout.view(page.view) == layout.view(section.view)) {
+            let (_, mut page) = decode_page(section.range, layout, &stored)?;
+            keys.extend(StoredKey::of(&EntityPage::open(shape, &mut page)));
+        }
+        keys.sort_unstable();
+        Ok(Some(keys))
+    }
+
+    /// All rows of an undated table in one step, for a shard that evicts nothing.
+    pub fn stored_keys(&mut self, view: ViewId, range: RangeId, end: Offset) -> Option<Vec<StoredKey>> {
+        let section = TableSection { view, range, end };
+        let hashes = ascending(self.row_hashes(section)?);
+        self.rows_with(section, &hashes, std::iter::empty()).ok()?
+    }
+}
+
+/// Prepares the result of [`Shard::row_hashes`] for reading it in slices.
+pub(crate) fn ascending(mut hashes: Vec<KeyHash>) -> Vec<KeyHash> {
+    hashes.sort_unstable();
+    hashes.dedup();
+    hashes
 }

@@ -7,7 +7,7 @@ mod values;
 use std::sync::Arc;
 
 use featuregrid_protocol::key::KeyHash;
-use featuregrid_protocol::limits::EVALUATION_TIME_STEP;
+use featuregrid_protocol::limits::{EVALUATION_TIME_STEP, ROW_VERSIONS_MAX};
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::plan::sink::SinkPlan;
@@ -73,8 +73,8 @@ pub enum TriggerOutcome {
 
 impl TriggerOutcome {
     #[must_use]
-    pub fn out_of_range(record: &SinkRecord) -> Self {
-        Self::Failed(super::dead_letters::without_values(record, SinkFailure::Skipped, BEHIND_SLACK))
+    pub fn skipped(record: &SinkRecord, explanation: &str) -> Self {
+        Self::Failed(super::dead_letters::without_values(record, SinkFailure::Skipped, explanation))
     }
 }
 
@@ -152,6 +152,17 @@ impl SinkEvaluator {
         Some(evaluation)
     }
 
+    /// The outcome for a record with a value that is out of range. `read` is the index of its view, if that is known.
+    #[must_use]
+    pub fn beyond_reach(&self, record: &SinkRecord, read: Option<usize>) -> TriggerOutcome {
+        let view = read.and_then(|read| self.plan.views.get(read));
+        let table = view.and_then(|view| Some((&view.name, self.plan.source_of(view).table.as_ref()?.keep)));
+        let explanation = table.map(|(name, keep)| format!(
+            "table `{name}` no longer has its rows for the time of the event, because `keep` is {keep} and a key has at most {ROW_VERSIONS_MAX} past versions; raise `keep`; `featuregrid training-set` computes these values"
+        ));
+        TriggerOutcome::skipped(record, explanation.as_deref().unwrap_or(BEHIND_SLACK))
+    }
+
     /// Adds the features of the sink's own views at `record.at`.
     fn complete(&self, context: &mut RangeContext<'_>, mut record: SinkRecord) -> TriggerOutcome {
         record.offsets.clone_from(&context.offsets);
@@ -189,7 +200,7 @@ impl SinkEvaluator {
         };
         match read_all() {
             Some(_) => TriggerOutcome::Record(record),
-            None => TriggerOutcome::out_of_range(&record),
+            None => TriggerOutcome::skipped(&record, BEHIND_SLACK),
         }
     }
 }

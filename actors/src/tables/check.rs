@@ -57,7 +57,9 @@ impl<'p, S: RecordSort> SourceCheck<'p, S> {
         search.visit(rows)?;
         let name = |place: &u32| files[*place as usize].name.as_str();
         let found = search.ties.by_order.iter().take(super::files::TIE_WARNINGS_MAX);
-        let warnings = found.map(|(winner, loser)| ties::warning(source, "", name(winner), name(loser))).collect();
+        let tied = found.map(|(winner, loser)| ties::warning(source, "", name(winner), name(loser)));
+        let open = files.iter().rev().find_map(|file| verdict::open_end(&file.name, &file.facts));
+        let warnings = open.into_iter().chain(tied).collect();
         Ok(CheckedSource { warnings, earlier_winners: search.earlier_winners })
     }
 }

@@ -14,11 +14,12 @@ use featuregrid_protocol::varint::ByteReader;
 use self::merge::VersionMerge;
 use self::scope::LoadScope;
 use super::files::{count_rows, note_findings, position};
-use super::ports::{LoadError, LoaderPorts, RecordSort, SourceFile};
+use super::ports::{LoadError, LoaderPorts, RecordSort};
 use super::spool::{KeyVisitor as _, sort_by_key};
 use super::survey::FileSurvey;
 use super::writer::SegmentWriter;
 use super::{LoadMode, TableLoader, verdict};
+use crate::listing::SourceFile;
 
 impl TableLoader {
     /// A file that is refused keeps its last good rows, and does not hold up the others.

@@ -3,18 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use featuregrid_protocol::ids::Offset;
+use featuregrid_protocol::limits::TABLE_FILES_MAX;
 use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::table_log::{LoadReport, LoadedFile, PathHash, SourcePosition, TableLedger};
 use featuregrid_protocol::time::Span;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::listing::path_below;
-use super::ports::{LoadError, LoaderPorts, SourceFile};
+use super::ports::{LoadError, LoaderPorts};
 use super::survey::{FileSurvey, SurveyedFile};
 use super::ties::{self, TieBreaker};
 use super::verdict::{self, FileAcceptance, FileJudge};
 use super::writer::SegmentWriter;
 use super::{LoadMode, TableLoader, table_of};
+use crate::listing::{SourceFile, path_below};
 
 /// A file has stopped changing when it has been the same for so long. Writers flush more often, and `sync` waits for it.
 const QUIET: Span = Span::seconds(2);
@@ -55,6 +56,22 @@ impl TableLoader {
             })?;
         }
         no_files.filter(|_| mode != LoadMode::Prune).map_or(Ok(()), Err)
+    }
+
+    fn list(&self, ports: &impl LoaderPorts) -> Result<Vec<SourceFile>, LoadError> {
+        let source = self.source_plan();
+        let origin = source.origin();
+        let listing = ports.files()?;
+        let count = listing.files.len();
+        if count > TABLE_FILES_MAX {
+            return Err(LoadError::Refused(format!(
+                "{origin} has {count} files; the limit is {TABLE_FILES_MAX}: remove old ones"
+            )));
+        }
+        match listing.incompleteness().filter(|_| table_of(source).dated.is_none()) {
+            Some(why) => Err(LoadError::Waiting(format!("{origin} is not complete; {why}"))),
+            None => Ok(listing.files),
+        }
     }
 
     /// Whether the ledger cannot tell what differs between the files and the table.
@@ -196,7 +213,8 @@ pub(super) fn note_findings(ledger: &mut TableLedger, source: &SourcePlan, files
         let file = path_below(origin, name);
         format!("{rejected} of {rows} rows are rejected, the last in {file}; `featuregrid dlq ls` shows why")
     });
+    let open = loaded.clone().find_map(|(name, entry)| verdict::open_end(&path_below(origin, name), &entry.facts));
     let tied =
         loaded.filter_map(|(name, entry)| Some(ties::warning(source, origin, name, names.get(&entry.ties_with?)?)));
-    ledger.warnings = empty.into_iter().chain(rejections).chain(tied.take(TIE_WARNINGS_MAX)).collect();
+    ledger.warnings = empty.into_iter().chain(rejections).chain(open).chain(tied.take(TIE_WARNINGS_MAX)).collect();
 }

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::decode::RawRecord;
+use crate::listing::{FolderListing, SourceFile};
 use crate::schemas::NeededSchema;
 use crate::shard::StoredKey;
 
@@ -46,16 +47,6 @@ pub struct TopicState {
     pub tombstone_retention: Option<Span>,
     /// Whether `cleanup.policy` has `delete`.
     pub has_retention: bool,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SourceFile {
-    /// Its path below that of the table; empty if the table is this file.
-    pub name: String,
-    pub bytes: u64,
-    pub modified: Timestamp,
-    /// On a local disk, its inode and the time of its last change.
-    pub etag: String,
 }
 
 /// What the reader of a file has seen beside its rows.
@@ -136,8 +127,7 @@ pub trait LoaderPorts {
         take: &mut dyn FnMut(u32, &RawRecord<'_>) -> Result<(), LoadError>,
     ) -> Result<(), LoadError>;
 
-    /// All files at the path of the table, also markers.
-    fn files(&self) -> Result<Vec<SourceFile>, LoadError>;
+    fn files(&self) -> Result<FolderListing, LoadError>;
 
     /// Passes on each row, as a record whose payload is a JSON object.
     fn read_file(

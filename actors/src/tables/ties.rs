@@ -6,10 +6,10 @@ use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::time::Timestamp;
 
-use super::listing::path_below;
 use super::spool::SpooledRecord;
 use super::table_of;
 use crate::decode::{FieldExtractor, RawRecord};
+use crate::listing::path_below;
 
 /// Names files by their places in the order of all.
 pub(super) struct TieBreaker {

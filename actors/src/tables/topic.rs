@@ -9,6 +9,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use super::ports::{LoadError, LoaderPorts, RecordSort, TopicFingerprints, TopicOffsets, TopicState};
 use super::spool::RowEffect;
 use super::trial::{VersionDecoder, copy_record};
+use super::version_clock::VersionClock;
 use super::writer::SegmentWriter;
 use super::{LoadMode, TableLoader, table_of};
 use crate::decode::RecordHeaders;
@@ -40,7 +41,10 @@ impl TableLoader {
         }
         // Whatever becomes of the comparison, the next load must not go on without one.
         self.head.cursor.position = SourcePosition::Unknown;
-        self.unless_refused((now.floor(RETRY_AFTER).0 as u64, mode), |this| this.compare_topic(ports, mode))
+        let compared =
+            self.unless_refused((now.floor(RETRY_AFTER).0 as u64, mode), |this| this.compare_topic(ports, mode));
+        self.newest_version = self.head.load_time;
+        compared
     }
 
     /// Whether compaction may have removed a tombstone that was written during this absence (trace T2).
@@ -62,15 +66,16 @@ impl TableLoader {
         // Most loads find no record.
         let mut decoder = None;
         let mut report = LoadReport { time: now, ..LoadReport::default() };
+        let is_undated = table_of(self.source_plan()).dated.is_none();
+        let mut clock = VersionClock::new(self.newest_version, at_end, ports.now());
         let mut writer = SegmentWriter::new(ports, self);
         // A new partition is read from its beginning.
         let next: TopicOffsets = ends.keys().map(|number| (*number, from.get(number).copied().unwrap_or(0))).collect();
         writer.cursor.position = SourcePosition::Topic { id: *id, next: next.clone(), last: last.clone(), at_end };
-        ports.read_topic((&next, &last.clone()), ends, &mut |number, record| {
+        let read = ports.read_topic((&next, &last.clone()), ends, &mut |number, record| {
             let mut copy = copy_record(record);
-            if enabled(Mutation::T5ProducerClock) {
-                let time = record.log_timestamp.to_string().into_bytes();
-                copy.headers.push((RecordHeaders::FIRST_TIMESTAMP.to_owned(), Some(time)));
+            if is_undated {
+                copy.add_header(RecordHeaders::FIRST_TIMESTAMP, clock.time(number, record.log_timestamp).to_string());
             }
             let row =
                 decoder.get_or_insert_with(|| VersionDecoder::new(&plan, source, now)).decode_of_topic(ports, copy)?;
@@ -87,14 +92,17 @@ impl TableLoader {
                 last.extend(read);
             }
             Ok(())
-        })?;
+        });
         writer.cursor.position = SourcePosition::Topic { id: *id, next: ends.clone(), last, at_end: now };
         if decoder.is_some() {
             report.loaded = report.changed + report.deleted;
             writer.cursor.ledger.report = Some(report);
             writer.cursor.ledger.warnings = warnings(&report);
         }
-        writer.finish_unless_empty()
+        let written = read.and_then(|()| writer.finish_unless_empty());
+        // Also after a failure, which may have left some segments.
+        self.newest_version = self.newest_version.max(clock.newest().min(self.head.load_time));
+        written
     }
 
     fn compare_topic(&mut self, ports: &impl LoaderPorts, mode: LoadMode) -> Result<(), LoadError> {

@@ -1,11 +1,12 @@
 //! Refuses the files of a table that look cut off or wrong. Loads and training sets share these rules.
 
 use featuregrid_protocol::plan::SourcePlan;
+use featuregrid_protocol::table_log::FileFacts;
 
-use super::listing::path_below;
 use super::ports::LoadError;
 use super::survey::SurveyedFile;
 use super::table_of;
+use crate::listing::path_below;
 
 /// Whether a person can overrule the doubts about a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,6 +112,13 @@ impl FileJudge<'_> {
     fn refuse(&self, file: &mut SurveyedFile, why: &str) {
         file.obstacle.get_or_insert(LoadError::Refused(format!("{}: {why}", path_below(self.origin, &file.name))));
     }
+}
+
+/// The warning for a CSV file that is loaded although it may be cut inside its last value. Cut JSON does not parse.
+pub(super) fn open_end(file: &str, facts: &FileFacts) -> Option<String> {
+    (facts.has_schema && facts.rows > 0 && facts.has_line_end == Some(false)).then(|| {
+        format!("the last line of {file} has no line end, so its last value may be cut off; add one if it is whole")
+    })
 }
 
 /// The first refusal, or else the first reason to wait.

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::Context as _;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Span;
 use rdkafka::admin::{AdminOptions, ConfigResource, ResourceSpecifier};
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
 use super::append_time::{AppendTimeError, check_append_time};
 use super::{KafkaCluster, REQUEST_TIMEOUT, advice};
@@ -46,16 +48,48 @@ pub struct TopicCleanup {
     pub has_retention: bool,
 }
 
-/// If this user may not read the settings, the topic counts as one with retention and with Kafka's default compaction.
-/// Blocks.
-#[must_use]
-pub fn topic_cleanup(cluster: &KafkaCluster, topic: &str) -> TopicCleanup {
-    let settings = describe_one(cluster, topic).unwrap_or_default();
-    let has = |word: &str| settings.get("cleanup.policy").is_none_or(|policy| policy.contains(word));
-    let millis: i64 = settings.get("delete.retention.ms").and_then(|it| it.parse().ok()).unwrap_or(86_400_000);
-    TopicCleanup {
-        tombstone_retention: has("compact").then_some(Span(millis.saturating_mul(1000))),
-        has_retention: has("delete"),
+/// If the brokers refuse to tell, the topic counts as one with retention and with Kafka's default compaction. Blocks.
+///
+/// # Errors
+/// The request has failed for another reason, and should be repeated.
+pub fn topic_cleanup(cluster: &KafkaCluster, topic: &str) -> anyhow::Result<TopicCleanup> {
+    if cluster.is_mock {
+        return Ok(TopicCleanup::of(&TopicConfig::new()));
+    }
+    let described = tokio::runtime::Handle::current().block_on(describe(cluster, vec![topic]));
+    let settings = settings_or_refusal(described).with_context(|| format!("the settings of topic `{topic}`"))?;
+    if settings.is_empty() {
+        tracing::warn!(
+            topic,
+            advice = "allow DescribeConfigs",
+            "the settings of a table's topic cannot be read; tombstones are assumed to stay for 24 hours"
+        );
+    }
+    Ok(TopicCleanup::of(&settings))
+}
+
+/// A refusal gives no settings. The client library reports that of a single topic in that way too.
+fn settings_or_refusal(described: anyhow::Result<Vec<TopicConfigResult>>) -> anyhow::Result<TopicConfig> {
+    use RDKafkaErrorCode::*;
+    match described {
+        Ok(mut all) => Ok(all.pop().and_then(Result::ok).unwrap_or_default()),
+        Err(error) => match error.downcast_ref() {
+            Some(KafkaError::AdminOp(
+                TopicAuthorizationFailed | ClusterAuthorizationFailed | UnsupportedVersion | UnsupportedFeature,
+            )) => Ok(TopicConfig::new()),
+            _ => Err(error),
+        },
+    }
+}
+
+impl TopicCleanup {
+    fn of(settings: &TopicConfig) -> Self {
+        let has = |word: &str| settings.get("cleanup.policy").is_none_or(|policy| policy.contains(word));
+        let millis: i64 = settings.get("delete.retention.ms").and_then(|it| it.parse().ok()).unwrap_or(86_400_000);
+        Self {
+            tombstone_retention: has("compact").then_some(Span(millis.saturating_mul(1000))),
+            has_retention: has("delete"),
+        }
     }
 }
 
@@ -76,4 +110,17 @@ async fn describe(cluster: &KafkaCluster, topics: Vec<&str>) -> anyhow::Result<V
 
 fn settings(of: ConfigResource) -> TopicConfig {
     of.entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_refusal_takes_the_default_settings() {
+        let failed = |code| settings_or_refusal(Err(KafkaError::AdminOp(code).into())).ok();
+        assert_eq!(failed(RDKafkaErrorCode::OperationTimedOut), None);
+        assert_eq!(failed(RDKafkaErrorCode::BrokerTransportFailure), None);
+        assert_eq!(failed(RDKafkaErrorCode::TopicAuthorizationFailed), Some(TopicConfig::new()));
+    }
 }

@@ -21,4 +21,4 @@ pub mod settings;
 #[cfg(test)]
 mod suite;
 
-pub use self::s3::{BucketFile, DownloadError, UserBucket, download};
+pub use self::s3::{BucketFile, DownloadError, UserBucket};

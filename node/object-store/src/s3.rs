@@ -26,7 +26,7 @@ use featuregrid_actors::ports::{ObjectKey, StoreReply, StoreRequest};
 use tokio::time::Instant;
 
 pub(super) use self::connect::connect;
-pub use self::download::{BucketFile, DownloadError, UserBucket, download};
+pub use self::download::{BucketFile, DownloadError, UserBucket};
 pub(super) use self::failure::S3Failure;
 use self::failure_log::FailureLog;
 use super::meter::StoreMeter;

@@ -32,7 +32,7 @@ impl StoreLocation {
             }
             return Ok(Self::Folder(PathBuf::from(path)));
         }
-        let Some(rest) = text.strip_prefix("s3://") else { return refused("it does not begin with s3:// or file://") };
+        let Some(rest) = strip_s3_scheme(text) else { return refused("it does not begin with s3:// or file://") };
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         let spelt = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '.' | '-');
         if !(3..=63).contains(&bucket.len()) || !bucket.chars().all(spelt) {
@@ -77,6 +77,12 @@ impl StoreLocation {
             }
         }
     }
+}
+
+/// The bucket and the key of a URL. Hadoop and Spark write `s3a://`.
+#[must_use]
+pub fn strip_s3_scheme(url: &str) -> Option<&str> {
+    url.strip_prefix("s3://").or(url.strip_prefix("s3a://"))
 }
 
 /// The path without links, as far as it exists.

@@ -1,12 +1,14 @@
 //! Reads files of rows, such as events and spines, and detects their format from their content.
 //!
-//! Parts: `folder` lists the files, `stream` decompresses and transcodes one, and `json`, `csv` and `parquet` split it
+//! Parts: `folder` lists the files of a `disk_tree` or a `bucket_tree`. `stream` decompresses and transcodes one, and `json`, `csv` and `parquet` split it
 //! into rows. `cell` and `column` read the values of a table, and `names` finds its columns. `notation` rewrites the
 //! numbers and dates of spreadsheets. `table_rows` turns rows into the payloads of a table, which heeds `text_signs`.
 
+mod bucket_tree;
 pub(crate) mod cell;
 pub(crate) mod column;
 mod csv;
+mod disk_tree;
 mod folder;
 mod json;
 pub(crate) mod names;
@@ -24,9 +26,11 @@ use std::rc::Rc;
 use anyhow::{Context, bail};
 use arrow_array::ArrayRef;
 
+pub use self::bucket_tree::BucketTree;
 use self::csv::CsvLayout;
 pub(crate) use self::csv::CsvTable;
-pub(crate) use self::folder::{InputFile, list_files};
+pub(crate) use self::disk_tree::DiskTree;
+pub(crate) use self::folder::{InputFile, InputFolder, list_files, list_folder};
 pub(crate) use self::json::{JsonLayout, JsonRows, members};
 pub(crate) use self::notation::ColumnKind;
 pub use self::notation::{DateOrder, DecimalMark, TableNotation};

@@ -27,7 +27,7 @@
 //! | [`schemas`] | schemas of Avro and Protobuf records: cache, object store, registry |
 //! | [`routing`] | finds the shard or the node for each key of a read |
 //! | [`state`] | plans and progress, shared between tasks |
-//! | `input` | rows of JSON, CSV and Parquet files |
+//! | [`input`] | folders on disks and in buckets; rows of JSON, CSV and Parquet files |
 //! | [`disk`] | the data folder |
 //! | [`telemetry`], [`tls`], [`convert`] | metrics, logs and traces; certificates; values as JSON and protobuf |
 
@@ -45,7 +45,7 @@ pub mod history;
 pub mod import;
 pub mod inference;
 pub mod ingest;
-mod input;
+pub mod input;
 mod joins;
 pub mod listening;
 pub mod machine;

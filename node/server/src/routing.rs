@@ -21,7 +21,7 @@ pub use featuregrid_actors::host::EntityLookup;
 use featuregrid_actors::host::{ShardHandle, ShardRead, ShardReadItem, ShardReadOutcome, ShardReadReply, ShardStatus};
 use featuregrid_actors::replicas::{ReplicaState, ReplicaView};
 use featuregrid_actors::shard::{ActorFacts, ResultSelection, ShardAssignment, ViewAnswer};
-use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::ids::{ControlIndex, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, RangePositions};
@@ -31,7 +31,7 @@ use featuregrid_protocol::time::Span;
 use futures_util::StreamExt as _;
 use futures_util::future::{OptionFuture, join_all, try_join_all};
 use futures_util::stream::FuturesUnordered;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -126,6 +126,7 @@ pub struct ReadRouter {
     recovery: Arc<RecoveryTracker>,
     visible: Arc<VisibleState>,
     table_handler: OnceLock<TableHandler>,
+    unsent_keys: Mutex<BTreeMap<ViewId, tables::UnsentKeys>>,
 }
 
 impl ReadRouter {
@@ -144,6 +145,7 @@ impl ReadRouter {
             recovery,
             visible,
             table_handler: OnceLock::new(),
+            unsent_keys: Mutex::default(),
         }
     }
 

@@ -1,4 +1,5 @@
-//! The I/O of sinks. `task` ticks the [`SinkEngine`] and performs its commands through `evaluation`, `model` and
+//! The I/O of sinks. `task` ticks the [`SinkEngine`] and performs its commands through `evaluation` with its
+//! `table_waits`, `model` and
 //! `destination`. `reads` logs served values, `dead_letters`, `resend` and `summary` serve the commands of
 //! operators.
 
@@ -11,6 +12,7 @@ mod model;
 mod reads;
 mod resend;
 pub mod summary;
+mod table_waits;
 mod task;
 
 use std::collections::BTreeMap;
@@ -27,6 +29,7 @@ use tokio::sync::oneshot;
 
 use self::connection::ConnectionSettings;
 pub use self::reads::ServedViews;
+pub use self::table_waits::{TableCatchUp, TableWaits};
 pub use self::task::SinkTask;
 use crate::cluster::peers::{ClusterMembers, SinkQuery};
 use crate::health::HealthMonitor;
@@ -62,6 +65,7 @@ pub struct SinkContext {
     /// That of the sources; `None` with the embedded log.
     pub kafka: Option<KafkaCluster>,
     pub registry: Option<RegistryClient>,
+    pub table_waits: TableWaits,
     /// The sinks that wait for the first load of a table.
     pub loading: Mutex<BTreeMap<String, ObstacleReporter>>,
 }

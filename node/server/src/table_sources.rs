@@ -11,6 +11,7 @@ use featuregrid_actors::tables::LoadError;
 use featuregrid_base::log::{EventLog, LogError, OpenLog};
 use featuregrid_kafka::{KafkaCluster, KafkaLog, SourceTopics, missing_topics};
 use featuregrid_object_store::settings::S3Options;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::{Plan, ViewPlan};
 use parking_lot::Mutex;
@@ -33,7 +34,10 @@ pub struct TableSources {
 impl TableSources {
     /// A log with the topic of a table, and the id of the source in that log.
     fn open_topic(&self, plan: &Plan, table: SourceId) -> Result<(Arc<dyn EventLog>, SourceId), LogError> {
-        let Some(cluster) = &self.kafka else { return Ok(((self.embedded)(plan)?, table)) };
+        let Some(cluster) = &self.kafka else {
+            let log = (self.embedded)(plan)?;
+            return embedded_source(&*log, plan, table).map(|source| (log, source));
+        };
         let topic = SourceTopics::one(&plan.sources[usize::from(table.0)].topic);
         Ok((Arc::new(KafkaLog::new(cluster, topic)?), SourceId(0)))
     }
@@ -54,7 +58,9 @@ impl TableSources {
     pub(crate) fn check(&self, plan: &Plan, table: &ViewPlan) -> Result<(), TableCheckError> {
         let source = plan.source_of(table);
         if let Some(files) = source.files() {
-            return FileSource::open(self, files).map_err(|error| TableCheckError::Missing(error.to_string()))?.check();
+            return FileSource::open(self, files)
+                .map_err(|error| TableCheckError::Missing(error.to_string()))?
+                .check(source);
         }
         let Some(cluster) = &self.kafka else { return Ok(()) };
         let state = TopicSource::open(self, plan, table.source).and_then(|mut topic| topic.state());
@@ -63,6 +69,21 @@ impl TableSources {
             _ => TableCheckError::Unavailable(error.to_string()),
         })
     }
+}
+
+/// The embedded log has partitions for each source, not for each topic. So a renamed table shares those of the last
+/// table before it that has records of its topic, or else those of the first one.
+fn embedded_source(log: &dyn EventLog, plan: &Plan, table: SourceId) -> Result<SourceId, LogError> {
+    let own = &plan.sources[usize::from(table.0)];
+    let shares_topic = |other: &SourceId| {
+        let other = &plan.sources[usize::from(other.0)];
+        own.level >= FormatLevel::FOUR && other.table.is_some() && other.files().is_none() && other.topic == own.topic
+    };
+    let mut sharing = (0..=table.0).map(SourceId).filter(shares_topic);
+    let first = sharing.next().unwrap_or(table);
+    let ends = log.ends(&log.partitions()?)?;
+    let has_records = |source: &SourceId| ends.0.iter().any(|(it, end)| it.source() == *source && *end > 0);
+    Ok(sharing.rfind(has_records).unwrap_or(first))
 }
 
 /// Why a table cannot be added.

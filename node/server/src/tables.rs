@@ -34,6 +34,8 @@ const REACH_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct NodeTables {
     context: Arc<BackfillContext>,
     loaders: Mutex<BTreeMap<SourceId, RunningLoader>>,
+    /// The name of the node whose loader has last answered a sink of this node.
+    loader_nodes: Mutex<BTreeMap<SourceId, String>>,
 }
 
 /// Starts and stops loaders until it is dropped.
@@ -56,7 +58,7 @@ impl Drop for TableTask {
 impl NodeTables {
     #[must_use]
     pub fn new(context: Arc<BackfillContext>) -> Arc<Self> {
-        let tables = Arc::new(Self { context, loaders: Mutex::default() });
+        let tables = Arc::new(Self { context, loaders: Mutex::default(), loader_nodes: Mutex::default() });
         let weak = Arc::downgrade(&tables);
         tables.context.router.set_table_handler(Box::new(move |request| {
             let tables = weak.upgrade();
@@ -141,7 +143,7 @@ impl NodeTables {
 
     async fn reach(&self, table: SourceId, end: Offset) -> bool {
         let log = self.context.table_logs.of(table);
-        if log.last().end < end && !log.refresh().await.is_ok_and(|last| last.end >= end) {
+        if log.end() < end && !log.refresh().await.is_ok_and(|last| last.end >= end) {
             return false;
         }
         let router = &self.context.router;

@@ -1,86 +1,135 @@
-//! Lets commands that work on local files take `s3://` URLs, by means of a temporary folder.
+//! Lets commands that work on local files take `s3://` and `s3a://` URLs, by means of a temporary folder. Everything
+//! here blocks.
 
+use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow};
+use featuregrid_actors::listing::FileTree as _;
+use featuregrid_actors::ports::ObjectKey;
+use featuregrid_base::background;
 use featuregrid_base::terminal::thousands;
 use featuregrid_object_store::UserBucket;
-use featuregrid_object_store::settings::S3Options;
+use featuregrid_object_store::settings::{S3Options, strip_s3_scheme};
+use featuregrid_server::input::BucketTree;
+use featuregrid_server::training::events::EventInput;
 use tempfile::TempDir;
 
 use super::backfill::ProgressLine;
 
-/// Has each object at BUCKET/KEY.
-pub(super) struct BucketFiles(TempDir);
+/// Has each object at BUCKET/KEY. Local files need no folder.
+#[derive(Default)]
+pub(super) struct BucketFiles(OnceCell<TempDir>);
+
+struct BucketAddress<'u> {
+    bucket: &'u str,
+    key: &'u str,
+    options: S3Options,
+}
+
+impl<'u> BucketAddress<'u> {
+    /// `None` for a local file. `flag` is for messages.
+    fn of(file: &'u Path, flag: &'static str) -> anyhow::Result<Option<Self>> {
+        let Some(rest) = file.to_str().and_then(strip_s3_scheme) else { return Ok(None) };
+        let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
+        let options = super::store::settings_from_url(&format!("s3://{bucket}"), flag)?.s3;
+        Ok(Some(Self { bucket, key, options }))
+    }
+
+    fn tree(&self) -> anyhow::Result<BucketTree> {
+        Ok(BucketTree::open(self.bucket, self.key, &self.options)?)
+    }
+}
+
+/// Whether a URL has objects, of which none is one of a cluster.
+pub(super) fn has_plain_files(url: &str, flag: &'static str) -> anyhow::Result<bool> {
+    let Some(address) = BucketAddress::of(url.as_ref(), flag)? else { return Ok(false) };
+    let tree = address.tree()?;
+    // The first request spares the listing of a whole store.
+    Ok(tree.find("control/", 1)?.is_empty()
+        && tree.files().is_ok_and(|files| files.iter().all(|file| ObjectKey::parse(&file.name).is_none())))
+}
 
 impl BucketFiles {
-    pub(super) fn new() -> anyhow::Result<Self> {
-        Ok(Self(tempfile::tempdir().context("cannot create a temporary folder; set TMPDIR")?))
+    /// Runs a command. Its error has the URLs in place of their paths.
+    pub(super) fn with<T>(command: impl FnOnce(&Self) -> anyhow::Result<T>) -> anyhow::Result<T> {
+        let files = Self::default();
+        command(&files).map_err(|error| {
+            let text = format!("{error:#}");
+            Some(files.with_urls(&text)).filter(|with_urls| *with_urls != text).map_or(error, |text| anyhow!(text))
+        })
     }
 
-    /// The path that stands for a file or a URL.
-    pub(super) fn path(&self, file: &str) -> PathBuf {
-        file.strip_prefix("s3://")
-            .map_or_else(|| file.trim_start_matches("file://").into(), |rest| self.0.path().join(rest))
-    }
-
-    /// Saves the objects of a URL at its path. `flag` is for messages.
-    pub(super) async fn download(&self, file: &str, flag: &'static str) -> anyhow::Result<PathBuf> {
-        if let Some((bucket, key, options)) = locate(file, flag)? {
-            let mut line = ProgressLine::default();
-            let mut bytes = 0;
-            let progress = |piece| {
-                bytes += piece;
-                line.show(|| format!("{} MiB of {file} are downloaded", thousands(bytes >> 20)));
-            };
-            featuregrid_object_store::download((bucket, key), &options, self.0.path(), progress).await?;
+    fn folder_of(&self, bucket: &str) -> anyhow::Result<PathBuf> {
+        if let Some(folder) = self.0.get() {
+            return Ok(folder.path().join(bucket));
         }
-        Ok(self.path(file))
+        let folder = tempfile::tempdir().context("cannot create a temporary folder; set TMPDIR")?;
+        Ok(self.0.get_or_init(|| folder).path().join(bucket))
+    }
+
+    /// The local path of a file, a folder or a URL. It saves the objects of a URL there.
+    pub(super) fn download(&self, file: impl AsRef<Path>, flag: &'static str) -> anyhow::Result<PathBuf> {
+        let file = file.as_ref();
+        let Some(address) = BucketAddress::of(file, flag)? else {
+            return Ok(file.to_str().and_then(|url| url.strip_prefix("file://")).map_or(file, Path::new).to_owned());
+        };
+        let folder = self.folder_of(address.bucket)?;
+        let path = folder.join(address.key.trim_end_matches('/'));
+        let mut line = ProgressLine::default();
+        let mut bytes = 0;
+        address.tree()?.download(&folder, |piece| {
+            bytes += piece;
+            line.show(|| format!("{} MiB of {} are downloaded", thousands(bytes >> 20), file.display()));
+        })?;
+        Ok(path)
+    }
+
+    /// For an argument of `--events` that names files: PATH, or SOURCE=PATH.
+    pub(super) fn download_events(&self, argument: &str) -> anyhow::Result<EventInput> {
+        let named = argument.split_once('=').filter(|(source, _)| !source.contains('/'));
+        let (source, file) = argument.split_at(named.map_or(0, |(source, _)| source.len() + 1));
+        Ok(EventInput::File(format!("{source}{}", self.download(file, "--events")?.display())))
     }
 
     /// For a URL, checks the credentials before any work is done, and creates the folder of its path.
-    pub(super) async fn prepare_upload<'u>(
+    pub(super) fn prepare_upload<'u>(
         &self,
-        file: &'u str,
+        file: &'u Path,
         flag: &'static str,
     ) -> anyhow::Result<Option<PendingUpload<'u>>> {
-        let Some((bucket, key, options)) = locate(file, flag)? else { return Ok(None) };
+        let Some(BucketAddress { bucket, key, options }) = BucketAddress::of(file, flag)? else { return Ok(None) };
         anyhow::ensure!(
             key.split('/').all(|part| !matches!(part, "" | "." | "..")),
-            "{flag} {file}: it names no file; write s3://BUCKET/FOLDER/NAME.parquet"
+            "{flag} {}: it names no file; write s3://BUCKET/FOLDER/NAME.parquet",
+            file.display()
         );
-        let path = self.path(file);
+        let path = self.folder_of(bucket)?.join(key);
         std::fs::create_dir_all(path.parent().unwrap_or(Path::new("/")))?;
-        Ok(Some(PendingUpload { bucket: UserBucket::open(bucket, &options).await?, key, path }))
+        let bucket = background::handle().block_on(UserBucket::open(bucket, &options))?;
+        Ok(Some(PendingUpload { bucket, key, path }))
     }
 
-    /// A message with the URLs in place of their paths.
-    pub(super) fn with_urls(&self, text: &str) -> String {
-        text.replace(&format!("{}/", self.0.path().display()), "s3://")
+    /// Puts the URLs in place of their paths.
+    pub(super) fn restore_urls(&self, messages: &mut [String]) {
+        messages.iter_mut().for_each(|message| *message = self.with_urls(message));
     }
 
-    /// Like [`Self::with_urls`]. An error that names no such path stays as it is.
-    pub(super) fn error_with_urls(&self, error: anyhow::Error) -> anyhow::Error {
-        let text = format!("{error:#}");
-        Some(self.with_urls(&text)).filter(|with_urls| *with_urls != text).map_or(error, |text| anyhow!(text))
+    fn with_urls(&self, text: &str) -> String {
+        let Some(folder) = self.0.get() else { return text.to_owned() };
+        text.replace(&format!("{}/", folder.path().display()), "s3://")
     }
 }
 
 pub(super) struct PendingUpload<'u> {
     bucket: UserBucket,
     key: &'u str,
-    path: PathBuf,
+    /// Where the command writes the file.
+    pub(super) path: PathBuf,
 }
 
 impl PendingUpload<'_> {
-    pub(super) async fn run(self) -> anyhow::Result<()> {
-        Ok(self.bucket.upload(self.key, std::fs::read(&self.path)?).await?)
+    pub(super) fn run(self) -> anyhow::Result<()> {
+        Ok(background::handle().block_on(self.bucket.upload(self.key, std::fs::read(&self.path)?))?)
     }
-}
-
-/// The bucket, the key and the access settings of a URL; `None` for a local file.
-fn locate<'u>(file: &'u str, flag: &'static str) -> anyhow::Result<Option<(&'u str, &'u str, S3Options)>> {
-    let Some(rest) = file.strip_prefix("s3://") else { return Ok(None) };
-    let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
-    Ok(Some((bucket, key, super::store::settings_from_url(&format!("s3://{bucket}"), flag)?.s3)))
 }

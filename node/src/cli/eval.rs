@@ -8,10 +8,10 @@ use std::sync::Arc;
 use featuregrid_actors::training::TrainingMode;
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_server::files;
-use featuregrid_server::training::events::EventInput;
 use featuregrid_server::training::spine::Spine;
 use featuregrid_server::training::{evaluate, table};
 
+use super::bucket_files::BucketFiles;
 use super::event_files::EventFileArguments;
 use super::output::print_warnings;
 
@@ -20,7 +20,8 @@ use super::output::print_warnings;
 pub(super) struct EvalArguments {
     /// The definitions (YAML).
     definitions: PathBuf,
-    /// Events: a file (JSON, CSV or Parquet) or a folder; with several sources SOURCE=FILE. May be repeated.
+    /// Events: a file (JSON, CSV or Parquet) or a folder, local or s3://BUCKET/KEY; with several sources SOURCE=FILE. May
+    /// be repeated.
     #[arg(long, required = true)]
     events: Vec<String>,
     /// What to evaluate, in the same formats: join keys, `as_of` (RFC 3339, or seconds or milliseconds since 1970), and
@@ -34,10 +35,15 @@ pub(super) struct EvalArguments {
 pub(super) fn run(arguments: &EvalArguments) -> anyhow::Result<ExitCode> {
     let plan = Arc::new(files::plan(&arguments.definitions)?);
     let options = arguments.files.options(&plan, TrainingMode::AsHappened)?;
-    let mut spine = Spine::read_without_cutoffs(&arguments.spine, &plan, options.memory, &options.notation)?;
-    spine.added.has_full_names = arguments.files.full_names;
-    let events: Vec<EventInput> = arguments.events.iter().cloned().map(EventInput::File).collect();
-    let set = evaluate(&plan, spine, &events, options)?;
+    let set = BucketFiles::with(|files| {
+        let spine = files.download(&arguments.spine, "--spine")?;
+        let mut spine = Spine::read_without_cutoffs(&spine, &plan, options.memory, &options.notation)?;
+        spine.added.has_full_names = arguments.files.full_names;
+        let events = arguments.events.iter().map(|given| files.download_events(given));
+        let mut set = evaluate(&plan, spine, &events.collect::<Result<Vec<_>, _>>()?, options)?;
+        files.restore_urls(&mut set.report.warnings);
+        Ok(set)
+    })?;
     table::print(&plan, &set, std::io::stdout().lock())?;
     print_warnings(&set.report.warnings);
     let PartitionCounters { records, late, dead_lettered, tombstones, unmatched, routed, views } = set.report.counters;

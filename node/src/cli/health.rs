@@ -17,6 +17,7 @@ use featuregrid_server::training::{DecimalMark, TableNotation};
 use serde_json::{Value as Json, json};
 use tonic::{Code, Status};
 
+use super::bucket_files::BucketFiles;
 use super::exit_code;
 use super::output::{OutputFormat, print_warnings, table};
 
@@ -74,7 +75,10 @@ pub(super) async fn run(arguments: HealthArguments) -> anyhow::Result<ExitCode> 
     let described = client::connect(&address, Duration::ZERO).await?.describe(v1::DescribeRequest {}).await;
     let description = described.map_err(message)?.into_inner().description.unwrap_or_default();
     let notation = TableNotation { decimal_mark, ..TableNotation::default() };
-    let profiled = file.map(|file| reference::profile(&description, &file, &views, &notation)).transpose()?;
+    let profile = |file: PathBuf| {
+        BucketFiles::with(|files| reference::profile(&description, &files.download(file, "FILE")?, &views, &notation))
+    };
+    let profiled = tokio::task::block_in_place(|| file.map(profile)).transpose()?;
     let profiles = profiled.as_ref().map(codec::encode).transpose()?.unwrap_or_default();
     admin.set_health_reference(v1::SetHealthReferenceRequest { profiles, clear }).await.map_err(message)?;
     let (rows, features): (_, Vec<_>) = profiled

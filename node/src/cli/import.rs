@@ -178,16 +178,15 @@ async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedFiles> {
         registry: arguments.format.registry(&plan)?,
         notation: arguments.format.notation(),
     };
-    let downloads = BucketFiles::new()?;
-    let mut paths = Vec::new();
-    for file in &arguments.files {
-        paths.push(downloads.download(file, "FILES").await?);
-    }
-    let mut line = ProgressLine::default();
-    let progress = |rows| line.show(|| format!("{} rows are read", thousands(rows)));
-    let read = tokio::task::block_in_place(|| PreparedImport::read(&Arc::new(plan), source, paths, &options, progress));
-    let mut prepared = read.map_err(|error| downloads.error_with_urls(error))?;
-    prepared.warnings.iter_mut().for_each(|warning| *warning = downloads.with_urls(warning));
+    let read = |downloads: &BucketFiles| {
+        let paths = arguments.files.iter().map(|file| downloads.download(file, "FILES")).collect::<Result<_, _>>()?;
+        let mut line = ProgressLine::default();
+        let progress = |rows| line.show(|| format!("{} rows are read", thousands(rows)));
+        let mut prepared = PreparedImport::read(&Arc::new(plan), source, paths, &options, progress)?;
+        downloads.restore_urls(&mut prepared.warnings);
+        Ok(prepared)
+    };
+    let prepared = tokio::task::block_in_place(|| BucketFiles::with(read))?;
     Ok(PreparedFiles { prepared, from, allowed_lateness })
 }
 

@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
@@ -16,13 +16,14 @@ use featuregrid_server::inference::{self, InferenceOptions, InferredDefinitions,
 use serde_json::Value;
 
 use super::ReportFormat;
+use super::bucket_files::BucketFiles;
 use super::event_files::FileFormatArguments;
 use super::output::print_warnings;
 
 /// `featuregrid init`
 #[derive(Debug, clap::Args)]
 pub(super) struct InitArguments {
-    /// Event file (JSON, CSV or Parquet) or folder; with --brokers, a topic.
+    /// Event file (JSON, CSV or Parquet) or folder, local or s3://BUCKET/KEY; with --brokers, a topic.
     #[arg(value_name = "FILE|TOPIC")]
     input: String,
     /// File to write, which must not exist; `-` is stdout.
@@ -88,11 +89,13 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
         let settings = KafkaSettings::parse(arguments.kafka_settings.iter().map(String::as_str))?;
         inference::from_topic(&KafkaCluster::new(brokers, settings)?, input, &options)?
     } else {
-        ensure!(
-            Path::new(input).exists(),
-            "{input}: there is no such file; if it is a topic, add `--brokers HOST:PORT`"
-        );
-        inference::from_file(Path::new(input), &options)?
+        BucketFiles::with(|files| {
+            let path = files.download(input, "FILE")?;
+            ensure!(path.exists(), "{input}: there is no such file; if it is a topic, add `--brokers HOST:PORT`");
+            let mut inferred = inference::from_file(&path, &options)?;
+            files.restore_urls(&mut inferred.warnings);
+            Ok(inferred)
+        })?
     };
     print_warnings(&inferred.warnings);
     if !to_stdout {

@@ -12,6 +12,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use featuregrid_actors::training::TrainingMode;
 use featuregrid_base::say;
+use featuregrid_object_store::settings::strip_s3_scheme;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_server::files;
@@ -28,7 +29,7 @@ use serde_json::json;
 
 use self::parent::{ParentProcessArguments, error_report};
 use self::steps::StepArguments;
-use super::bucket_files::BucketFiles;
+use super::bucket_files::{BucketFiles, PendingUpload, has_plain_files};
 use super::event_files::EventFileArguments;
 use super::output::print_warnings;
 use super::{ReportFormat, duration};
@@ -40,7 +41,7 @@ pub(super) struct TrainingSetArguments {
     definitions: PathBuf,
     /// Event files (JSON, CSV or Parquet) or folders, or the object store of a cluster with its event history.
     ///
-    /// With several sources write SOURCE=FILE. An object store is s3://BUCKET/PREFIX or file:///FOLDER and has the
+    /// With several sources write SOURCE=FILE. Files are local or s3://BUCKET/KEY. An object store is s3://BUCKET/PREFIX or file:///FOLDER and has the
     /// events of all sources; TABLE=FILE then takes the place of the history of that table.
     #[arg(long, required = true, num_args = 1..)]
     events: Vec<String>,
@@ -115,9 +116,12 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
     if arguments.step.step.is_some() {
         return run_step(arguments, plan, options);
     }
-    let build = |(spine, output): (&Path, &Path)| {
+    let (set, findings) = BucketFiles::with(|files| {
+        let upload = files.prepare_upload(&arguments.output, "--output")?;
+        let output = upload.as_ref().map_or(&*arguments.output, |upload| &upload.path);
+        let spine = &*files.download(&arguments.spine, "--spine")?;
         let mut rows = arguments.read_spine(&plan, &options, (spine, output))?;
-        let events = arguments.events()?;
+        let events = arguments.events(Some(files))?;
         let inputs = [&arguments.definitions].into_iter().chain(&arguments.compare).map(PathBuf::as_path);
         table::check_is_no_input(output, inputs.chain([spine]).chain(events.iter().filter_map(|it| it.path(&plan))))?;
         let mut findings = arguments.checks().find(&plan, &rows, &events, known)?;
@@ -127,28 +131,12 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
         let plan = Arc::new(past.apply(&plan));
         let earlier = findings.passes.drain(..).map(|pass| EarlierPlan::of(pass, &plan, &events));
         let earlier = earlier.collect::<anyhow::Result<Vec<_>>>()?;
-        let set = build_with_progress(&plan, &earlier, rows, &events, options.clone(), &progress)?;
+        let mut set = build_with_progress(&plan, &earlier, rows, &events, options.clone(), &progress)?;
         table::write(&set, output)?;
-        anyhow::Ok((set, findings))
-    };
-    let (set, findings) =
-        match [&arguments.spine, &arguments.output].map(|path| path.to_str().filter(|it| it.starts_with("s3://"))) {
-            [None, None] => build((&arguments.spine, &arguments.output))?,
-            [spine, output] => {
-                let files = BucketFiles::new()?;
-                let runtime = tokio::runtime::Runtime::new()?;
-                let upload =
-                    output.map(|url| runtime.block_on(files.prepare_upload(url, "--output"))).transpose()?.flatten();
-                let spine = spine.map(|url| runtime.block_on(files.download(url, "--spine"))).transpose()?;
-                let output = output.map(|url| files.path(url));
-                let paths =
-                    (&**spine.as_ref().unwrap_or(&arguments.spine), &**output.as_ref().unwrap_or(&arguments.output));
-                let (mut set, findings) = build(paths).map_err(|error| files.error_with_urls(error))?;
-                set.report.warnings.iter_mut().for_each(|warning| *warning = files.with_urls(warning));
-                upload.map(|upload| runtime.block_on(upload.run())).transpose()?;
-                (set, findings)
-            }
-        };
+        files.restore_urls(&mut set.report.warnings);
+        upload.map(PendingUpload::run).transpose()?;
+        Ok((set, findings))
+    })?;
     let found = arguments.compare.as_deref().map(|path| compare(&set, path)).transpose()?;
     print(arguments.report, &set.report, found.as_ref(), &findings);
     // Freeing the values one by one would only delay the end of the process.
@@ -172,7 +160,7 @@ fn run_step(arguments: &TrainingSetArguments, plan: Arc<Plan>, options: Training
     };
     let task = StepTask {
         plan,
-        events: &arguments.events()?,
+        events: &arguments.events(None)?,
         options: options.clone(),
         checks: arguments.checks(),
         spine: &|plan| arguments.read_spine(plan, &options, (&arguments.spine, &arguments.output)),
@@ -206,8 +194,9 @@ impl TrainingSetArguments {
         table::check(plan, &spine, output).map(|()| spine)
     }
 
-    fn events(&self) -> anyhow::Result<Vec<EventInput>> {
-        self.events.iter().map(|given| events(given, self.allow_gap)).collect()
+    /// A step has no `files`, because each of its tasks would download them.
+    fn events(&self, files: Option<&BucketFiles>) -> anyhow::Result<Vec<EventInput>> {
+        self.events.iter().map(|given| events(given, self.allow_gap, files)).collect()
     }
 
     fn checks(&self) -> HistoryChecks {
@@ -222,16 +211,25 @@ impl TrainingSetArguments {
     }
 }
 
-fn events(given: &str, allow_gap: bool) -> anyhow::Result<EventInput> {
+fn events(given: &str, allow_gap: bool, files: Option<&BucketFiles>) -> anyhow::Result<EventInput> {
     let has_folder = |name| Path::new(given).join(name).is_dir();
+    let as_files = || files.map_or_else(|| Ok(EventInput::File(given.to_owned())), |it| it.download_events(given));
     let url = match given {
-        _ if given.starts_with("s3://") || given.starts_with("file://") => given.to_owned(),
+        _ if strip_s3_scheme(given).is_some() || given.starts_with("file://") => given.to_owned(),
         _ if has_folder("control") && has_folder("lease") => {
             format!("file://{}", std::path::absolute(given)?.display())
         }
-        _ => return Ok(EventInput::File(given.to_owned())),
+        _ => return as_files(),
     };
-    let mut reader = HistoryReader::open(&super::store::settings_from_url(&url, "--events")?)?;
+    let mut reader = match super::store::settings_from_url(&url, "--events") {
+        Ok(settings) => HistoryReader::open(&settings)?,
+        // The key of a file may have characters that the prefix of a store may not have.
+        Err(_) if files.is_some() && has_plain_files(given, "--events")? => return as_files(),
+        Err(error) => return Err(error),
+    };
+    if files.is_some() && has_plain_files(given, "--events")? {
+        return as_files();
+    }
     reader.allow_gap = allow_gap;
     Ok(EventInput::History(reader))
 }

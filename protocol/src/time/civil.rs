@@ -6,7 +6,7 @@ use jiff::civil::DateTime;
 use jiff::fmt::strtime;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 
-use super::{Timestamp, zone};
+use super::{Timestamp, cycle, zone};
 
 /// Reads an ISO 8601 date, with or without a time of day, in a zone.
 #[must_use]
@@ -33,19 +33,28 @@ pub fn parse_exported(text: &str) -> Option<Timestamp> {
 #[must_use]
 pub fn parse_pattern(text: &str, pattern: &str, zone: Option<&str>) -> Option<Timestamp> {
     let parsed = strtime::parse(pattern, text).ok()?;
-    if parsed.iana_time_zone().is_some() {
-        return Some(floor(parsed.to_zoned_with(&TimeZoneDatabase::bundled()).ok()?.timestamp()));
-    }
-    if parsed.offset().is_some() || parsed.timestamp().is_some() {
-        return parsed.to_timestamp().ok().map(floor);
-    }
-    in_zone(parsed.to_datetime().ok()?, zone?)
+    let exact = match parsed.iana_time_zone() {
+        Some(_) => parsed.to_zoned_with(&TimeZoneDatabase::bundled()).map(|zoned| zoned.timestamp()),
+        None if parsed.offset().is_some() || parsed.timestamp().is_some() => parsed.to_timestamp(),
+        None => return in_zone(parsed.to_datetime().ok()?, zone?),
+    };
+    exact.ok().map(cycle::floor).or_else(|| {
+        let local = parsed.to_datetime().ok().filter(|local| local.year() == cycle::LAST_YEAR)?;
+        cycle::in_zone(local, &parsed.offset().map(TimeZone::fixed).or_else(|| zone::find(parsed.iana_time_zone()?))?)
+    })
+}
+
+/// What the clocks of the zone show, and the years to add to that. `None` if the time cannot be written.
+#[must_use]
+pub fn local_parts(time: Timestamp, zone: &TimeZone) -> Option<(DateTime, i16)> {
+    cycle::split(time).map(|(same, years)| (zone.to_datetime(same), years))
 }
 
 /// The time at which the clocks of the zone show what those of UTC show at `time`.
 #[must_use]
 pub fn as_local(time: Timestamp, zone: &str) -> Option<Timestamp> {
-    in_zone(TimeZone::UTC.to_datetime(jiff::Timestamp::from_microsecond(time.0).ok()?), zone)
+    let (local, years) = local_parts(time, &TimeZone::UTC)?;
+    in_zone(local.with().year(local.year() + years).build().ok()?, zone)
 }
 
 /// Writes a time by a pattern. `None` if the pattern is invalid.
@@ -56,9 +65,5 @@ pub fn format(time: Timestamp, pattern: &str, zone: &str) -> Option<String> {
 }
 
 fn in_zone(local: DateTime, zone: &str) -> Option<Timestamp> {
-    zone::find(zone)?.to_timestamp(local).ok().map(floor)
-}
-
-fn floor(time: jiff::Timestamp) -> Timestamp {
-    Timestamp(time.as_nanosecond().div_euclid(1_000) as i64)
+    cycle::in_zone(local, &zone::find(zone)?)
 }

@@ -66,9 +66,9 @@ impl TimeUnit {
     #[must_use]
     pub fn timestamp(self, count: i64) -> Option<Timestamp> {
         match self {
-            Self::Nanos => printable(count.div_euclid(1_000)),
+            Self::Nanos => Timestamp::from_micros(count.div_euclid(1_000)),
             Self::Excel => Self::Days.timestamp(count.checked_sub(EXCEL_EPOCH_DAYS)?),
-            _ => printable(count.checked_mul(self.nanos() / 1_000)?),
+            _ => Timestamp::from_micros(count.checked_mul(self.nanos() / 1_000)?),
         }
     }
 }
@@ -88,7 +88,7 @@ pub fn parse(text: &str, unit: Option<TimeUnit>) -> Option<Timestamp> {
     if unit == Some(TimeUnit::Excel) {
         // Spreadsheets keep milliseconds, and print the fraction of the day rounded.
         let time = parse(text, Some(TimeUnit::Days))? - Span::seconds(EXCEL_EPOCH_DAYS * 86_400);
-        return printable((time + Span(500)).floor(Span::millis(1)).0);
+        return Timestamp::from_micros((time + Span(500)).floor(Span::millis(1)).0);
     }
     let text = number::shortest(text)?;
     let (whole, fraction) = text.split_once('.').unwrap_or((&text, "0"));
@@ -97,7 +97,7 @@ pub fn parse(text: &str, unit: Option<TimeUnit>) -> Option<Timestamp> {
     let fraction = &fraction[..fraction.len().min(FRACTION_DIGITS)];
     let sign = if text.starts_with('-') { -1 } else { 1 };
     let part = (sign * fraction.parse::<i128>().ok()? * nanos).div_euclid(10i128.pow(fraction.len() as u32));
-    printable(whole.checked_mul(nanos)?.checked_add(part)?.div_euclid(1_000).try_into().ok()?)
+    Timestamp::from_micros(whole.checked_mul(nanos)?.checked_add(part)?.div_euclid(1_000).try_into().ok()?)
 }
 
 /// `before 1980` or `after 2069`, unless the time is plausible.
@@ -117,8 +117,4 @@ pub fn plausible_settings(count: i64) -> Option<String> {
     }
     let unit = TimeUnit::ALL.into_iter().find(|unit| is_plausible(unit.timestamp(count)))?;
     Some(format!("type: timestamp({})", unit.name()))
-}
-
-fn printable(micros: i64) -> Option<Timestamp> {
-    jiff::Timestamp::from_microsecond(micros).is_ok().then_some(Timestamp(micros))
 }

@@ -29,3 +29,26 @@ proptest! {
         prop_assert!(floored <= ts && ts - floored < hop && floored.rem_euclid(hop) == 0);
     }
 }
+
+#[test]
+fn every_time_of_the_year_9999_is_a_value() {
+    let end = "9999-12-31T23:59:59Z";
+    let time = Timestamp::parse(end).unwrap();
+    assert_eq!((time.0, time.to_string().as_str()), (253_402_300_799_000_000, end));
+    for read in [
+        Timestamp::from_millis(253_402_300_799_000),
+        epoch::TimeUnit::Seconds.timestamp(253_402_300_799),
+        civil::parse("9999-12-31 23:59:59", "UTC"),
+        civil::parse_exported("9999-12-31 23:59:59 UTC"),
+        civil::parse_exported("9999-12-31 22:59:59 -0100"),
+        civil::parse_pattern("31.12.9999 22:59:59 -0100", "%d.%m.%Y %T %z", None),
+        civil::as_local(time, "UTC"),
+    ] {
+        assert_eq!(read, Some(time));
+    }
+    assert_eq!(civil::parse("9999-12-31", "Europe/Berlin").unwrap().to_string(), "9999-12-30T23:00:00Z");
+    assert_eq!(Timestamp::parse("9999-12-31T23:59:59-08:00"), Ok(Timestamp::LATEST));
+    assert_eq!(Timestamp::from_micros(Timestamp::LATEST.0 + 1), None);
+    assert!(Timestamp::parse("9999-12-32T00:00:00Z").is_err());
+    assert_eq!(Timestamp::LATEST_OF_LEVEL_THREE, cycle::floor(jiff::Timestamp::MAX));
+}

@@ -299,7 +299,9 @@ fn occurrences<'t>(text: &'t str, part: &'t str) -> impl Iterator<Item = usize> 
 
 /// A part of the date and time in a zone, counted year by year; `None` outside the years 1 to 9999.
 fn calendar(part: DatePart, name: &str, at: Timestamp) -> Option<i128> {
-    let timestamp = jiff::Timestamp::from_microsecond(at.0).ok()?;
+    // No zone changes its offset on the last two days of 9999.
+    let in_range = if at <= Timestamp::LATEST { at.0.min(jiff::Timestamp::MAX.as_second() * 1_000_000) } else { at.0 };
+    let timestamp = jiff::Timestamp::from_microsecond(in_range).ok()?;
     let offset = i64::from(zone::find(name)?.to_offset(timestamp).seconds());
     let seconds = at.0.div_euclid(1_000_000) + offset;
     let days = seconds.div_euclid(86_400);

@@ -93,5 +93,5 @@ pub(crate) fn since_1970(text: &str, unit: Option<TimeUnit>) -> Option<Timestamp
     let scaled = digits * nanos;
     let divisor = BigInt::from(10u8).pow(places + 3);
     let micros = i64::try_from(&scaled / &divisor - u8::from(&scaled % &divisor < BigInt::ZERO)).ok()?;
-    jiff::Timestamp::from_microsecond(micros).is_ok().then_some(Timestamp(micros))
+    (jiff::Timestamp::MIN.as_microsecond()..253_402_300_800_000_000).contains(&micros).then_some(Timestamp(micros))
 }

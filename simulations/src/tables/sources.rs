@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use featuregrid_actors::tables::{SourceFile, TopicOffsets, TopicState};
+use featuregrid_actors::listing::SourceFile;
+use featuregrid_actors::tables::{TopicOffsets, TopicState};
 use featuregrid_protocol::ids::{Offset, TopicId};
 use featuregrid_protocol::time::{Span, Timestamp};
 use serde_json::json;

@@ -5,10 +5,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use featuregrid_actors::decode::RawRecord;
+use featuregrid_actors::listing::{FolderListing, SourceFile};
 use featuregrid_actors::schemas::NeededSchema;
 use featuregrid_actors::shard::StoredKey;
 use featuregrid_actors::tables::{
-    FileShape, LoadError, LoadMode, LoaderPorts, SourceFile, TableLoader, TopicFingerprints, TopicOffsets, TopicState,
+    FileShape, LoadError, LoadMode, LoaderPorts, TableLoader, TopicFingerprints, TopicOffsets, TopicState,
 };
 use featuregrid_protocol::definition::compile;
 use featuregrid_protocol::ids::{ControlIndex, Offset};
@@ -277,8 +278,9 @@ impl LoaderPorts for SimPorts<'_> {
         Ok(())
     }
 
-    fn files(&self) -> Result<Vec<SourceFile>, LoadError> {
-        Ok(self.world.borrow().exports.0.values().map(|(file, _)| file.clone()).collect())
+    fn files(&self) -> Result<FolderListing, LoadError> {
+        let files: Vec<_> = self.world.borrow().exports.0.values().map(|(file, _)| file.clone()).collect();
+        Ok(FolderListing::of_plain_files(&files))
     }
 
     fn read_file(

@@ -1,13 +1,14 @@
 //! Describes a value that does not have the wanted type, and suggests a setting that would read it.
 
 use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
 use featuregrid_protocol::limits::{TABLE_ROW_BYTES_MAX, TABLE_TEXT_BYTES_MAX};
-use featuregrid_protocol::number::{self, SCALE_MAX, WIDE_DIGITS};
+use featuregrid_protocol::number::{self, NumericDomain, SCALE_MAX, WIDE_DIGITS};
 use featuregrid_protocol::plan::FieldKind;
 use featuregrid_protocol::plan::{ErrorPolicy, NULL_SPELLINGS, SourcePlan};
 use featuregrid_protocol::plan::{FieldEncoding, FieldPlan, FieldRules, ReadingVersion};
-use featuregrid_protocol::time::{civil, epoch};
+use featuregrid_protocol::time::{Timestamp, civil, epoch};
 
 use super::one_line;
 use crate::decode::encoding::bytes_of;
@@ -43,6 +44,10 @@ pub(super) fn describe(field: &FieldPlan, fault: &FieldFault) -> String {
             let found =
                 length.map_or_else(|| "is no list of finite numbers".to_owned(), |it| format!("has {it} numbers"));
             format!("{found}, but the type is vector({dimension})")
+        }
+        (FaultKind::KeyType, _) => {
+            let kind = if field.kind == Some(FieldKind::Number(NumericDomain::Int)) { "int" } else { "number" };
+            format!("is no {kind}, as this key must be; {}", key_advice(value))
         }
         (FaultKind::LongText, _) => format!("is longer than {TABLE_TEXT_BYTES_MAX} bytes, the limit of a table"),
         (FaultKind::LargeRow, _) => format!("makes the row larger than {TABLE_ROW_BYTES_MAX} bytes, the limit"),
@@ -123,6 +128,15 @@ fn advice(value: &DecodedField<'_>, of: ValueType, rules: &FieldRules) -> Option
     Some(advice.to_owned())
 }
 
+fn key_advice(value: &DecodedField<'_>) -> &'static str {
+    match value.text().unwrap_or_default().as_bytes() {
+        [b'{' | b'[', ..] => "it is JSON, so name the member with `path`, as in { from: key, path: id, type: int }",
+        [b'"', ..] => "it is in JSON quotes, so write it without them, or take it from the payload",
+        bytes if bytes.iter().any(u8::is_ascii_control) => "big-endian numbers need encoding: binary",
+        _ => "correct it, or declare type: text",
+    }
+}
+
 /// Words such as `none` and `NULL` are valid base64 too.
 fn resembles_base64(text: &str) -> bool {
     let is_word = text.bytes().skip(1).all(|byte| byte.is_ascii_lowercase()) || text == "NULL";
@@ -134,7 +148,9 @@ fn time_advice(value: &DecodedField<'_>, rules: &FieldRules) -> Option<String> {
         return Some("extend the path to a value inside it".to_owned());
     }
     let text = value.text().filter(|text| !text.is_empty())?;
-    Some(if let Some(pattern) = &rules.pattern {
+    Some(if value.timestamp(rules, FormatLevel::NEWEST).is_some_and(|time| time > Timestamp::LATEST_OF_LEVEL_THREE) {
+        "the last day of 9999 needs `featuregrid upgrade`".to_owned()
+    } else if let Some(pattern) = &rules.pattern {
         format!("it does not match the pattern {pattern:?}")
     } else if let Some(number) = number::shortest(&text) {
         let settings = epoch::plausible_settings(number.split('.').next()?.parse().ok()?);

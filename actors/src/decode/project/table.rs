@@ -1,14 +1,16 @@
 //! Turns the fields of a table's record into a version of its row.
 
 use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::{TABLE_ROW_BYTES_MAX, TABLE_TEXT_BYTES_MAX};
-use featuregrid_protocol::plan::{ErrorPolicy, FieldSlot, TableRow, TableValue};
+use featuregrid_protocol::number::{self, NumericDomain};
+use featuregrid_protocol::plan::{ErrorPolicy, FieldKind, FieldSlot, TableRow, TableValue};
 use featuregrid_protocol::row::{RESTORED_ROW, RowBatch, RowHead, pack_value, row_words};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::Value;
 
-use super::{Condition, ProjectionInput, ProjectionOutcome, ViewProjector, WrongType, holds};
+use super::{CompiledKeyPart, Condition, ProjectionInput, ProjectionOutcome, ViewProjector, WrongType, holds};
 use crate::decode::fault::{FaultKind, FieldFaults};
 use crate::decode::field::DecodedField;
 use crate::decode::typed::{RecordCells, RequiredCells};
@@ -86,7 +88,10 @@ impl ViewProjector {
         self.row.clear();
         match change {
             RowChange::Delete(Some(key)) => key.clone_into(&mut self.key),
-            _ => self.encode_key(cells, event).inspect_err(|_| self.key.clear())?,
+            _ => {
+                let encoded = self.encode_key(cells, event).and_then(|()| self.check_key_types(cells, event));
+                encoded.inspect_err(|_| self.key.clear())?;
+            }
         }
         let (RowChange::Put(checksum) | RowChange::Restore { checksum, .. }) = change else { return Ok(()) };
         if self.table.delete_if.as_ref().map_or(Ok(false), |it| holds(it, &self.inputs, cells, event))? {
@@ -117,6 +122,21 @@ impl ViewProjector {
             self.row.extend([RESTORED_ROW as i64, since.0]);
         }
         self.row.extend(row_words(checksum, &packed));
+        Ok(())
+    }
+
+    /// No read would find a row whose key is declared as a number, and is none.
+    fn check_key_types(&self, cells: &mut RecordCells<'_>, event: &ProjectionInput<'_>) -> Result<(), WrongType> {
+        for part in self.keys.iter().filter(|_| event.source.level >= FormatLevel::FOUR) {
+            let CompiledKeyPart::Field(slot) = *part else { continue };
+            let field = &event.source.fields[slot];
+            let may_have_fraction = field.kind != Some(FieldKind::Number(NumericDomain::Int));
+            let fits = |key: &str| number::shortest(key).is_some_and(|it| may_have_fraction || !it.contains('.'));
+            if field.scale().is_some() && !event.fields[slot].key(field).is_some_and(|key| fits(&key)) {
+                cells.faults.add(slot, FaultKind::KeyType, event.fields);
+                return Err(WrongType::REJECTS);
+            }
+        }
         Ok(())
     }
 }

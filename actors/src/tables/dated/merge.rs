@@ -8,8 +8,8 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::scope::LoadScope;
 use crate::decode::RecordHeaders;
+use crate::listing::path_below;
 use crate::tables::compare::deletion;
-use crate::tables::listing::path_below;
 use crate::tables::ports::{LoadError, RecordSort};
 use crate::tables::spool::{KeyVisitor, RowEffect, SpooledRecord, record_bytes};
 use crate::tables::survey::SurveyedFile;

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use featuregrid_protocol::ids::Offset;
-use featuregrid_protocol::plan::DatedRows;
+use featuregrid_protocol::plan::{DatedRows, PathStep, folded_name};
 use featuregrid_protocol::table_log::{LoadedFile, LoggedVersions, PathHash, TableLedger, TimeRange};
-use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::time::{Span, Timestamp, civil, epoch};
 
 use crate::tables::files::entry;
 use crate::tables::survey::SurveyedFile;
@@ -53,7 +53,7 @@ impl LoadScope {
             has_names: loader.has_ledger(),
         };
         scope.add_listed(ledger, files, loader.head.end);
-        scope.add_gone(ledger, files, loader.head.end);
+        scope.add_gone(loader, ledger, files);
         if is_whole {
             ledger.files.values_mut().for_each(|file| file.versions = 0);
             ledger.versions =
@@ -103,11 +103,16 @@ impl LoadScope {
         }
     }
 
-    fn add_gone(&mut self, ledger: &mut TableLedger, files: &[SurveyedFile], end: Offset) {
+    fn add_gone(&mut self, loader: &TableLoader, ledger: &mut TableLedger, files: &[SurveyedFile]) {
+        let time_column = loader.source_plan().event_timestamp.path.first().and_then(PathStep::name);
         let mut folders: BTreeMap<PathHash, FolderNews> = BTreeMap::new();
         for (folder, file) in files.iter().filter_map(|file| Some((file.folder()?, file))) {
             let since = ledger.files.get(&file.id()).filter(|_| file.obstacle.is_none()).map(|known| known.since);
-            let news = folders.entry(folder).or_insert(FolderNews { since, times: TimeRange::default() });
+            let news = folders.entry(folder).or_insert_with(|| FolderNews {
+                since,
+                times: TimeRange::default(),
+                is_day: names_day(&file.name, time_column),
+            });
             news.since = news.since.min(since);
             news.times.extend(file.facts.times);
         }
@@ -116,7 +121,7 @@ impl LoadScope {
             if !std::mem::replace(&mut file.is_gone, true) {
                 self.has_news = true;
                 file.version = None;
-                file.since = end;
+                file.since = loader.head.end;
                 if file.hides_rows {
                     self.uncover(file);
                 }
@@ -132,8 +137,11 @@ impl LoadScope {
     fn replaces(&self, folder: &FolderNews, gone: &LoadedFile) -> bool {
         let date = |time: Timestamp| (time - self.dated.delay).floor(DAY);
         let dates = |times: TimeRange| TimeRange { oldest: date(times.oldest), newest: date(times.newest) };
-        // A day may be exported again without any row.
-        let has_same_date = || folder.times.is_empty() || dates(folder.times).overlaps(dates(gone.facts.times));
+        // A day may be exported again without any row. An empty file in `country=DE` says nothing about earlier days.
+        let has_same_date = || match folder.times.is_empty() {
+            true => folder.is_day,
+            false => dates(folder.times).overlaps(dates(gone.facts.times)),
+        };
         folder.since >= Some(gone.since) && !gone.facts.times.is_empty() && has_same_date()
     }
 
@@ -149,6 +157,21 @@ struct FolderNews {
     /// When the earliest of them was loaded; `None` if one is not.
     since: Option<Offset>,
     times: TimeRange,
+    is_day: bool,
+}
+
+/// Whether the folders of a file give its timestamp, or spell a date such as `dt=20260114` or `2026/01/14`.
+fn names_day(file: &str, time_column: Option<&str>) -> bool {
+    let (folders, _) = file.rsplit_once('/').unwrap_or_default();
+    let mut columns = folders.split('/').filter_map(|folder| Some(folder.split_once('=')?.0));
+    let numbers: Vec<&str> = folders.split(|c: char| !c.is_ascii_digit()).filter(|it| !it.is_empty()).collect();
+    let joined = numbers.iter().filter_map(|it| Some([it.get(..4)?, it.get(4..6)?, it.get(6..8)?]));
+    let is_date = |[year, month, day]: [&str; 3]| {
+        let time = civil::parse_pattern(&format!("{year}-{month}-{day}"), "%Y-%m-%d", Some("UTC"));
+        time.is_some_and(|time| epoch::implausibility(time).is_none())
+    };
+    columns.any(|column| time_column.is_some_and(|time| folded_name(column).eq(folded_name(time))))
+        || numbers.array_windows().copied().chain(joined).any(is_date)
 }
 
 fn note_start(logged: &mut LoggedVersions, end: Offset) {
@@ -161,4 +184,19 @@ fn note_start(logged: &mut LoggedVersions, end: Offset) {
 /// An offset before which the table log has no version from `since` on.
 pub(super) fn first_offset(logged: &LoggedVersions, since: Timestamp) -> Offset {
     logged.newest_before.iter().rfind(|(_, newest)| **newest < since).map_or(0, |(offset, _)| *offset)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_folder_is_a_day_if_it_has_the_timestamp_or_a_date() {
+        for day in ["DAY=20467/a", "c=DE/dt=2026-01-14/a", "20260114/a", "y=2026/m=1/d=4/a", "2026-01-14/c=DE/a"] {
+            assert!(names_day(day, Some("day")), "{day}");
+        }
+        for other in ["country=DE/2026-01-14.csv", "y=2026/m=1/a", "shop=12345678/a", "a"] {
+            assert!(!names_day(other, Some("day")), "{other}");
+        }
+    }
 }

@@ -18,10 +18,11 @@ use featuregrid_protocol::value::ValueStatus;
 use serde_json::Value as Json;
 
 use crate::decode::{RawRecord, RecordDecoder};
+use crate::listing::{FolderListing, SourceFile};
 use crate::schemas::NeededSchema;
 use crate::shard::{Shard, StoredKey};
 use crate::tables::{
-    FileShape, LoadError, LoadMode, LoaderPorts, SourceFile, TableLoader, TopicFingerprints, TopicOffsets, TopicState,
+    FileShape, LoadError, LoadMode, LoaderPorts, TableLoader, TopicFingerprints, TopicOffsets, TopicState,
 };
 use crate::window::AsOf;
 
@@ -155,12 +156,13 @@ impl LoaderPorts for TableRig {
         Ok(None)
     }
 
-    fn files(&self) -> Result<Vec<SourceFile>, LoadError> {
+    fn files(&self) -> Result<FolderListing, LoadError> {
         let listed = |name: &str, version: u64| {
             let bytes = if name == "growing" { 1 + self.pauses.get() } else { 1 };
             SourceFile { name: name.to_owned(), bytes, modified: hour(0), etag: version.to_string() }
         };
-        Ok(self.files.iter().map(|(name, file)| listed(name, file.version)).chain([listed("_SUCCESS", 0)]).collect())
+        let files = self.files.iter().map(|(name, file)| listed(name, file.version)).chain([listed("_SUCCESS", 0)]);
+        Ok(FolderListing::of_plain_files(&files.collect::<Vec<_>>()))
     }
 
     fn read_file(

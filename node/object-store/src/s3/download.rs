@@ -1,10 +1,11 @@
 //! Lists, downloads and uploads the files of any bucket. A download needs only the rights to list and to read.
 
 use std::io::Write;
-use std::path::{Component, Path};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aws_sdk_s3::primitives::DateTime;
 use featuregrid_actors::ports::PutOutcome;
 use featuregrid_protocol::time::Timestamp;
 use thiserror::Error;
@@ -12,6 +13,7 @@ use tokio::time::Instant;
 
 use super::connect::{load, unprobed};
 use super::multipart::MultipartUpload;
+use super::read::PAGE;
 use super::write::WHOLE_MAX;
 use super::{S3Failure, S3Store, retry};
 use crate::open::OpenStoreError;
@@ -40,27 +42,6 @@ pub enum DownloadError {
     Delete(String, String),
 }
 
-/// Saves the object `key`, or all objects below it, as `folder/BUCKET/KEY`. `progress` gets the size of each piece.
-pub async fn download(
-    (bucket, key): (&str, &str),
-    options: &S3Options,
-    folder: &Path,
-    mut progress: impl FnMut(u64),
-) -> Result<(), DownloadError> {
-    let user_bucket = UserBucket::open(bucket, options).await?;
-    for file in user_bucket.list(key).await? {
-        let relative = Path::new(bucket).join(&file.name);
-        if !relative.components().all(|part| matches!(part, Component::Normal(_))) {
-            return Err(DownloadError::Request(
-                user_bucket.url(&file.name),
-                "its name is no path of a file".to_owned(),
-            ));
-        }
-        user_bucket.save(&file, &folder.join(relative), &mut progress).await?;
-    }
-    Ok(())
-}
-
 /// A bucket with files of users.
 #[derive(Debug)]
 pub struct UserBucket(S3Store);
@@ -81,35 +62,66 @@ impl UserBucket {
         Ok(Self(unprobed(&load(options).await, bucket, "", options, Arc::default()).await?.0))
     }
 
-    fn url(&self, key: &str) -> String {
+    #[must_use]
+    pub fn url(&self, key: &str) -> String {
         format!("s3://{}/{key}", self.0.bucket)
     }
 
-    /// The object `key`, or all objects below it.
+    /// All objects below `key`, or else the object `key`.
     ///
     /// # Errors
     /// There is none, or the server refuses or does not answer.
     pub async fn list(&self, key: &str) -> Result<Vec<BucketFile>, DownloadError> {
+        // Directory buckets and policies with `s3:prefix` refuse a folder without its slash.
+        let is_folder = key.is_empty() || key.ends_with('/');
+        let below = self.list_prefix(&if is_folder { key.to_owned() } else { format!("{key}/") }, usize::MAX).await;
+        let failure = match below {
+            Ok(files) if files.is_empty() => DownloadError::Absent(self.url(key)),
+            Err(refusal @ DownloadError::Request(..)) => refusal,
+            listed => return listed,
+        };
+        if is_folder {
+            return Err(failure);
+        }
+        let head = || async {
+            self.0.client.head_object().bucket(&self.0.bucket).key(key).send().await.map_err(S3Failure::from)
+        };
+        match retry::until(Instant::now() + REQUEST_TIMEOUT, head).await {
+            Ok(object) => Ok(vec![bucket_file(key, object.content_length(), object.last_modified(), object.e_tag())]),
+            Err(refusal) if refusal.is_absent() => Err(failure),
+            Err(other) if other.is_transient() || matches!(failure, DownloadError::Absent(_)) => {
+                Err(self.failed(key, &other))
+            }
+            Err(_) => Err(failure),
+        }
+    }
+
+    /// The objects whose keys begin with `prefix`. It ends with the page that has `enough`.
+    ///
+    /// # Errors
+    /// The server refuses or does not answer.
+    pub async fn list_prefix(&self, prefix: &str, enough: usize) -> Result<Vec<BucketFile>, DownloadError> {
         let mut files = Vec::new();
         let mut token = None;
         loop {
-            let list = || self.0.page(key, token.clone(), 1000);
+            let list = || self.0.page(prefix, token.clone(), PAGE);
             let listed = retry::until(Instant::now() + REQUEST_TIMEOUT, list).await;
-            let (page, _) = listed.map_err(|failure| match failure.is_transient() {
-                true => DownloadError::Unavailable(self.url(key), failure.to_string()),
-                false => DownloadError::Request(self.url(key), failure.to_string()),
-            })?;
-            let all = page.contents().iter().map(|object| BucketFile {
-                name: object.key().unwrap_or_default().to_owned(),
-                bytes: object.size().unwrap_or_default().unsigned_abs(),
-                modified: Timestamp(object.last_modified().map_or(0, |time| (time.as_nanos() / 1000) as i64)),
-                etag: object.e_tag().map(str::to_owned),
+            let (page, _) = listed.map_err(|failure| self.failed(prefix, &failure))?;
+            let all = page.contents().iter().map(|object| {
+                bucket_file(object.key().unwrap_or_default(), object.size(), object.last_modified(), object.e_tag())
             });
-            files.extend(all.filter(|file| !file.name.ends_with('/') && Path::new(&file.name).starts_with(key)));
+            files.extend(all.filter(|file| !file.name.ends_with('/') && file.name.starts_with(prefix)));
             token = page.next_continuation_token().map(str::to_owned);
-            if token.is_none() || page.is_truncated() != Some(true) {
-                return if files.is_empty() { Err(DownloadError::Absent(self.url(key))) } else { Ok(files) };
+            if token.is_none() || page.is_truncated() != Some(true) || files.len() >= enough {
+                return Ok(files);
             }
+        }
+    }
+
+    fn failed(&self, key: &str, failure: &S3Failure) -> DownloadError {
+        match failure.is_transient() {
+            true => DownloadError::Unavailable(self.url(key), failure.to_string()),
+            false => DownloadError::Request(self.url(key), failure.to_string()),
         }
     }
 
@@ -168,6 +180,15 @@ impl UserBucket {
             request.set_server_side_encryption(encryption).set_ssekms_key_id(kms).send().await.map_err(S3Failure::from)
         };
         retry::until(until, put).await.map(drop).map_err(|failure| failed(failure.to_string()))
+    }
+}
+
+fn bucket_file(key: &str, bytes: Option<i64>, modified: Option<&DateTime>, etag: Option<&str>) -> BucketFile {
+    BucketFile {
+        name: key.to_owned(),
+        bytes: bytes.unwrap_or_default().unsigned_abs(),
+        modified: Timestamp(modified.map_or(0, |time| (time.as_nanos() / 1000) as i64)),
+        etag: etag.map(str::to_owned),
     }
 }
 

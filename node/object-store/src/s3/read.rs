@@ -16,7 +16,7 @@ use super::interceptors::ServerTime;
 use super::{S3Failure, S3Store, retry};
 
 /// Keys per page: the S3 maximum.
-const PAGE: i32 = 1000;
+pub(super) const PAGE: i32 = 1000;
 
 /// An etag without the quotes that only some servers write.
 pub(super) fn etag(text: Option<&str>) -> Result<ObjectEtag, S3Failure> {

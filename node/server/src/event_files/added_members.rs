@@ -9,12 +9,20 @@ use super::json::JsonMembers;
 use crate::input::cell::{TableCell, json_object};
 use crate::input::{members, names};
 
-/// Members that the definitions declare, and that the payloads of a file have under another name or in a folder name.
+/// Members that the definitions declare, and that a payload has under another name or in a folder name.
 #[derive(Default)]
 pub(super) struct AddedMembers<'a> {
-    /// The declared name and that of the file.
-    aliases: Vec<(&'a str, String)>,
-    constants: Vec<(&'a str, TableCell<'a>)>,
+    declared: Vec<DeclaredMember<'a>>,
+    /// Whether the first row needs any. Otherwise a row that mentions all declared names is not parsed here.
+    is_usual: bool,
+}
+
+struct DeclaredMember<'a> {
+    name: &'a str,
+    quoted: String,
+    /// The name of its field, under which a table may have it.
+    field: Option<&'a str>,
+    constant: Option<TableCell<'a>>,
 }
 
 impl<'a> AddedMembers<'a> {
@@ -24,45 +32,52 @@ impl<'a> AddedMembers<'a> {
         is_table: bool,
         feed: &mut EventFeed<'_, '_>,
     ) -> anyhow::Result<Self> {
-        let mut added = Self::default();
-        let is_declared = |name: &str| {
-            file.source.slots().any(|field| matches!(field.path.first(), Some(PathStep::Name(own)) if own == name))
-        };
-        let unused = first.keys().filter(|name| !is_declared(name));
-        let find = |name: &str| unused.clone().nth(names::find(unused.clone(), name)?);
-        for (slot, (name, field)) in named_slots(file.source).enumerate() {
-            let (RecordPart::Payload, [PathStep::Name(step), rest @ ..]) = (field.from, &*field.path) else { continue };
-            if first.contains_key(step) {
-                continue;
-            }
-            if let Some(alias) = find(step).or(find(name).filter(|_| is_table && rest.is_empty())) {
-                if !is_table {
-                    feed.warn(
-                        file.path(),
-                        format!("`{alias}` is read as `{step}`; in a topic, names must match exactly"),
-                    )?;
-                }
-                added.aliases.push((step, alias.clone()));
-            } else if let Some((_, Some(value))) =
-                file.input.constants.iter().find(|(own, _)| names::are_alike(own, step))
-            {
-                let usage = FieldUse::of(file.plan, file.id, file.source, slot);
-                added.constants.push((step, usage.typed(TableCell::Text(value.clone().into()), field)));
+        let declared = named_slots(file.source).enumerate().filter_map(|(slot, (name, field))| {
+            let (RecordPart::Payload, [PathStep::Name(step), rest @ ..]) = (field.from, &*field.path) else {
+                return None;
+            };
+            let value = file.input.constants.iter().find(|(own, _)| names::are_alike(own, step));
+            let constant = value.and_then(|(_, value)| value.clone()).map(|value| {
+                FieldUse::of(file.plan, file.id, file.source, slot).typed(TableCell::Text(value.into()), field)
+            });
+            let field = (is_table && rest.is_empty()).then_some(name);
+            Some(DeclaredMember { name: step, quoted: format!("\"{step}\""), field, constant })
+        });
+        let added = Self { declared: declared.collect(), is_usual: false };
+        for member in added.declared.iter().filter(|member| !is_table && !first.contains_key(member.name)) {
+            if let Some(alias) = added.alias(member, first) {
+                let warning = format!("`{alias}` is read as `{}`; in a topic, names must match exactly", member.name);
+                feed.warn(file.path(), warning)?;
             }
         }
-        Ok(added)
+        let is_usual = !added.missing_in(first).is_empty();
+        Ok(Self { is_usual, ..added })
     }
 
-    /// The payload with the members, or `None` if it stays as it is.
+    fn alias<'r>(&self, member: &DeclaredMember<'_>, row: &'r JsonMembers<'_>) -> Option<&'r String> {
+        let unused = row.keys().filter(|name| self.declared.iter().all(|declared| declared.name != *name));
+        let find = |name: &str| unused.clone().nth(names::find(unused.clone(), name)?);
+        find(member.name).or_else(|| find(member.field?))
+    }
+
+    fn missing_in<'r>(&'r self, row: &JsonMembers<'r>) -> Vec<(&'r str, TableCell<'r>)> {
+        let missing = self.declared.iter().filter(|member| !row.contains_key(member.name));
+        let value = |member: &'r DeclaredMember<'a>| match self.alias(member, row) {
+            Some(alias) => Some(TableCell::Nested(row[alias].get().into())),
+            None => member.constant.clone(),
+        };
+        missing.filter_map(|member| Some((member.name, value(member)?))).collect()
+    }
+
+    /// The payload with the members, or `None` if it stays as it is. Writers such as Spark leave out null members, so
+    /// the first row does not tell the names of the others.
     pub(super) fn extend(&self, payload: &str) -> Option<String> {
-        if self.aliases.is_empty() && self.constants.is_empty() {
+        if !self.is_usual && self.declared.iter().all(|member| payload.contains(&member.quoted)) {
             return None;
         }
         let row = members(payload).ok()?;
-        let own = row.iter().map(|(name, value)| (name.as_str(), *value));
-        let aliases = self.aliases.iter().filter_map(|(name, alias)| Some((*name, *row.get(alias)?)));
-        // Of repeated members, the decoder takes the last.
-        let verbatim = aliases.chain(own).map(|(name, value)| (name, TableCell::Nested(value.get().into())));
-        Some(json_object(self.constants.iter().cloned().chain(verbatim)))
+        let added = Some(self.missing_in(&row)).filter(|added| !added.is_empty())?;
+        let own = row.iter().map(|(name, value)| (name.as_str(), TableCell::Nested(value.get().into())));
+        Some(json_object(added.into_iter().chain(own)))
     }
 }

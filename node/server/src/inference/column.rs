@@ -152,6 +152,14 @@ fn digits(value: &DecodedField<'_>) -> Option<(usize, usize)> {
     Some((whole, number::digits_beyond(&number, 0).unwrap_or(0)))
 }
 
+fn is_number_with_symbol(text: &str) -> bool {
+    const CODES: [&str; 7] = ["USD", "EUR", "GBP", "CHF", "JPY", "INR", "R$"];
+    let is_symbol = |c: char| matches!(c, '$' | '%' | '¢'..='¥' | '₠'..='⃀');
+    let rest = CODES.iter().fold(text.to_owned(), |rest, code| rest.replace(code, "")).replace(is_symbol, "");
+    let is_of_number = |c: char| c.is_ascii_digit() || c.is_whitespace() || ".,'+-()".contains(c);
+    rest.len() < text.len() && rest.chars().all(is_of_number) && rest.contains(|c: char| c.is_ascii_digit())
+}
+
 impl TimeNotation {
     pub(super) fn read(&self, value: &DecodedField<'_>) -> Option<Timestamp> {
         value.timestamp(&self.rules, FormatLevel::NEWEST)
@@ -222,6 +230,13 @@ impl TypedColumn {
         let values = self.sampled.present(&NULL_SPELLINGS).filter_map(text);
         let others = values.clone().filter(|value| number::shortest(value).is_none());
         others.clone().next().filter(|_| self.of == ColumnType::Text && 2 * others.count() < values.count())
+    }
+
+    /// The first value such as `$12.50` or `7 %`, if most of the texts are like that.
+    pub(super) fn number_with_symbol(&self) -> Option<Cow<'_, str>> {
+        let values = self.sampled.present(&NULL_SPELLINGS).filter_map(text);
+        let amounts = values.clone().filter(|value| is_number_with_symbol(value));
+        amounts.clone().next().filter(|_| self.of == ColumnType::Text && 2 * amounts.count() >= values.count())
     }
 
     pub(super) fn is_rounded(&self) -> bool {

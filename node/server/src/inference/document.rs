@@ -178,7 +178,9 @@ fn write_fields(source: &InferredSource, lines: &mut CommentedLines, warnings: &
                 column.sampled.label()
             ));
         }
-        if let Some(stray) = column.stray_text().filter(|_| !is_key) {
+        if let Some(amount) = column.number_with_symbol().filter(|_| !is_key) {
+            warnings.push(format!("`{}` is text, because {amount:.40?} has a symbol beside its number; to compute with it, export the column as plain numbers", column.sampled.label()));
+        } else if let Some(stray) = column.stray_text().filter(|_| !is_key) {
             warnings.push(format!("`{}` is text, because {stray:.40?} is no number; correct the value or add it to `nulls`, and change the type", column.sampled.label()));
         }
         let as_null = column.sampled.null_spellings().find(|null| source.nulls.contains(null));

@@ -139,6 +139,10 @@ impl TableLog {
         self.known.lock().last.clone()
     }
 
+    pub fn end(&self) -> Offset {
+        self.known.lock().last.end
+    }
+
     /// The last load, if it was one for the backfill of entry `index`.
     pub(crate) fn stage(&self, index: ControlIndex) -> Option<StagedLoad> {
         self.known.lock().last.cursor.ledger.stage.filter(|stage| stage.index == index)

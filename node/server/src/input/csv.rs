@@ -1,6 +1,7 @@
 //! Reads CSV as batches of text columns. Detects the separator, and skips titles above the header, empty rows and
-//! repeated headers. `encoding` decodes the cells, and `quotes` finds stray quotes.
+//! repeated headers. `encoding` decodes the cells, `backslashes` rewrites Spark's quotes, and `quotes` finds stray ones.
 
+mod backslashes;
 mod encoding;
 mod quotes;
 
@@ -11,12 +12,13 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use arrow_array::builder::StringBuilder;
 use arrow_array::{ArrayRef, StringArray};
 use csv::{ByteRecord, Reader, ReaderBuilder, Terminator};
 use featuregrid_protocol::limits::FILE_LINE_BYTES_MAX;
 
+use self::backslashes::StandardQuotes;
 use self::encoding::{CsvEncoding, windows_1252};
 use self::quotes::{RecordedInput, stray_quote};
 use super::notation::{ColumnKind, ColumnRewriter, TableNotation};
@@ -50,14 +52,15 @@ impl CsvLayout {
             expected.iter().any(|name| names::are_alike(name, unpadded(&cell)))
         };
         for separator in SEPARATORS {
-            let rows = Self { separator, ..best }.parser(head).into_byte_records();
+            let rows = Self { separator, ..best }.parser(StandardQuotes::new(head, separator)).into_byte_records();
             let rows: Vec<ByteRecord> = rows.map_while(Result::ok).take(HEADER_ROWS_MAX).collect();
             for (title_rows, row) in rows.iter().enumerate() {
                 let known_columns = row.iter().filter(is_known).count();
                 let names = row.iter().filter(|cell| !cell.trim_ascii().is_empty()).count();
                 let rows_alike = rows[title_rows..].iter().filter(|other| other.len() == row.len()).count();
                 // A title has few cells, and the wrong separator does not split the header like the other rows.
-                let shape = (if row.len() > 1 && 2 * names > row.len() { rows_alike } else { 0 }, row.len());
+                let may_be_header = row.len() > 1 && 2 * names > row.len() || is_narrow_header(&rows[title_rows..]);
+                let shape = (if may_be_header { rows_alike } else { 0 }, row.len());
                 if known_columns > best.known_columns || best.known_columns == 0 && shape > best_shape {
                     best = Self { separator, has_line_feeds, title_rows, known_columns };
                     best_shape = shape;
@@ -75,7 +78,19 @@ impl CsvLayout {
     }
 }
 
-type BoundedInput = RecordedInput<Take<Chain<Box<dyn BufRead>, &'static [u8]>>>;
+/// Whether the first row names the columns of the next, although notes beside the table give it many empty cells.
+fn is_narrow_header(rows: &[ByteRecord]) -> bool {
+    let is_value = |cell: &[u8]| cell.trim_ascii().first().is_some_and(u8::is_ascii_digit);
+    let names = |row: &ByteRecord| match row.iter().any(is_value) {
+        true => 0,
+        false => row.iter().take_while(|cell| !cell.trim_ascii().is_empty()).count(),
+    };
+    let [first, next, ..] = rows else { return false };
+    let own = names(first);
+    own > 1 && next.iter().take(own).any(is_value) && rows.iter().all(|row| names(row) <= own)
+}
+
+type BoundedInput = RecordedInput<Take<Chain<StandardQuotes<Box<dyn BufRead>>, &'static [u8]>>>;
 
 /// Yields batches in which empty cells are null.
 pub(crate) struct CsvTable {
@@ -108,7 +123,8 @@ impl CsvTable {
             signs,
             path: path.to_owned(),
             layout,
-            parser: layout.parser(RecordedInput::new(input.chain(SENTINEL).take(0))),
+            parser: layout
+                .parser(RecordedInput::new(StandardQuotes::new(input, layout.separator).chain(SENTINEL).take(0))),
             row: ByteRecord::new(),
             line: 0,
             is_padded: false,
@@ -184,10 +200,16 @@ impl CsvTable {
             bail!("the row does not end; close its quote, and write a quote inside a value as \"\"");
         }
         let written = self.parser.get_ref().between(start, self.parser.position().byte());
-        if spans_lines && let Some(quote) = stray_quote(written, self.layout.separator) {
+        if (spans_lines || bytes.contains(&b'\\'))
+            && let Some(quote) = stray_quote(written, self.layout.separator)
+        {
             // Empty lines before the row are part of what was read.
             self.line +=
                 written[..quote].iter().skip_while(|byte| **byte == b'\n').filter(|byte| **byte == b'\n').count();
+            ensure!(
+                spans_lines,
+                "a quote follows a backslash here, unlike in earlier rows; write a quote inside a value as \"\", which Spark does with the option escape=\""
+            );
             bail!(
                 "a quote opens here, and the next one is lines later, inside a value; close it, and write a quote inside a value as \"\""
             );
@@ -204,13 +226,15 @@ impl CsvTable {
             let cells = cells(&self.row, &mut self.encoding, self.is_padded)?;
             // Exports that were joined have a header each.
             let is_header = cells.iter().map(|cell| cell.trim_start_matches('\u{feff}')).eq(&self.header);
-            if filled(&cells) == 0 || is_header && self.layout.known_columns > 0 {
+            // Cells beyond the last name of the header are notes beside the table.
+            let named = if cells.len() == self.header.len() { &cells[..columns.len()] } else { &cells[..] };
+            if filled(named) == 0 || is_header && self.layout.known_columns > 0 {
                 continue;
             }
-            if !(filled(&cells)..=cells.len()).contains(&columns.len()) {
+            if !(filled(named)..=cells.len()).contains(&columns.len()) {
                 bail!(
                     "the header has {} cells, but this row has {}; complete or remove it, and quote values that contain {:?}",
-                    columns.len(),
+                    if cells.len() < columns.len() { columns.len() } else { self.header.len() },
                     cells.len(),
                     char::from(self.layout.separator)
                 );

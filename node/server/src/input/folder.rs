@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, bail};
-use featuregrid_actors::file_order::natural_order;
+use anyhow::{anyhow, ensure};
+use featuregrid_actors::listing::{FileTree, FolderLister, FolderListing, ListingError};
 
-/// Ends cycles of symbolic links.
-const DEPTH_MAX: usize = 16;
+use super::disk_tree::DiskTree;
+
 const HIVE_NULL: &str = "__HIVE_DEFAULT_PARTITION__";
 
 #[derive(Clone, Debug, Default)]
@@ -17,50 +17,40 @@ pub(crate) struct InputFile {
 }
 
 impl InputFile {
-    /// `name` is the path of the file below the folder of its table.
-    pub(crate) fn of_table(path: PathBuf, name: &str) -> Self {
-        let folders = name.rsplit('/').skip(1).filter(|folder| folder.contains('='));
+    /// `name` is the path of the file below the folder that was listed.
+    pub(crate) fn new(path: PathBuf, name: &str) -> Self {
+        let (folders, _) = name.rsplit_once('/').unwrap_or_default();
+        let folders = folders.split('/').filter(|folder| folder.contains('='));
         Self { path, constants: folders.filter_map(constant).collect() }
     }
 }
 
-/// The file itself, or all data files below a folder in order of their names.
-pub(crate) fn list_files(path: &Path) -> anyhow::Result<Vec<InputFile>> {
-    let mut files = Vec::new();
-    collect(InputFile { path: path.to_owned(), constants: Vec::new() }, 0, &mut files)?;
-    if files.is_empty() {
-        bail!("{}: the folder has no files, apart from names that begin with `.` or `_`", path.display());
-    }
-    Ok(files)
+pub(crate) struct InputFolder {
+    pub(crate) files: Vec<InputFile>,
+    /// See [`FolderListing::incompleteness`].
+    pub(crate) incompleteness: Option<String>,
 }
 
-fn collect(entry: InputFile, depth: usize, files: &mut Vec<InputFile>) -> anyhow::Result<()> {
-    if !entry.path.is_dir() {
-        files.push(entry);
-        return Ok(());
-    }
-    let folder = entry.path.display();
-    if depth == DEPTH_MAX {
-        bail!("{folder}: folders are nested more than {DEPTH_MAX} deep; check for a cycle of links");
-    }
-    if ["_delta_log", ".hoodie"].iter().any(|log| entry.path.join(log).exists()) {
-        bail!("{folder}: the files of a Delta or Hudi table include deleted rows; export it as plain Parquet");
-    }
-    let names = entry.path.read_dir().and_then(|entries| entries.map(|entry| Ok(entry?.file_name())).collect());
-    let mut names: Vec<_> = names.with_context(|| folder.to_string())?;
-    names.sort_by_cached_key(|name| natural_order(name.as_encoded_bytes()));
-    for name in names {
-        let mut child = InputFile { path: entry.path.join(&name), constants: entry.constants.clone() };
-        let name = name.to_string_lossy();
-        if name.contains('=') && child.path.is_dir() {
-            child.constants.extend(constant(&name));
-        } else if name.starts_with(['.', '_']) {
-            // Markers and checksums, such as `_SUCCESS`.
-            continue;
-        }
-        collect(child, depth + 1, files)?;
-    }
-    Ok(())
+/// The file itself, or all data files below a folder in their order.
+pub(crate) fn list_files(path: &Path) -> anyhow::Result<Vec<InputFile>> {
+    list_folder(path).map(|folder| folder.files)
+}
+
+pub(crate) fn list_folder(path: &Path) -> anyhow::Result<InputFolder> {
+    let tree = DiskTree::new(path.to_owned());
+    let listing = list_tree(&tree, &path.display().to_string())?;
+    let files = listing.files.iter().map(|file| InputFile::new(tree.path_of(&file.name), &file.name));
+    Ok(InputFolder { files: files.collect(), incompleteness: listing.incompleteness() })
+}
+
+/// For a command, which needs at least one file. `shown` is the path in messages.
+pub(super) fn list_tree(tree: &impl FileTree, shown: &str) -> anyhow::Result<FolderListing> {
+    let listing = FolderLister::default().list(tree).map_err(|error| match error {
+        ListingError::Refused(why) => anyhow!("{shown}: {why}"),
+        other => other.into(),
+    })?;
+    ensure!(!listing.files.is_empty(), "{shown}: the folder has no files, apart from names that begin with `.` or `_`");
+    Ok(listing)
 }
 
 fn constant(folder: &str) -> Option<(String, Option<String>)> {

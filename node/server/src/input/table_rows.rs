@@ -41,7 +41,7 @@ enum MemberSource<'a> {
 impl<'a> RowConverter<'a> {
     pub(crate) fn new(file: &'a InputFile, source: &'a SourcePlan) -> Self {
         let mut constants = BTreeMap::new();
-        for (name, value) in &file.constants {
+        for (name, value) in file.constants.iter().rev() {
             let cell = value.as_deref().map_or(TableCell::Null, |value| TableCell::Text(value.into()));
             constants.entry(folded_name(name).collect()).or_insert(cell);
         }

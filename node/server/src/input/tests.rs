@@ -126,6 +126,17 @@ fn damage_is_reported_with_its_line() {
 }
 
 #[test]
+fn quotes_of_spark_and_notes_beside_a_table_are_read() {
+    let spark = "a,b\n\"x\\\\, y\",1\n\"{\\\"k\\\":1,\\\"l\\\":2}\",\"12\\\"\"\n";
+    let rows = [(2, json!({"a": "x\\, y", "b": "1"})), (3, json!({"a": r#"{"k":1,"l":2}"#, "b": "12\""}))];
+    assert_eq!(read("rows", spark).unwrap(), rows);
+    let mixed = read("rows", "a,b\n\"C:\\dir\",1\n\"Joe \\\"Big\\\" Shop\",2\n").unwrap_err();
+    assert!(format!("{mixed:#}").contains("rows:3: a quote follows a backslash"), "{mixed:#}");
+    let rows = [(2, json!({"x": "u1", "y": "1"})), (4, json!({"x": "u2", "y": "2"}))];
+    assert_eq!(read("rows", "x,y,,,\nu1,1,,sum,3\n,,,mean,1.5\nu2,2,,,\n").unwrap(), rows);
+}
+
+#[test]
 fn a_folder_lists_its_data_files_in_numeric_order() {
     let root = tempfile::tempdir().unwrap();
     let folder = root.path().join("a=x%2Fy+z/b=__HIVE_DEFAULT_PARTITION__");

@@ -53,7 +53,7 @@ use crate::ingest::table_log::TableLogs;
 use crate::machine::{affordable, cores};
 use crate::routing::{ReadRouter, RemoteReads};
 use crate::schemas::{SchemaAudit, SchemaCatalog};
-use crate::sinks::{NodeSinks, SinkContext, SinkTask};
+use crate::sinks::{NodeSinks, SinkContext, SinkTask, TableWaits};
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
 use crate::store::require_restorable;
@@ -121,18 +121,6 @@ impl Node {
         let has_effects = settings.sinks.is_enabled;
         let health =
             Arc::new(HealthMonitor::new(settings.health, started.me, Arc::clone(&context.plans), Arc::clone(&objects)));
-        let sinks = NodeSinks::new(SinkContext {
-            health: Arc::clone(&health),
-            settings: settings.sinks,
-            cluster: started.cluster,
-            ingest: IngestContext { dead_letters: None, ..context.clone() },
-            router: Arc::clone(&router),
-            members: settings.cluster_members.clone(),
-            objects: Arc::clone(&objects),
-            kafka: settings.kafka.clone(),
-            registry: settings.schema_registry,
-            loading: Mutex::default(),
-        });
         let backfills = BackfillTask::start(BackfillContext {
             ingest: IngestContext { dead_letters: None, ..context.clone() },
             router: Arc::clone(&router),
@@ -140,7 +128,7 @@ impl Node {
             members: settings.cluster_members.clone(),
             objects: Arc::clone(&objects),
             open_log: settings.log,
-            kafka: settings.kafka,
+            kafka: settings.kafka.clone(),
             table_sources,
             table_logs,
             has_read: Default::default(),
@@ -149,6 +137,23 @@ impl Node {
         });
         plan.truncated_sources(clock::wall()).for_each(|source| tracing::warn!("{}", truncation_warning(&source.name)));
         let tables = NodeTables::new(Arc::clone(&backfills.context));
+        let followed = Arc::clone(&tables);
+        let sinks = NodeSinks::new(SinkContext {
+            health: Arc::clone(&health),
+            settings: settings.sinks,
+            cluster: started.cluster,
+            ingest: IngestContext { dead_letters: None, ..context.clone() },
+            router: Arc::clone(&router),
+            members: settings.cluster_members.clone(),
+            objects: Arc::clone(&objects),
+            kafka: settings.kafka,
+            registry: settings.schema_registry,
+            table_waits: TableWaits::new(Box::new(move |table, deadline| {
+                let tables = Arc::clone(&followed);
+                Box::pin(async move { tables.catch_up(table, deadline).await })
+            })),
+            loading: Mutex::default(),
+        });
         let table_history = (settings.history.is_none() && has_effects).then(|| start_history(None, &parts, &objects));
         let record = settings.data.definitions_hash();
         let mut node = Self {

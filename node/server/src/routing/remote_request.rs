@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use featuregrid_actors::host::{OwnedPage, RangePages};
-use featuregrid_actors::shard::StoredKey;
 use featuregrid_actors::shard::{ActorFacts, AnswerTable, EntityExplanation, ExplainQuery, HotKey, ResultSelection};
+use featuregrid_actors::shard::{StoredKey, TableSection};
 use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::codec::StoredRecord;
 use featuregrid_protocol::ids::Offset;
@@ -166,7 +166,9 @@ impl ReadRouter {
             }
             RemoteRequest::Pages { view, range, skip } => self.some_pages(view, range, skip).await,
             RemoteRequest::Busy => Ok(RemoteReply::Busy(self.busy_local().await)),
-            RemoteRequest::TableKeys { view, range, end, skip } => self.some_keys((view, range, end), skip).await,
+            RemoteRequest::TableKeys { view, range, end, skip } => {
+                self.some_keys(TableSection { view, range, end }, skip).await
+            }
             RemoteRequest::Table(request) => match self.table_handler.get() {
                 Some(handler) => Ok(RemoteReply::Table(handler(request).await)),
                 None => Err(ReadError::Rebuilding),

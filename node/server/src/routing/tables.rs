@@ -1,9 +1,10 @@
 //! The requests between nodes that concern tables, and what a read of a table must wait for.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::shard::StoredKey;
+use featuregrid_actors::shard::{StoredKey, TableSection};
 use featuregrid_actors::tables::{LoadError, LoadMode};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, ViewId};
 use featuregrid_protocol::range::RangeId;
@@ -16,6 +17,14 @@ use super::{ReadError, ReadRouter, RemoteFuture, RemoteReply, RemoteRequest, Rou
 /// The keys of one reply.
 const KEYS_BYTES_MAX: usize = 1 << 20;
 const KEYS_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The rest of a section that the loader on another node is fetching. A node holds at most one for each table.
+pub(super) struct UnsentKeys {
+    section: TableSection,
+    /// The number of rows before them.
+    skip: usize,
+    keys: VecDeque<StoredKey>,
+}
 
 pub type TableHandler = Box<dyn Fn(TableRequest) -> RemoteFuture<TableReply> + Send + Sync>;
 
@@ -93,7 +102,7 @@ impl ReadRouter {
     pub async fn stored_keys(&self, view: ViewId, range: RangeId, end: Offset) -> Option<Vec<StoredKey>> {
         let remote = self.remote_reads.as_ref().map(|remote| (remote, holders(&self.replicas.view(), remote, range)));
         let Some((remote, holders)) = remote.filter(|(_, holders)| !holders.is_empty()) else {
-            return self.shard_of(range).stored_keys(view, range, end).await.ok()?;
+            return self.shard_of(range).stored_keys(TableSection { view, range, end }).await.ok()?;
         };
         let mut all = Vec::new();
         loop {
@@ -107,19 +116,25 @@ impl ReadRouter {
         }
     }
 
-    pub(super) async fn some_keys(
-        &self,
-        (view, range, end): (ViewId, RangeId, Offset),
-        skip: usize,
-    ) -> Result<RemoteReply, ReadError> {
-        let keys = self.shard_of(range).stored_keys(view, range, end).await.ok().flatten().ok_or(ReadError::Behind)?;
+    /// The rows of one reply. The others wait for the next request, so that a section is read only once.
+    pub(super) async fn some_keys(&self, section: TableSection, skip: usize) -> Result<RemoteReply, ReadError> {
+        let unsent = self.unsent_keys.lock().remove(&section.view);
+        let mut left = match unsent.filter(|unsent| (unsent.section, unsent.skip) == (section, skip)) {
+            Some(unsent) => unsent.keys,
+            None => {
+                let all = self.shard_of(section.range).stored_keys(section).await.ok().flatten();
+                all.ok_or(ReadError::Behind)?.into_iter().skip(skip).collect()
+            }
+        };
         let mut bytes = 0;
-        let mut left = keys.into_iter().skip(skip).peekable();
         let mut keys = Vec::new();
-        while let Some(row) = left.next_if(|_| bytes < KEYS_BYTES_MAX) {
+        while let Some(row) = left.pop_front_if(|_| bytes < KEYS_BYTES_MAX) {
             bytes += size_of::<StoredKey>() + row.key.len();
             keys.push(row);
         }
-        Ok(RemoteReply::TableKeys(keys, left.peek().is_some()))
+        let has_more = !left.is_empty();
+        let unsent = UnsentKeys { section, skip: skip + keys.len(), keys: left };
+        self.unsent_keys.lock().extend(has_more.then_some((section.view, unsent)));
+        Ok(RemoteReply::TableKeys(keys, has_more))
     }
 }

@@ -14,9 +14,10 @@ use featuregrid_protocol::plan::sink::SinkView;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::sinks::SinkRecord;
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::value::Value;
+use featuregrid_protocol::value::{Value, ValueStatus};
 use futures_util::future::join_all;
 
+use super::table_waits::LookupError;
 use super::{NodeSinks, SinkContext};
 use crate::joins::{ReadConditions, group_by_join_keys};
 use crate::routing::{ReadError, ReadRouter};
@@ -30,13 +31,16 @@ struct JoinedReading {
     reading: ViewReading,
     /// The read index, the evaluation time and the offsets of the view and of each of its joins.
     reads: Vec<(usize, Timestamp, Arc<OffsetVector>)>,
+    /// The read index of the first of them that cannot be read at that time.
+    out_of_range: Option<usize>,
 }
 
 pub(super) async fn evaluate(
-    SinkContext { router, loading, .. }: &SinkContext,
+    context: &SinkContext,
     evaluator: &Arc<SinkEvaluator>,
     mut tasks: Vec<RangeTask>,
 ) -> Vec<RangeEvaluation> {
+    let SinkContext { router, loading, .. } = context;
     let shards = router.by_shard(&tasks.iter().map(|task| task.grant.range).collect());
     let requests = shards.into_iter().map(|(shard, ranges)| {
         let mut own: Vec<_> = tasks.extract_if(.., |task| ranges.contains(&task.grant.range)).collect();
@@ -60,18 +64,15 @@ pub(super) async fn evaluate(
         }
     }
     for view in sink.views.iter().filter(|view| view.is_joined) {
-        for outcomes in outcomes.chunks_mut(JOINED_ENTITIES) {
-            let Err(error) = join(router, evaluator, view, outcomes).await else { continue };
-            tracing::debug!(sink = sink.name, view = view.name, %error, "the evaluation is repeated");
-            if let ReadError::Loading { table, .. } = error {
-                let mut loading = loading.lock();
-                let obstacle =
-                    loading.entry(sink.name.clone()).or_insert_with(|| ObstacleReporter::new(ObstacleCause::Sink));
-                obstacle
-                    .report(format!("table `{table}`, which sink `{}` reads", sink.name), "see `featuregrid tables`");
-            }
-            return Vec::new();
+        let Err(error) = look_up(context, evaluator, view, &mut outcomes).await else { continue };
+        tracing::debug!(sink = sink.name, view = view.name, %error, "the evaluation is repeated");
+        if let ReadError::Loading { table, .. } = error {
+            let mut loading = loading.lock();
+            let obstacle =
+                loading.entry(sink.name.clone()).or_insert_with(|| ObstacleReporter::new(ObstacleCause::Sink));
+            obstacle.report(format!("table `{table}`, which sink `{}` reads", sink.name), "see `featuregrid tables`");
         }
+        return Vec::new();
     }
     if sink.tokens.is_some() && !outcomes.is_empty() {
         loading.lock().remove(&sink.name).inspect(ObstacleReporter::clear);
@@ -79,32 +80,69 @@ pub(super) async fn evaluate(
     evaluations
 }
 
-async fn join(
-    router: &ReadRouter,
+/// Fills one view of the records, when its tables have what came before their events.
+async fn look_up(
+    SinkContext { router, table_waits, .. }: &SinkContext,
     evaluator: &SinkEvaluator,
     view: &SinkView,
     outcomes: &mut [&mut TriggerOutcome],
 ) -> Result<(), ReadError> {
-    let with_keys = |(at, outcome): (usize, &&mut TriggerOutcome)| match outcome {
-        TriggerOutcome::Record(record) if has_keys(view, record) => Some((at, AsOf::At(record.at))),
-        _ => None,
-    };
-    let mut open: Vec<_> = outcomes.iter().enumerate().filter_map(with_keys).collect();
+    let events = ends_of_events(outcomes.iter().filter_map(|outcome| with_keys(view, outcome)));
+    match table_waits.offsets(router.progress(), &evaluator.plan, view.view, &events).await {
+        Ok(tables) => {
+            for outcomes in outcomes.chunks_mut(JOINED_ENTITIES) {
+                join(router, evaluator, view, &tables, outcomes).await?;
+            }
+        }
+        Err(LookupError::Read(error)) => return Err(error),
+        Err(LookupError::Behind(why)) => {
+            for outcome in outcomes {
+                if let Some(record) = with_keys(view, outcome) {
+                    **outcome = TriggerOutcome::skipped(record, &why);
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+fn with_keys<'o>(view: &SinkView, outcome: &'o TriggerOutcome) -> Option<&'o SinkRecord> {
+    if let TriggerOutcome::Record(record) = outcome { has_keys(view, record).then_some(record) } else { None }
+}
+
+fn ends_of_events<'r>(records: impl Iterator<Item = &'r SinkRecord>) -> OffsetVector {
+    let mut ends = OffsetVector::default();
+    for event in records.filter_map(|record| record.event) {
+        let end = ends.0.entry(event.partition).or_default();
+        *end = (event.offset + 1).max(*end);
+    }
+    ends
+}
+
+async fn join(
+    router: &ReadRouter,
+    evaluator: &SinkEvaluator,
+    view: &SinkView,
+    tables: &OffsetVector,
+    outcomes: &mut [&mut TriggerOutcome],
+) -> Result<(), ReadError> {
+    let records = outcomes.iter().enumerate().filter_map(|(at, outcome)| Some((at, with_keys(view, outcome)?)));
+    let mut open: Vec<_> = records.map(|(at, record)| (at, AsOf::At(record.at))).collect();
     // A second round repeats the reads that were rounded down.
     while !open.is_empty() {
         let (places, times): (Vec<_>, Vec<_>) = std::mem::take(&mut open).into_iter().unzip();
         let records = places
             .iter()
             .filter_map(|at| if let TriggerOutcome::Record(it) = &*outcomes[*at] { Some(it) } else { None });
-        let readings = read(router, evaluator, view, &records.collect::<Vec<_>>(), &times).await?;
-        for (at, JoinedReading { reading, reads }) in places.into_iter().zip(readings) {
+        let readings = read(router, evaluator, view, tables, &records.collect::<Vec<_>>(), &times).await?;
+        for (at, JoinedReading { reading, reads, out_of_range }) in places.into_iter().zip(readings) {
             let TriggerOutcome::Record(record) = &mut *outcomes[at] else { continue };
             if reads.iter().any(|(_, time, _)| *time < record.at) {
                 open.push((at, AsOf::At(including_time(record.at))));
             } else if SinkEvaluator::fill(record, &view.current, reading).is_some() {
                 reads.iter().for_each(|(read, time, token)| evaluator.add_token(record, *read, *time, token));
             } else {
-                *outcomes[at] = TriggerOutcome::out_of_range(record);
+                *outcomes[at] = evaluator.beyond_reach(record, out_of_range);
             }
         }
     }
@@ -115,11 +153,12 @@ fn has_keys(view: &SinkView, record: &SinkRecord) -> bool {
     view.keys.iter().all(|slot| matches!(record.values[*slot], Value::Text(_)))
 }
 
-/// Each record must have the keys of the view.
+/// Each record must have the keys of the view. `tables` are the offsets that its tables must have reached.
 async fn read(
     router: &ReadRouter,
     evaluator: &SinkEvaluator,
     view: &SinkView,
+    tables: &OffsetVector,
     records: &[&SinkRecord],
     times: &[AsOf],
 ) -> Result<Vec<JoinedReading>, ReadError> {
@@ -134,7 +173,8 @@ async fn read(
             records.iter().map(|record| evaluator.key_in(view, record).unwrap_or_default().into()).collect(),
         )
     });
-    let (at_least, accepts_backlog) = needed_offsets(router, evaluator, view, records);
+    let (mut at_least, accepts_backlog) = needed_offsets(router, evaluator, view, records);
+    at_least.raise(tables);
     let conditions = ReadConditions {
         router,
         metrics: None,
@@ -150,8 +190,11 @@ async fn read(
         let reads = selections.iter().zip(&columns).map(|(selection, column)| (selection.view, column[row]));
         // A joined view comes after its joins.
         let (_, own) = reads.clone().next_back()?;
+        let out_of_range = reads.clone().find_map(|(read, answer)| {
+            answer.readings.iter().any(|it| it.status == ValueStatus::OutOfRange).then_some(read)
+        });
         let reads = reads.map(|(read, answer)| (read, answer.context.evaluation_time, Arc::clone(answer.token)));
-        Some(JoinedReading { reading: own.to_reading(), reads: reads.collect() })
+        Some(JoinedReading { reading: own.to_reading(), reads: reads.collect(), out_of_range })
     };
     Ok((0..records.len()).filter_map(of_row).collect())
 }
@@ -166,10 +209,7 @@ fn needed_offsets(
 ) -> (OffsetVector, bool) {
     let SinkEvaluator { plan, sink, .. } = evaluator;
     let reads = |source| plan.stored_views(view.view).any(|view| view.source == source);
-    let mut at_least = OffsetVector::default();
-    for event in records.iter().filter_map(|record| record.event).filter(|_| reads(sink.source)) {
-        at_least.raise(&OffsetVector([(event.partition, event.offset + 1)].into()));
-    }
+    let mut at_least = ends_of_events(records.iter().copied().filter(|_| reads(sink.source)));
     let has_table = plan.stored_views(view.view).any(|view| view.table.is_some());
     let accepts_backlog = (has_table || !at_least.0.is_empty()) && !router.replicas().view().recovering.is_empty();
     if accepts_backlog {
@@ -188,8 +228,8 @@ impl NodeSinks {
     pub async fn fill_current(&self, evaluator: &SinkEvaluator, record: &mut SinkRecord) -> Result<(), ReadError> {
         for view in &evaluator.sink.views {
             if has_keys(view, record) {
-                for it in
-                    read(&self.context.router, evaluator, view, &[record], &[AsOf::Now { clock: record.at }]).await?
+                let now = [AsOf::Now { clock: record.at }];
+                for it in read(&self.context.router, evaluator, view, &OffsetVector::default(), &[record], &now).await?
                 {
                     SinkEvaluator::fill(record, &view.current, it.reading);
                 }

@@ -49,8 +49,10 @@ impl TopicSource {
             return Err(LoadError::RecordsLost);
         }
         self.cleanup.take_if(|(at, _)| at.elapsed() >= SETTINGS_AGE_MAX);
-        let describe = || self.kafka.as_ref().map(|cluster| topic_cleanup(cluster, self.log.name(first)));
-        let (_, cleanup) = *self.cleanup.get_or_insert_with(|| (Instant::now(), describe().unwrap_or_default()));
+        if let Some(cluster) = self.kafka.as_ref().filter(|_| self.cleanup.is_none()) {
+            self.cleanup = Some((Instant::now(), topic_cleanup(cluster, self.log.name(first)).map_err(waiting)?));
+        }
+        let cleanup = self.cleanup.map(|(_, cleanup)| cleanup).unwrap_or_default();
         Ok(TopicState {
             id,
             ends: ends.0.into_iter().map(|(partition, end)| (partition.number(), end)).collect(),

@@ -1,4 +1,4 @@
-//! Lists the tables of the cluster, and waits until all nodes serve what the source of one has.
+//! Lists the tables of the cluster, and waits until the table log or all nodes have what the source of one has.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use featuregrid_protocol::table_log::{LoadReport, LoaderCursor};
 use featuregrid_protocol::time::Span;
 use featuregrid_protocol::wire::v1;
 use futures_util::future::ready;
-use futures_util::stream::{FuturesUnordered, Stream, StreamExt as _};
+use futures_util::stream::{FuturesUnordered, SelectAll, Stream, StreamExt as _};
 use thiserror::Error;
 
 use super::{CHECK_INTERVAL, NodeTables};
@@ -20,6 +20,8 @@ use crate::cluster::peers::ClusterMember;
 use crate::routing::{RemoteReads as _, RemoteReply, RemoteRequest, TableReply, TableRequest};
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// After this time all nodes are asked again, because the loader may have moved.
+const CATCH_UP_ROUND: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum SyncError {
@@ -39,9 +41,19 @@ pub enum SyncError {
 impl NodeTables {
     /// The name and the reply of each live node, as they arrive.
     fn ask_all(&self, request: TableRequest, deadline: Instant) -> impl Stream<Item = (String, TableReply)> {
+        self.ask(None, request, deadline)
+    }
+
+    /// Like [`Self::ask_all`], or else only of the node with this name.
+    fn ask(
+        &self,
+        only: Option<String>,
+        request: TableRequest,
+        deadline: Instant,
+    ) -> impl Stream<Item = (String, TableReply)> {
         let members = self.context.members.as_ref();
-        let peers: Vec<_> =
-            members.map_or(vec![None], |it| it.all().into_iter().filter(ClusterMember::is_up).map(Some).collect());
+        let is_asked = |peer: &ClusterMember| peer.is_up() && only.as_ref().is_none_or(|name| *name == peer.name);
+        let peers: Vec<_> = members.map_or(vec![None], |it| it.all().into_iter().filter(is_asked).map(Some).collect());
         let ask = move |peer: Option<ClusterMember>| async move {
             let remote = members.zip(peer.as_ref()).filter(|(members, peer)| members.node() != peer.member.node());
             let reply = match remote {
@@ -126,6 +138,41 @@ impl NodeTables {
             Err(_) if summary.reason.is_empty() => Err(SyncError::Timeout("being loaded".to_owned())),
             Err(_) => Err(SyncError::Timeout(format!("{}: {}", summary.state, summary.reason))),
         }
+    }
+
+    /// For the lookups of sinks: the end of the table log after a load that began after this call.
+    ///
+    /// # Errors
+    /// The state of the table and its reason, if there is no such load by the deadline.
+    pub async fn catch_up(&self, table: SourceId, deadline: Instant) -> Result<Offset, String> {
+        if let Some(why) = self.halted(table) {
+            return Err(format!("halted: {why}"));
+        }
+        let mut only = self.loader_nodes.lock().get(&table).cloned();
+        // Earlier requests stay open, because a load may take longer than a round.
+        let mut replies = SelectAll::new();
+        let mut rounds = tokio::time::interval(CATCH_UP_ROUND);
+        while Instant::now() < deadline {
+            let reply = tokio::select! {
+                Some(reply) = replies.next() => reply,
+                _ = rounds.tick() => {
+                    replies.push(Box::pin(self.ask(only.take(), TableRequest::Load(table, LoadMode::Periodic), deadline)));
+                    continue;
+                }
+            };
+            match reply {
+                (node, TableReply::Loaded(Ok(end))) => {
+                    self.loader_nodes.lock().insert(table, node);
+                    return Ok(end);
+                }
+                (_, TableReply::Loaded(Err(LoadError::Refused(why)))) => return Err(format!("refused: {why}")),
+                _ => {}
+            }
+        }
+        let name = self.context.ingest.plans.latest().source(table).map(|source| source.name.clone());
+        let summary = self.summarize().await.into_iter().find(|summary| Some(&summary.name) == name.as_ref());
+        let summary = summary.filter(|summary| !summary.reason.is_empty());
+        Err(summary.map_or_else(|| "still being loaded".to_owned(), |it| format!("{}: {}", it.state, it.reason)))
     }
 
     fn halted(&self, table: SourceId) -> Option<String> {

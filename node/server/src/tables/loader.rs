@@ -23,6 +23,10 @@ use crate::table_sources::waiting;
 const TOPIC_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause between two attempts while something is missing, unless `check` is shorter.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// The least pause before a load that a sink asks for, after one that has written a segment and after one that has not.
+/// They bound the writes to the object store and the requests to the brokers.
+const PAUSE_AFTER_SEGMENT: Duration = Duration::from_millis(250);
+const PAUSE_AFTER_CHECK: Duration = Duration::from_millis(25);
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(3600);
 
 type LoadRequest = (LoadMode, oneshot::Sender<Result<Offset, LoadError>>);
@@ -122,6 +126,13 @@ impl SharedLoader {
         }
     }
 
+    /// Waits for one of at least this mode.
+    fn wait_for_request(&self, mode: LoadMode, timeout: Duration) {
+        let is_idle =
+            |state: &mut LoaderState| state.requests.iter().all(|(own, _)| *own < mode) && !self.grant.has_ended();
+        self.woken.wait_while_for(&mut self.state.lock(), is_idle, timeout);
+    }
+
     fn run(&self, ports: &NodePorts<'_>, table: &ViewPlan) {
         let mut loader = None;
         let mut requests: Vec<LoadRequest> = Vec::new();
@@ -131,6 +142,7 @@ impl SharedLoader {
             requests.append(&mut self.state.lock().requests);
             let mode = requests.iter().map(|(mode, _)| *mode).max().unwrap_or(LoadMode::Periodic);
             let began = Instant::now();
+            let end = ports.log.end();
             let loaded = load(&mut loader, ports, table, self.staging, mode);
             // Before the answers, whose receivers ask for the state.
             self.note(began, loaded.clone().map(drop));
@@ -148,8 +160,9 @@ impl SharedLoader {
                 cleaned = Instant::now();
                 background::handle().block_on(old_segments::delete(ports.context, ports.log, table));
             }
-            let mut state = self.state.lock();
-            self.woken.wait_while_for(&mut state, |state| state.requests.is_empty() && !self.grant.has_ended(), pause);
+            let least = pause.min(if ports.log.end() == end { PAUSE_AFTER_CHECK } else { PAUSE_AFTER_SEGMENT });
+            self.wait_for_request(LoadMode::Requested, least);
+            self.wait_for_request(LoadMode::Periodic, pause - least);
         }
     }
 }

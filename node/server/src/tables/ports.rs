@@ -7,13 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::RawRecord;
+use featuregrid_actors::listing::{FolderListing, SourceFile};
 use featuregrid_actors::ports::write::{ConditionalWrite, WriteVerdict};
 use featuregrid_actors::ports::{ObjectKey, PutCondition, RequestIdAllocator};
 use featuregrid_actors::schemas::NeededSchema;
 use featuregrid_actors::shard::StoredKey;
-use featuregrid_actors::tables::{
-    FileShape, LoadError, LoaderPorts, SourceFile, TopicFingerprints, TopicOffsets, TopicState,
-};
+use featuregrid_actors::tables::{FileShape, LoadError, LoaderPorts, TopicFingerprints, TopicOffsets, TopicState};
 use featuregrid_base::crash::{self, CrashPoint};
 use featuregrid_base::{background, clock, entropy};
 use featuregrid_object_store::drive_write::drive_write;
@@ -232,8 +231,8 @@ impl LoaderPorts for NodePorts<'_> {
         self.with_topic(|topic| topic.read(from, until, || self.grant.check(self.context), take))
     }
 
-    fn files(&self) -> Result<Vec<SourceFile>, LoadError> {
-        self.with_files(FileSource::list)
+    fn files(&self) -> Result<FolderListing, LoadError> {
+        self.with_files(|files| files.list(self.source_plan()))
     }
 
     fn read_file(

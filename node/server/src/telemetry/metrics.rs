@@ -145,6 +145,7 @@ pub(crate) struct SampledMetrics {
     pub(crate) lease: IntGauge,
     pub(crate) lease_questions: IntCounter,
     pub(crate) merged_tiles: IntCounter,
+    pub(crate) reloaded: IntCounter,
     pub(crate) control_index: IntGauge,
     pub(crate) store: [IntCounter; ANSWERS.len()],
     pub(crate) store_bytes: [IntCounter; 2],
@@ -206,6 +207,8 @@ impl NodeMetrics {
         let recovery_time = SecondsGauge::default();
         let refused_effects = IntCounter::default();
         register(to, &names::EFFECTS_REFUSED, refused_effects.clone());
+        let reloaded = IntCounter::default();
+        register(to, &names::RELOADED, reloaded.clone());
         let merged_tiles = IntCounter::default();
         register(to, &names::MERGED_TILES, merged_tiles.clone());
         let lease_questions = IntCounter::default();
@@ -242,6 +245,7 @@ impl NodeMetrics {
             refused_effects,
             lease_questions,
             merged_tiles,
+            reloaded,
             epoch: gauge(to, &names::RANGE_EPOCH, &[]),
             lease: gauge(to, &names::LEASE_VALID, &[]),
             control_index: gauge(to, &names::CONTROL_INDEX, &[]),

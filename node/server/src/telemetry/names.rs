@@ -293,6 +293,8 @@ pub const LEASE_ASKED: MetricDescriptor = counter(
     &[],
     "Questions of other nodes whether this one still runs; if it keeps rising, gossip between the nodes is disturbed",
 );
+pub const RELOADED: MetricDescriptor =
+    counter("featuregrid_reloaded_entities_total", &[], "Evicted entities that were brought back into memory");
 pub const MERGED_TILES: MetricDescriptor = counter(
     "featuregrid_merged_tiles_total",
     &[],
@@ -575,6 +577,7 @@ pub const ALL: &[&MetricDescriptor] = &[
     &LEASE_VALID,
     &LEASE_ASKED,
     &LOG_UNVERIFIED,
+    &RELOADED,
     &MERGED_TILES,
     &CONTROL_INDEX,
     &STORE_REQUESTS,

@@ -39,7 +39,8 @@ impl<R: Read> Read for RecordedInput<R> {
     }
 }
 
-/// The index of a quote that opens a cell of several lines with text after its closing quote.
+/// The index of a quote that opens a cell with text after its closing quote, if the cell has several lines or
+/// that quote follows a backslash.
 pub(super) fn stray_quote(row: &[u8], separator: u8) -> Option<usize> {
     let is_line_end = |byte: &u8| matches!(byte, b'\r' | b'\n');
     let ends_cell = |byte: &u8| *byte == separator || is_line_end(byte);
@@ -51,7 +52,8 @@ pub(super) fn stray_quote(row: &[u8], separator: u8) -> Option<usize> {
             at += row[at + 1..].iter().position(|byte| *byte == b'"')? + 2;
         }
         let rest = row[at..].split(ends_cell).next()?;
-        if row[opening..at].iter().any(is_line_end) && !rest.trim_ascii().is_empty() {
+        let quoted = &row[opening..at];
+        if (quoted.iter().any(is_line_end) || quoted.ends_with(b"\\\"")) && !rest.trim_ascii().is_empty() {
             return Some(opening);
         }
         at += rest.len() + 1;

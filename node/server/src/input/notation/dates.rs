@@ -1,10 +1,12 @@
-//! Dates as spreadsheets show them: `3/5/2026 10:00 AM`, `05.03.2026 10:00`, `2026/03/05 10:00:00`.
+//! Dates as spreadsheets show them: `3/5/2026 10:00 AM`, `05.03.2026 10:00`, `2026/03/05 10:00:00`, `25 Mar 2019`.
 
 use std::borrow::Cow;
 
 use featuregrid_protocol::time::civil;
 
 const CLOCKS: [&str; 5] = ["", " %H:%M", " %H:%M:%S%.f", " %I:%M %p", " %I:%M:%S%.f %p"];
+/// With English names of months, which leave no doubt about the order.
+const NAMED_DATES: [&str; 5] = ["%d %b %Y", "%d-%b-%Y", "%b %d, %Y", "%d %B %Y", "%B %d, %Y"];
 
 /// The date and time in ISO 8601, without an offset. `None` for any other notation, also for ISO 8601 itself.
 pub(super) fn read(cell: &str, is_day_first: bool) -> Option<Cow<'_, str>> {
@@ -12,6 +14,11 @@ pub(super) fn read(cell: &str, is_day_first: bool) -> Option<Cow<'_, str>> {
     // Spreadsheets may also write it with an hour of one digit.
     if text.as_bytes().get(4) == Some(&b'-') && text.as_bytes().get(12) != Some(&b':') {
         return None;
+    }
+    // The parser would take `19` for a year of the first century.
+    let has_year = || text.split(|c: char| !c.is_ascii_digit()).any(|number| number.len() == 4);
+    if text.bytes().take(6).any(|byte| byte.is_ascii_alphabetic()) && has_year() {
+        return NAMED_DATES.iter().find_map(|date| with_any_clock(text, date));
     }
     let (date, clock) = text.split_at(text.find(' ').unwrap_or(text.len()));
     let separator = date.chars().find(|it| matches!(it, '/' | '.' | '-'))?;
@@ -26,7 +33,11 @@ pub(super) fn read(cell: &str, is_day_first: bool) -> Option<Cow<'_, str>> {
     };
     let text = format!("{year}-{month}-{day}{clock}");
     let date = if year.len() == 2 { "%y-%m-%d" } else { "%Y-%m-%d" };
-    let time = CLOCKS.iter().find_map(|clock| civil::parse_pattern(&text, &[date, clock].concat(), Some("UTC")))?;
+    with_any_clock(&text, date)
+}
+
+fn with_any_clock(text: &str, date: &str) -> Option<Cow<'static, str>> {
+    let time = CLOCKS.iter().find_map(|clock| civil::parse_pattern(text, &[date, clock].concat(), Some("UTC")))?;
     Some(time.to_string().trim_end_matches('Z').to_owned().into())
 }
 
@@ -44,6 +55,11 @@ mod tests {
             ("2026/3/5 0:00", "2026-03-05T00:00:00", "2026-03-05T00:00:00"),
             ("2026-03-05 9:00", "2026-03-05T09:00:00", "2026-03-05T09:00:00"),
             ("2026-03-05 10:00:00", "", ""),
+            ("25 Mar 2019", "2019-03-25T00:00:00", "2019-03-25T00:00:00"),
+            ("5-MAR-2019 10:00", "2019-03-05T10:00:00", "2019-03-05T10:00:00"),
+            ("March 5, 2019 1:02 PM", "2019-03-05T13:02:00", "2019-03-05T13:02:00"),
+            ("12/31/9999 23:59", "9999-12-31T23:59:00", ""),
+            ("25-Mar-19", "", ""),
             ("3/5/68", "", ""),
             ("3/5/2026 10:00 +01:00", "", ""),
             ("1.250.000", "", ""),

@@ -91,6 +91,7 @@ impl SampledMetrics {
         for (gauge, bytes) in self.state.iter().zip([state.bytes, state.evicted_bytes]) {
             gauge.set(bytes);
         }
+        raise(&self.reloaded, state.reloaded);
         raise(&self.merged_tiles, state.merged_tiles);
         self.budget.set(state.memory_budget);
         for (gauge, bytes) in self.memory.iter().zip(state.memory.uses) {

@@ -245,7 +245,8 @@ async fn running_node_exports_every_metric() {
         let quiet = quiet.contains(&name.name)
             || ["featuregrid_consumer_lag_records", "featuregrid_control_index"].contains(&name.name)
             || [names::FEATURE_MISSING.name, names::HEALTH_DROPPED.name, names::CLOCK_OFFSET.name].contains(&name.name)
-            || [names::LEASE_ASKED.name, names::LOG_UNVERIFIED.name, names::MERGED_TILES.name].contains(&name.name)
+            || [names::LEASE_ASKED.name, names::LOG_UNVERIFIED.name, names::MERGED_TILES.name, names::RELOADED.name]
+                .contains(&name.name)
             || [names::HISTORY_LAG.name, names::HISTORY_MISSING.name].contains(&name.name)
             || [names::STORE_BILLED.name, names::PARTS_READ.name, names::PARTS_KEPT.name].contains(&name.name)
             || [names::BACKFILL_RUNNING.name, names::BACKFILL_RECORDS.name].contains(&name.name)

@@ -7,19 +7,25 @@ use featuregrid_protocol::ids::SourceId;
 
 use crate::event_files::{EventFeed, EventFile, PayloadSender};
 use crate::import::DiskSort;
-use crate::input::{self, InputFile, RowConverter};
+use crate::input::{self, InputFile, InputFolder, RowConverter};
 
 pub(super) fn read(table: SourceId, path: &Path, feed: &mut EventFeed<'_, '_>) -> anyhow::Result<()> {
     let plan = feed.plan;
     let flags = feed.notation;
     let mut check = SourceCheck::new(plan, table, DiskSort::new()?);
-    for input in input::list_files(path)? {
+    let InputFolder { files, incompleteness } = input::list_folder(path)?;
+    let is_undated = plan.sources[usize::from(table.0)].table.as_ref().is_some_and(|table| table.dated.is_none());
+    let mut incompleteness = incompleteness.filter(|_| is_undated);
+    for input in files {
         let file = EventFile::new(plan, table, input.clone());
         let mut rows = file.open()?;
         // A copy of its history, which a loader has checked.
         if file.has_log_records(&mut rows)? {
             file.read_rows(rows, feed)?;
             continue;
+        }
+        if let Some(why) = incompleteness.take() {
+            feed.warn(path, format!("it may not be complete, so a cluster would not load it; {why}"))?;
         }
         let mut sender = PayloadSender::new(file, feed)?;
         check.read(input.path.display().to_string(), |check| {

@@ -1,0 +1,142 @@
+//! The one listing of the files at a path, for tables, imports, training sets and `init`, on a disk or in a bucket.
+//!
+//! A [`FileTree`] says what is there. `side_files` leaves out what has no rows, `table_formats` refuses the folders of
+//! lakehouses, `commit_logs` leaves out what Spark has not committed, and `order` sorts the rest.
+
+mod commit_logs;
+mod order;
+mod side_files;
+mod table_formats;
+
+use featuregrid_protocol::time::Timestamp;
+use thiserror::Error;
+
+use self::commit_logs::CommitLogs;
+pub use self::side_files::is_hidden_folder;
+
+/// The file with which Spark and Hadoop complete a folder.
+pub const SUCCESS: &str = "_SUCCESS";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SourceFile {
+    /// Its path below the listed one; empty if that is this file.
+    pub name: String,
+    pub bytes: u64,
+    pub modified: Timestamp,
+    /// On a local disk, its inode and the time of its last change.
+    pub etag: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum ListingError {
+    /// A bucket has no object at or below the path, as after all files of a folder were deleted.
+    #[error("{0}")]
+    Absent(String),
+    /// The path is wrong, or may not be read.
+    #[error("{0}")]
+    Missing(String),
+    /// The server does not answer.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The files would give wrong rows. Unlike the other texts, this one does not name the path.
+    #[error("{0}")]
+    Refused(String),
+}
+
+/// A path on a disk or in a bucket. Names are relative to it, and may begin with `../`.
+#[expect(clippy::missing_errors_doc, reason = "each method fails if the disk or the server does")]
+pub trait FileTree {
+    /// The names of the folders from the root down, and last that of the path itself.
+    fn components(&self) -> Vec<&str>;
+
+    /// The file at the path, or all below it. Folders for which [`is_searched`] is false may be left out.
+    fn files(&self) -> Result<Vec<SourceFile>, ListingError>;
+
+    /// Files whose names begin with `prefix`, and none if the rights do not allow the search. It may stop after `enough`.
+    fn find(&self, prefix: &str, enough: usize) -> Result<Vec<SourceFile>, ListingError>;
+
+    fn read_text(&self, file: &SourceFile) -> Result<String, ListingError>;
+}
+
+/// Whether a listing needs the files in a folder of this name.
+#[must_use]
+pub fn is_searched(folder: &str) -> bool {
+    !is_hidden_folder(folder) || folder == commit_logs::STREAM_LOG || table_formats::is_log_folder(folder)
+}
+
+/// Joins a path and a name below it. Either may be empty.
+#[must_use]
+pub fn path_below(path: &str, name: &str) -> String {
+    if name.is_empty() || path.is_empty() { [path, name].concat() } else { format!("{path}/{name}") }
+}
+
+/// How many times a name begins with `../`, and its rest.
+#[must_use]
+pub fn split_ascent(name: &str) -> (usize, &str) {
+    let rest = name.trim_start_matches("../");
+    ((name.len() - rest.len()) / "../".len(), rest)
+}
+
+/// The folder of a name, which may be empty, and its last part.
+fn split_name(name: &str) -> (&str, &str) {
+    name.rsplit_once('/').unwrap_or(("", name))
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FolderListing {
+    /// The files that have rows. Of rows that tie, that of the later file counts.
+    pub files: Vec<SourceFile>,
+    /// The marker [`SUCCESS`] directly below the path.
+    pub success: Option<SourceFile>,
+}
+
+impl FolderListing {
+    /// For files that no log describes.
+    #[must_use]
+    pub fn of_plain_files(all: &[SourceFile]) -> Self {
+        let mut files = side_files::data_files(all);
+        files.sort_by_cached_key(|file| order::natural_order(file.name.as_bytes()));
+        Self { files, success: all.iter().find(|file| file.name == SUCCESS).cloned() }
+    }
+
+    /// Why the files may not be one whole export, and what to do.
+    #[must_use]
+    pub fn incompleteness(&self) -> Option<String> {
+        let Some(success) = &self.success else {
+            let is_one_file = matches!(&self.files[..], [only] if only.name.is_empty());
+            return (!is_one_file).then(|| format!("write the file {SUCCESS} after all others"));
+        };
+        let newer = self.files.iter().find(|file| file.modified > success.modified)?;
+        Some(format!(
+            "its {SUCCESS} is older than {}; write {SUCCESS} again after all others, which Spark's dynamic overwrite of partitions does not do",
+            newer.name
+        ))
+    }
+}
+
+/// Lists one path repeatedly. While its files stay the same, it reads no log again.
+#[derive(Debug, Default)]
+pub struct FolderLister {
+    last: Option<(Vec<SourceFile>, FolderListing)>,
+}
+
+impl FolderLister {
+    /// # Errors
+    /// See [`ListingError`].
+    pub fn list(&mut self, tree: &impl FileTree) -> Result<FolderListing, ListingError> {
+        let all = tree.files()?;
+        if let Some((_, listing)) = self.last.as_ref().filter(|(known, _)| *known == all) {
+            return Ok(listing.clone());
+        }
+        table_formats::refuse(tree, &all)?;
+        let mut listing = FolderListing::of_plain_files(&all);
+        let logs = CommitLogs::read(tree, &all)?;
+        logs.retain_committed(&mut listing.files)?;
+        // A log above the path can commit a file without any change below it.
+        self.last = (!logs.is_above).then(|| (all, listing.clone()));
+        Ok(listing)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,161 @@
+//! Follows the two logs that name the committed files of a plain folder. Files of failed tasks lie beside those.
+//!
+//! Spark's streaming sink has `_spark_metadata/N` for each batch, and `N.compact` for all batches up to N. Databricks
+//! writes `_started_ID` and `_committed_ID` into each folder, and has `-tid-ID-` in the names of the files of that job.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Deserialize;
+
+use super::{FileTree, ListingError, SourceFile, is_hidden_folder, split_name};
+
+pub(super) const STREAM_LOG: &str = "_spark_metadata";
+const STARTED: &str = "_started_";
+const COMMITTED: &str = "_committed_";
+
+#[derive(Debug, Default)]
+pub(super) struct CommitLogs {
+    /// Whether a part of them may lie outside of the path.
+    pub(super) is_above: bool,
+    /// The name of the path itself.
+    own_name: String,
+    /// The names of committed files, by the beginning of the paths that the log describes.
+    streams: BTreeMap<String, BTreeSet<String>>,
+    /// By folder.
+    jobs: BTreeMap<String, FolderJobs>,
+}
+
+#[derive(Debug, Default)]
+struct FolderJobs {
+    /// The committed files of each job that has a marker.
+    added: BTreeMap<String, BTreeSet<String>>,
+    removed: BTreeSet<String>,
+}
+
+#[derive(Deserialize)]
+struct JobCommit {
+    added: Vec<String>,
+    removed: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct StreamEntry {
+    path: String,
+}
+
+impl CommitLogs {
+    /// `files` are all that are at the path.
+    pub(super) fn read(tree: &impl FileTree, files: &[SourceFile]) -> Result<Self, ListingError> {
+        let components = tree.components();
+        let own_name = components.last().copied().unwrap_or_default().to_owned();
+        let mut logs = Self { own_name, ..Self::default() };
+        let mut batches: BTreeMap<&str, Vec<SourceFile>> = BTreeMap::new();
+        for file in files {
+            let (folder, _) = split_name(&file.name);
+            let (parent, last) = split_name(folder);
+            if parent.split('/').any(is_hidden_folder) {
+                continue;
+            }
+            if last == STREAM_LOG {
+                batches.entry(&folder[..folder.len() - last.len()]).or_default().push(file.clone());
+            } else if !is_hidden_folder(last) {
+                logs.add_marker(tree, folder, file)?;
+            }
+        }
+        for levels in 1..=components.len() {
+            let found = tree.find(&format!("{}{STREAM_LOG}/", "../".repeat(levels)), usize::MAX)?;
+            if !found.is_empty() {
+                logs.is_above = true;
+                batches.entry("").or_insert(found);
+            }
+        }
+        for (folder, batches) in batches {
+            logs.streams.insert(folder.to_owned(), committed_by_stream(tree, &batches)?);
+        }
+        if job_of(&logs.own_name).is_some() {
+            logs.is_above = true;
+            for prefix in [STARTED, COMMITTED] {
+                let markers = tree.find(&format!("../{prefix}"), usize::MAX)?;
+                markers.iter().try_for_each(|marker| logs.add_marker(tree, "", marker))?;
+            }
+        }
+        Ok(logs)
+    }
+
+    /// Ignores any other file.
+    fn add_marker(&mut self, tree: &impl FileTree, folder: &str, file: &SourceFile) -> Result<(), ListingError> {
+        let (_, name) = split_name(&file.name);
+        let Some(job) = name.strip_prefix(STARTED).or(name.strip_prefix(COMMITTED)) else { return Ok(()) };
+        let FolderJobs { added, removed } = self.jobs.entry(folder.to_owned()).or_default();
+        let added = added.entry(job.to_owned()).or_default();
+        if name.starts_with(COMMITTED) {
+            let commit: JobCommit = serde_json::from_str(&tree.read_text(file)?).map_err(|_| damaged(file))?;
+            added.extend(commit.added);
+            removed.extend(commit.removed);
+        }
+        Ok(())
+    }
+
+    pub(super) fn retain_committed(&self, files: &mut Vec<SourceFile>) -> Result<(), ListingError> {
+        let count = files.len();
+        for file in std::mem::take(files) {
+            if self.is_committed(&file.name)? {
+                files.push(file);
+            }
+        }
+        if files.is_empty() && count > 0 {
+            return Err(ListingError::Refused(format!(
+                "by {STREAM_LOG} or the markers {COMMITTED}*, no file there is committed; wait for the job, or run it again"
+            )));
+        }
+        Ok(())
+    }
+
+    fn is_committed(&self, path: &str) -> Result<bool, ListingError> {
+        let (folder, name) = if path.is_empty() { ("", self.own_name.as_str()) } else { split_name(path) };
+        if let Some((_, committed)) = self.streams.iter().rfind(|(start, _)| path.starts_with(*start)) {
+            if !committed.contains(name) && !name.starts_with("part-") {
+                return Err(ListingError::Refused(format!(
+                    "{name} lies in the folder of a streaming sink of Spark, whose {STREAM_LOG} does not name it; move it elsewhere"
+                )));
+            }
+            return Ok(committed.contains(name));
+        }
+        let Some(jobs) = self.jobs.get(folder) else { return Ok(true) };
+        // Databricks deletes the markers of old jobs, together with their uncommitted files.
+        let added = job_of(name).and_then(|job| jobs.added.get(job));
+        Ok(!jobs.removed.contains(name) && added.is_none_or(|added| added.contains(name)))
+    }
+}
+
+fn job_of(file: &str) -> Option<&str> {
+    file.split_once("-tid-")?.1.split('-').next()
+}
+
+/// Spark puts a UUID into the name of each file, so the log also holds for a folder that was moved.
+fn committed_by_stream(tree: &impl FileTree, log: &[SourceFile]) -> Result<BTreeSet<String>, ListingError> {
+    let number = |file: &SourceFile| split_name(&file.name).1.trim_end_matches(".compact").parse::<u64>().ok();
+    let batches: BTreeMap<u64, &SourceFile> = log.iter().filter_map(|file| Some((number(file)?, file))).collect();
+    let first = batches.iter().rfind(|(_, file)| file.name.ends_with(".compact")).map_or(0, |(number, _)| *number);
+    let mut committed = BTreeSet::new();
+    for (expected, (number, file)) in (first..).zip(batches.range(first..)) {
+        if *number != expected {
+            return Err(ListingError::Refused(format!(
+                "{STREAM_LOG} lacks batch {expected}, so it is unknown which files count; restore that file"
+            )));
+        }
+        // The first line is the version.
+        for line in tree.read_text(file)?.lines().skip(1) {
+            let StreamEntry { path } = serde_json::from_str(line).map_err(|_| damaged(file))?;
+            committed.insert(split_name(&path).1.to_owned());
+        }
+    }
+    Ok(committed)
+}
+
+fn damaged(file: &SourceFile) -> ListingError {
+    ListingError::Refused(format!(
+        "{} is damaged or unfinished, so it is unknown which files count; restore it, or run its job again",
+        file.name
+    ))
+}

@@ -1,0 +1,64 @@
+//! Recognizes the folders of Delta Lake, Hudi and Iceberg. They keep replaced files, and only their logs tell which.
+
+use super::{FileTree, ListingError, SourceFile, is_hidden_folder};
+
+const LOG_FOLDERS: [(&str, &str); 2] = [("_delta_log", "a Delta"), (".hoodie", "a Hudi")];
+const ICEBERG: &str = "an Iceberg";
+const ICEBERG_LOG: &str = "metadata";
+/// One page of a bucket. Nearly all files of Iceberg's folder are recognized.
+const ICEBERG_NAMES: usize = 1000;
+
+pub(super) fn is_log_folder(folder: &str) -> bool {
+    LOG_FOLDERS.iter().any(|(log, _)| *log == folder)
+}
+
+/// Fails if such a table is at, below or above the path.
+pub(super) fn refuse(tree: &impl FileTree, files: &[SourceFile]) -> Result<(), ListingError> {
+    let refusal = |format: &str, log: &str| {
+        Err(ListingError::Refused(format!(
+            "{log} shows {format} table, whose files include replaced and deleted rows; read it as an Arrow stream in Python, and pass that to `import_events`, `training_set` or `export_table`, as in the guide \"Lakehouses and warehouses\""
+        )))
+    };
+    if let Some((format, log)) = files.iter().find_map(|file| format_of_log(&file.name)) {
+        return refusal(format, log);
+    }
+    let mut above = String::new();
+    for child in tree.components().into_iter().rev() {
+        above.push_str("../");
+        for (log, format) in LOG_FOLDERS {
+            if !tree.find(&format!("{above}{log}/"), 1)?.is_empty() {
+                return refusal(format, &format!("{above}{log}"));
+            }
+        }
+        let log = format!("{above}{ICEBERG_LOG}");
+        if ["data", ICEBERG_LOG].contains(&child)
+            && tree.find(&format!("{log}/"), ICEBERG_NAMES)?.iter().any(|file| is_of_iceberg(&file.name))
+        {
+            return refusal(ICEBERG, &log);
+        }
+    }
+    Ok(())
+}
+
+/// The format and the folder of the log that a file belongs to. Logs in hidden folders describe no listed file.
+fn format_of_log(name: &str) -> Option<(&'static str, &str)> {
+    let mut start = 0;
+    for (end, _) in name.match_indices('/') {
+        let folder = &name[start..end];
+        let format = LOG_FOLDERS.iter().find(|(log, _)| *log == folder).map(|(_, format)| *format);
+        if let Some(format) = format.or((folder == ICEBERG_LOG && is_of_iceberg(name)).then_some(ICEBERG)) {
+            return Some((format, &name[..end]));
+        }
+        if is_hidden_folder(folder) {
+            return None;
+        }
+        start = end + 1;
+    }
+    None
+}
+
+/// Its versions, its lists of manifests, and the first manifest of each commit.
+fn is_of_iceberg(name: &str) -> bool {
+    [".metadata.json", ".metadata.json.gz", "-m0.avro"].iter().any(|end| name.ends_with(end))
+        || name.contains("/snap-") && name.ends_with(".avro")
+}

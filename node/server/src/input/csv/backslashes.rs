@@ -1,0 +1,200 @@
+//! Reads CSV as Spark writes it by default, with `\"` and `\\` inside quotes, if the file is malformed otherwise.
+//!
+//! Both readings agree up to the first backslash inside quotes. From there the text is read ahead until only one of
+//! them fits. The parser then gets standard CSV.
+
+use std::io::{self, BufRead, Cursor, Read};
+
+/// Beyond this, the standard reading holds, and the parser refuses a row that needs the other one.
+const LOOKAHEAD_BYTES_MAX: usize = 16 << 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum CellState {
+    Start,
+    Unquoted,
+    Quoted,
+    /// After a quote inside quotes.
+    Closed,
+    /// After a backslash inside quotes, in Spark's reading.
+    Escaped,
+}
+
+impl CellState {
+    /// The next state, and whether a writer of that dialect can have written the byte.
+    fn after(self, byte: u8, separator: u8, has_escapes: bool) -> (Self, bool) {
+        match (self, byte) {
+            (Self::Escaped, _) => (Self::Quoted, matches!(byte, b'"' | b'\\')),
+            (Self::Quoted, b'\\') if has_escapes => (Self::Escaped, true),
+            (Self::Quoted, b'"') => (Self::Closed, true),
+            (Self::Quoted, _) | (Self::Start, b'"') => (Self::Quoted, true),
+            _ if byte == separator || matches!(byte, b'\r' | b'\n') => (Self::Start, true),
+            (Self::Closed, b'"') => (Self::Quoted, !has_escapes),
+            _ => (Self::Unquoted, self != Self::Closed && byte != b'"'),
+        }
+    }
+}
+
+/// Follows both readings from a backslash inside quotes.
+struct DialectTrial {
+    separator: u8,
+    standard: CellState,
+    spark: CellState,
+    has_escaped_quote: bool,
+    /// Whether the standard reading is malformed since that quote.
+    is_malformed: bool,
+}
+
+impl DialectTrial {
+    fn new(separator: u8) -> Self {
+        let inside = CellState::Quoted;
+        Self { separator, standard: inside, spark: inside, has_escaped_quote: false, is_malformed: false }
+    }
+
+    /// Returns whether the text has escapes, as soon as that is known.
+    fn take(&mut self, byte: u8) -> Option<bool> {
+        self.has_escaped_quote |= self.spark == CellState::Escaped && byte == b'"';
+        let (standard, fits_standard) = self.standard.after(byte, self.separator, false);
+        let (spark, fits_spark) = self.spark.after(byte, self.separator, true);
+        self.is_malformed |= self.has_escaped_quote && !fits_standard;
+        self.standard = standard;
+        self.spark = spark;
+        if !fits_spark {
+            return Some(false);
+        }
+        let ends_row = spark == CellState::Start && byte != self.separator;
+        (ends_row && (self.is_malformed || standard == CellState::Quoted)).then_some(true)
+    }
+}
+
+/// Yields standard CSV.
+pub(super) struct StandardQuotes<R> {
+    input: R,
+    separator: u8,
+    state: CellState,
+    /// `None` before the first backslash inside quotes.
+    has_escapes: Option<bool>,
+    /// What was read ahead, in its final form.
+    output: Cursor<Vec<u8>>,
+}
+
+impl<R: BufRead> StandardQuotes<R> {
+    pub(super) fn new(input: R, separator: u8) -> Self {
+        Self { input, separator, state: CellState::Start, has_escapes: None, output: Cursor::default() }
+    }
+
+    /// Passes on the text up to the first backslash inside quotes.
+    fn read_common(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let available = self.input.fill_buf()?;
+        let available = &available[..available.len().min(buffer.len())];
+        let mut count = available.len();
+        // Without a quote or a backslash, the last byte alone gives the state.
+        let is_plain = !available.contains(&b'"') && !available.contains(&b'\\');
+        for (at, byte) in available.iter().enumerate().skip(if is_plain { count.saturating_sub(1) } else { 0 }) {
+            if self.state == CellState::Quoted && *byte == b'\\' {
+                count = at;
+                break;
+            }
+            (self.state, _) = self.state.after(*byte, self.separator, false);
+        }
+        buffer[..count].copy_from_slice(&available[..count]);
+        self.input.consume(count);
+        Ok(count)
+    }
+
+    fn look_ahead(&mut self) -> io::Result<()> {
+        let mut trial = DialectTrial::new(self.separator);
+        let mut ahead = Vec::new();
+        let mut verdict = None;
+        while verdict.is_none() && ahead.len() < LOOKAHEAD_BYTES_MAX {
+            let piece = self.take_piece()?;
+            verdict = match piece[..] {
+                // The last row may lack its line end.
+                [] => trial.take(b'\n').or(Some(false)),
+                _ => piece.iter().find_map(|byte| trial.take(*byte)),
+            };
+            ahead.extend(piece);
+        }
+        self.has_escapes = verdict.or(Some(false));
+        self.output = Cursor::new(if verdict == Some(true) { self.rewritten(&ahead) } else { ahead });
+        Ok(())
+    }
+
+    fn take_piece(&mut self) -> io::Result<Vec<u8>> {
+        let piece = self.input.fill_buf()?.to_vec();
+        self.input.consume(piece.len());
+        Ok(piece)
+    }
+
+    fn rewritten(&mut self, piece: &[u8]) -> Vec<u8> {
+        let mut output = Vec::with_capacity(piece.len());
+        for byte in piece {
+            let (next, _) = self.state.after(*byte, self.separator, true);
+            match (self.state, byte) {
+                _ if next == CellState::Escaped => {}
+                (CellState::Escaped, b'"') => output.extend(b"\"\""),
+                (CellState::Escaped, other) if *other != b'\\' => output.extend([b'\\', *other]),
+                _ => output.push(*byte),
+            }
+            self.state = next;
+        }
+        output
+    }
+}
+
+impl<R: BufRead> Read for StandardQuotes<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.output.fill_buf()?.is_empty() {
+            match self.has_escapes {
+                _ if buffer.is_empty() || self.input.fill_buf()?.is_empty() => return Ok(0),
+                Some(false) => return self.input.read(buffer),
+                Some(true) => {
+                    let piece = self.take_piece()?;
+                    self.output = Cursor::new(self.rewritten(&piece));
+                }
+                None => match self.read_common(buffer)? {
+                    0 => self.look_ahead()?,
+                    count => return Ok(count),
+                },
+            }
+        }
+        self.output.read(buffer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::BufReader;
+
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
+    use super::*;
+
+    fn standard(text: &str, piece: usize) -> String {
+        io::read_to_string(StandardQuotes::new(BufReader::with_capacity(piece, text.as_bytes()), b',')).unwrap()
+    }
+
+    /// Both dialects quote the same cells.
+    fn written(rows: &[[String; 2]], escape: fn(&str) -> String) -> String {
+        let cell = |cell: &String| {
+            if cell.contains(['"', ',', '\n']) { format!("\"{}\"", escape(cell)) } else { cell.clone() }
+        };
+        rows.iter().map(|row| row.each_ref().map(cell).join(",") + "\n").collect()
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 2000, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn standard_text_stays_and_that_of_spark_becomes_it(
+            mut rows in prop::collection::vec(prop::array::uniform2(r#"[a"\\,\n]{0,5}"#), 0..4),
+            piece in 1usize..9,
+        ) {
+            let double = |cell: &str| cell.replace('"', "\"\"");
+            prop_assert_eq!(standard(&written(&rows, double), piece), written(&rows, double));
+            rows.push(["u".to_owned(), r#"Joe "Big" Shop"#.to_owned()]);
+            let of_spark = written(&rows, |cell| cell.replace('\\', r"\\").replace('"', "\\\""));
+            prop_assert_eq!(standard(of_spark.trim_end(), piece) + "\n", written(&rows, double));
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! Makes the lookup of a sink wait until a table has the records that its topic had when the event arrived
+//! (PROTOCOLS J R5).
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
+use featuregrid_protocol::plan::{Plan, ViewPlan};
+use featuregrid_protocol::position::OffsetVector;
+use parking_lot::Mutex;
+
+use crate::routing::{ReadError, RemoteFuture};
+use crate::state::progress::IngestProgress;
+
+/// Several times what a takeover of the loader needs.
+const WAIT_MAX: Duration = Duration::from_secs(30);
+/// After a failure, so that the sink does not fall further behind with each batch.
+const RETRY_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// Returns the end of a table's log after a load that began after the call, or at the deadline why there is none.
+pub type TableCatchUp = Box<dyn Fn(SourceId, Instant) -> RemoteFuture<Result<Offset, String>> + Send + Sync>;
+
+pub struct TableWaits {
+    catch_up: TableCatchUp,
+    barriers: Mutex<BTreeMap<SourceId, LoadBarrier>>,
+}
+
+/// One load of a table. A backlog needs no other.
+#[derive(Clone, Default)]
+struct LoadBarrier {
+    /// The events before these offsets had arrived when it began.
+    events: OffsetVector,
+    /// The end of the table log after it.
+    end: Offset,
+    /// Whether the last wait for a later load has failed.
+    has_failed: bool,
+}
+
+pub(super) enum LookupError {
+    /// The evaluation is repeated.
+    Read(ReadError),
+    /// The events are skipped, with this explanation.
+    Behind(String),
+}
+
+impl TableWaits {
+    #[must_use]
+    pub fn new(catch_up: TableCatchUp) -> Self {
+        Self { catch_up, barriers: Mutex::default() }
+    }
+
+    /// The offsets that the tables of a read must have reached for the events before `events`.
+    pub(super) async fn offsets(
+        &self,
+        progress: &IngestProgress,
+        plan: &Plan,
+        read: usize,
+        events: &OffsetVector,
+    ) -> Result<OffsetVector, LookupError> {
+        let follows_topic = |view: &&ViewPlan| view.table.is_some() && plan.source_of(view).files().is_none();
+        let tables: Vec<&ViewPlan> = plan.stored_views(read).filter(follows_topic).collect();
+        let mut offsets = OffsetVector::default();
+        for table in tables {
+            offsets.0.insert(PartitionId::of_table(table.source), self.wait(progress, table, events).await?);
+        }
+        Ok(offsets)
+    }
+
+    async fn wait(
+        &self,
+        progress: &IngestProgress,
+        table: &ViewPlan,
+        events: &OffsetVector,
+    ) -> Result<Offset, LookupError> {
+        let known = self.barriers.lock().get(&table.source).cloned().unwrap_or_default();
+        if known.events.covers(events) {
+            return Ok(known.end);
+        }
+        // A first load may take hours, and the sink waits for all of it (trace J6).
+        if !progress.first_loads.read().contains_key(&table.source) {
+            let records = progress.log_end(PartitionId::of_table(table.source));
+            return Err(LookupError::Read(ReadError::Loading { table: table.name.clone(), records }));
+        }
+        let mut arrived = events.clone();
+        progress.last_log_end_sample().inspect(|sample| arrived.raise(&sample.ends));
+        let patience = if known.has_failed { RETRY_WAIT_MAX } else { WAIT_MAX };
+        let loaded = (self.catch_up)(table.source, Instant::now() + patience).await;
+        let mut barriers = self.barriers.lock();
+        let barrier = barriers.entry(table.source).or_default();
+        barrier.has_failed = loaded.is_err();
+        let end = loaded.map_err(|why| {
+            LookupError::Behind(format!(
+                "table `{}` did not get the records of its topic in time, because it is {why}; `featuregrid training-set` computes these values",
+                table.name
+            ))
+        })?;
+        barrier.events.raise(&arrived);
+        barrier.end = barrier.end.max(end);
+        Ok(end)
+    }
+}

@@ -184,10 +184,9 @@ def check_tokens(world):
                 require(value == served, rule, details)
 
 
-def checks(world, turn):
-    """The checks after a step, of which the first makes the reads. Without a turn, `explain` gets every feature."""
+def view_checks(world, turn):
+    """The checks that follow the reads. Without a turn, `explain` gets every feature."""
     return [
-        lambda: check_reads(world),
         lambda: check_imports(world),
         lambda: check_explain(world, turn),
         lambda: check_explain_reply(world, turn),

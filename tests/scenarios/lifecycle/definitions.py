@@ -4,6 +4,8 @@ import copy
 import json
 from dataclasses import dataclass, field
 
+from .tables.definitions import ENTITY, KEY
+
 MINUTE, HOUR, DAY = 60, 3600, 86_400
 NEVER = float("-inf")
 SOURCE = "payments"
@@ -84,6 +86,7 @@ class Column:
 class Definitions:
     views: dict = field(default_factory=lambda: {"spend": View()})
     sinks: dict = field(default_factory=dict)
+    tables: dict = field(default_factory=dict)
 
     def columns(self):
         """By the full name of their features, VIEW__FEATURE."""
@@ -102,6 +105,9 @@ class Definitions:
             "sources": {SOURCE: source | {"event_timestamp": "at", "event_id": "id"}},
             "feature_views": {name: view.document() for name, view in self.views.items()},
         }
+        if self.tables:
+            document["entities"][ENTITY] = {"join_keys": [KEY]}
+            document["tables"] = {name: table.document(topic) for name, table in self.tables.items()}
         sinks = {name: sink.document() for name, sink in self.sinks.items()}
         return json.dumps(document | ({"sinks": sinks} if sinks else {}), sort_keys=True)
 

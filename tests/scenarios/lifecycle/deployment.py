@@ -21,6 +21,7 @@ from servers import Node, free_address, run
 from shifted_clock import ShiftedClock
 
 from .definitions import DAY, HOUR, SOURCE
+from .tables.definitions import CONNECTION
 
 FIRST_RANGES = 2
 # Only ends hangs. It is shorter than elsewhere, because shrinking repeats them.
@@ -65,7 +66,10 @@ class Deployment(contextlib.ExitStack):
         self.numbers = itertools.count(1)
         self.transcript = []
         self.nodes = []
+        self.exports = folder / CONNECTION
+        self.exports.mkdir()
         self.env = {"FEATUREGRID_CONSOLE__LISTEN": "off"}
+        self.env[f"FEATUREGRID_CONNECTIONS__{CONNECTION.upper()}__URL"] = f"file://{self.exports}"
         # The flags that actions have added, by name.
         self.settings = {}
         self.file = folder / "node.yaml"
@@ -129,6 +133,10 @@ class Deployment(contextlib.ExitStack):
                 if path.name != "log.redb":
                     shutil.rmtree(path) if path.is_dir() else path.unlink()
 
+    def new_cluster(self, definitions):
+        """One node that has nothing but the same sources and clock."""
+        return NewCluster(self, definitions)
+
     # --- commands and calls
 
     def offline(self, *arguments, is_noted=True):
@@ -140,11 +148,11 @@ class Deployment(contextlib.ExitStack):
         self.note("featuregrid", *arguments)
         return self.offline(*arguments, "--address", self.nodes[0].address, is_noted=False)
 
-    def call(self, name, **fields):
-        """A call of the service Admin, which is much cheaper than a process."""
-        method = import_package()._wire._method("Admin", name)
+    def call(self, name, timeout=PATIENCE_SECONDS, **fields):
+        """A call of the service Admin or Tables, which is much cheaper than a process."""
+        method = import_package()._wire._method("Tables" if "Table" in name else "Admin", name)
         stub = self.channel.unary_unary(method.path, method.request.SerializeToString, method.response.FromString)
-        return stub(method.request(**fields), timeout=PATIENCE_SECONDS)
+        return stub(method.request(**fields), timeout=timeout)
 
     def write_history(self):
         self.call("WaitDurable", history=True)
@@ -157,6 +165,20 @@ class Deployment(contextlib.ExitStack):
             return state != "running" and state
 
         return until("the backfill has ended", end)
+
+
+class NewCluster(Deployment):
+    size = 1
+
+    def __init__(self, other, definitions):
+        super().__init__(other.path("cluster"), other.program)
+        self.env = other.env
+        self.log_flags = other.log_flags()
+        self.store = f"file://{self.path('store')}"
+        self.file.write_text(definitions)
+
+    def flags(self, number):
+        return ["--definitions", self.file, "--ranges", 1, "--shards", 1, *self.log_flags]
 
 
 class OneNode(Deployment):
@@ -183,6 +205,12 @@ class OneNode(Deployment):
     def objects(self):
         return self.folder / self.store.rsplit("/", 1)[1]
 
+    def log_flags(self):
+        return []
+
+    def create_topic(self, name):
+        pass
+
     def append(self, text, user, now):
         self.note("featuregrid", "push", SOURCE, text)
         done = self.client.push(SOURCE, text.encode(), key=user)
@@ -199,6 +227,7 @@ class ThreeNodes(Deployment):
         self.kafka, self.s3 = kafka, s3
         topic = Topic(kafka, 2, {"retention.ms": "-1"})
         self.topic = topic.name
+        self.table_topics = {}
         self.producer = Producer(topic.client)
         self.store = self.new_store()
         self.seeds = [free_address() for _ in range(self.size)]
@@ -208,8 +237,15 @@ class ThreeNodes(Deployment):
 
     def flags(self, number):
         gossip = ["--name", f"node-{number}", "--gossip", self.seeds[number], "--seeds", ",".join(self.seeds)]
-        kafka = ["--brokers", self.kafka.address, "--dead-letters", f"{self.topic}-dead"]
+        kafka = [*self.log_flags(), "--dead-letters", f"{self.topic}-dead"]
         return [*super().flags(number), *gossip, "--gossip-profile", "mid", *kafka]
+
+    def log_flags(self):
+        return ["--brokers", self.kafka.address]
+
+    def create_topic(self, name):
+        if name not in self.table_topics:
+            self.table_topics[name] = Topic(self.kafka, 2, {"retention.ms": "-1"}, f"{self.topic}-{name}")
 
     def start(self):
         super().start()

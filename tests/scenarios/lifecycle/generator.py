@@ -5,7 +5,7 @@ import tempfile
 from hypothesis import HealthCheck, Phase, configuration, seed, settings
 from hypothesis.stateful import RuleBasedStateMachine, precondition, rule, run_state_machine_as_test
 
-from .actions import ACTIONS, OnTime
+from .actions import ACTIONS, TABLE_ACTIONS, OnTime
 
 # Hypothesis begins with the simplest sequence, and leaves a random part of the rules out of each of the others. A seed
 # stands for the most varied one among these.
@@ -13,7 +13,7 @@ CANDIDATES = 5
 
 
 class LifeCycle(RuleBasedStateMachine):
-    """Has rules for each action. They only collect the steps, because the runner shrinks them with far fewer starts."""
+    """Its subclasses have rules for each action. They only collect the steps, which the runner shrinks with far fewer starts."""
 
     def __init__(self, is_possible, sequences):
         super().__init__()
@@ -22,22 +22,35 @@ class LifeCycle(RuleBasedStateMachine):
         sequences.append(self.steps)
 
 
-def add_rule(action, name):
+class Mixed(LifeCycle):
+    """All actions, by their weights."""
+
+
+class MostlyTables(LifeCycle):
+    """About three of four steps are actions on tables."""
+
+
+def add_rule(machine_class, action, name):
     def take(machine, step):
         if machine.is_possible(step):
             machine.steps.append(step)
 
     take.__name__ = name
     is_useful = precondition(lambda machine: action.is_useful_after(machine.steps))
-    setattr(LifeCycle, name, is_useful(rule(step=action.strategy())(take)))
+    setattr(machine_class, name, is_useful(rule(step=action.strategy())(take)))
 
 
 for action in ACTIONS:
-    for number in range(action.weight):
-        add_rule(action, f"{action.__name__}_{number}")
+    weights = {
+        Mixed: action.weight,
+        MostlyTables: 2 * action.weight if action in TABLE_ACTIONS else min(action.weight, 1),
+    }
+    for machine_class, weight in weights.items():
+        for number in range(weight):
+            add_rule(machine_class, action, f"{action.__name__}_{number}")
 
 
-def generate(number, length, is_possible):
+def generate(number, length, is_possible, machine=Mixed):
     """The steps of a seed. They begin with events, and leave out what the deployment cannot do."""
     configuration.set_hypothesis_home_dir(tempfile.gettempdir())
     sequences = []
@@ -50,6 +63,6 @@ def generate(number, length, is_possible):
         derandomize=False,
         suppress_health_check=list(HealthCheck),
     )
-    run_state_machine_as_test(seed(number)(lambda: LifeCycle(is_possible, sequences)), settings=options)
+    run_state_machine_as_test(seed(number)(lambda: machine(is_possible, sequences)), settings=options)
     candidates = [[OnTime(count=3), *steps][:length] for steps in sequences]
     return max(candidates, key=lambda steps: (len(steps), len(set(map(type, steps)))))

@@ -7,8 +7,9 @@ import traceback
 from collections import Counter
 
 from .actions.action import Action
-from .checks import check_definitions, check_reads, checks
+from .checks import check_definitions, check_reads, view_checks
 from .definitions import MINUTE
+from .tables.checks import check_table_reads, table_checks
 from .world import Fault, World
 
 # The time of the model passes by this much with each step. A day has room for 60 steps before the nodes' noon.
@@ -47,10 +48,11 @@ class Runner:
                 for turn, step in enumerate(steps):
                     taken.append(step)
                     take(world, step)
-                    if checks_each_step or turn == len(steps) - 1:
-                        check(world, checks(world, turn if checks_each_step else None))
+                    if checks_each_step:
+                        check(world, checks(world, turn, step.concerns_views, step.concerns_tables))
                     else:
-                        check(world, [lambda: check_reads(world)])
+                        is_last = turn == len(steps) - 1
+                        check(world, checks(world, None, is_last, is_last))
                 restore(world)
                 check(world, checks(world, len(steps)))
             except Exception as error:
@@ -78,6 +80,11 @@ def take(world, step):
     world.model.now += STEP_SECONDS
     world.counts.update(type(part).__name__ for part in step.parts())
     step.run(world)
+
+
+def checks(world, turn, of_views=True, of_tables=True):
+    views = [lambda: check_reads(world), *(view_checks(world, turn) if of_views else [])]
+    return [lambda: check_table_reads(world), *(table_checks(world) if of_tables else []), *views]
 
 
 def check(world, comparisons):

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from servers import PROGRAM, ROOT, json_lines, run
 
-from .generator import generate
+from .generator import Mixed, generate
 
 SHRINK_SECONDS = int(os.environ.get("LIFECYCLE_SHRINK_SECONDS", 300))
 IGNORED = tuple(filter(None, os.environ.get("LIFECYCLE_IGNORE", "").split(",")))
@@ -24,7 +24,7 @@ def chosen_seeds(default):
 @functools.cache
 def program_has(command, word):
     """An earlier release lacks some commands and flags."""
-    return word in run(PROGRAM, command, "--help", check=False).stdout.split()
+    return word in run(PROGRAM, *command.split(), "--help", check=False).stdout.split()
 
 
 def is_possible(step, nodes):
@@ -54,7 +54,7 @@ class Ledger:
             file.write(json.dumps({"seed": seed, "counts": counts}) + "\n")
 
 
-def run_seeds(runner, seeds, *, length, nodes, width, on_pass=lambda seed, counts: None):
+def run_seeds(runner, seeds, *, length, nodes, width, machine=Mixed, on_pass=lambda seed, counts: None):
     """Runs `width` sequences at a time, because they mostly wait. Fails with the shortest sequence of each fault."""
 
     def run_seed(seed, steps):
@@ -67,7 +67,7 @@ def run_seeds(runner, seeds, *, length, nodes, width, on_pass=lambda seed, count
 
     pool = ThreadPoolExecutor(int(os.environ.get("LIFECYCLE_WIDTH", width)))
     try:
-        sequences = ((seed, generate(seed, length, lambda step: is_possible(step, nodes))) for seed in seeds)
+        sequences = ((seed, generate(seed, length, lambda step: is_possible(step, nodes), machine)) for seed in seeds)
         running = {seed: pool.submit(run_seed, seed, steps) for seed, steps in sequences}
         outcomes = {seed: it.result() for seed, it in running.items()}
         longest_first = sorted(outcomes, key=lambda seed: -len(outcomes[seed].steps))

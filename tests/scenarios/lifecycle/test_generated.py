@@ -5,7 +5,7 @@ from collections import Counter
 import pytest
 
 from .actions import ACTIONS
-from .generator import generate
+from .generator import Mixed, MostlyTables, generate
 from .soak import Ledger, chosen_seeds, run_seeds
 
 STEPS = 25
@@ -20,6 +20,10 @@ def test_life_cycles_of_one_node(one_node):
     run_seeds(one_node, range(1000, 1012), length=STEPS, nodes=1, width=4)
 
 
+def test_life_cycles_of_tables(one_node):
+    run_seeds(one_node, range(1000, 1004), length=STEPS, nodes=1, width=4, machine=MostlyTables)
+
+
 def test_life_cycles_of_three_nodes(three_nodes):
     run_seeds(three_nodes, range(1000, 1002), length=15, nodes=3, width=2)
 
@@ -32,14 +36,19 @@ def test_a_seed_always_has_the_same_steps_and_few_seeds_have_all_actions():
 
 @pytest.mark.soak
 @pytest.mark.parametrize(
-    "form, nodes, seeds, width", [("one_node", 1, "0..300", 4), ("three_nodes", 3, "0..10", 2)], ids=["one", "three"]
+    "form, nodes, machine, seeds, width",
+    [
+        pytest.param("one_node", 1, Mixed, "0..300", 4, id="one"),
+        pytest.param("one_node", 1, MostlyTables, "0..300", 4, id="tables"),
+        pytest.param("three_nodes", 3, Mixed, "0..10", 2, id="three"),
+    ],
 )
-def test_soak(request, capsys, form, nodes, seeds, width):
-    runner, ledger = request.getfixturevalue(form), Ledger(form)
+def test_soak(request, capsys, form, nodes, machine, seeds, width):
+    runner, ledger = request.getfixturevalue(form), Ledger(f"{form}-{machine.__name__}")
     left = [seed for seed in chosen_seeds(seeds) if seed not in ledger.passed()]
     with capsys.disabled():
         try:
-            run_seeds(runner, left, length=STEPS, nodes=nodes, width=width, on_pass=ledger.add)
+            run_seeds(runner, left, length=STEPS, nodes=nodes, width=width, machine=machine, on_pass=ledger.add)
         finally:
             passed = ledger.passed()
             print(f"\n{len(passed)} seeds have passed in all runs of this program, with these counts:")

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from .definitions import HOUR
 from .deployment import FIRST_RANGES
 from .model import Model
+from .tables.sources import TableSources
 
 
 class Fault(AssertionError):
@@ -15,6 +16,7 @@ class Fault(AssertionError):
     def __init__(self, rule, details):
         super().__init__(f"{rule}: {details}")
         self.rule = rule
+        self.details = details
 
 
 def require(condition, rule, details):
@@ -40,6 +42,7 @@ class World:
         self.ignored = ignored
         self.deployment = deployment
         self.model = Model(now=deployment.first_day + HOUR)
+        self.tables = TableSources(deployment)
         self.counts = Counter()
         self.replies = []
         self.backfill = None
@@ -71,6 +74,7 @@ class World:
 
     def activate(self, definitions, **options):
         self.model.apply(definitions, **options)
+        self.tables.apply(definitions.tables)
         self.versions.append(definitions)
 
     def has_started(self):

@@ -4,11 +4,28 @@ from .changes import Apply, ApplyOwnFile, Cancel, Import, Rebuild
 from .damage import Damage
 from .events import Invalid, Late, Midnight, OnTime, Repeat, Replay
 from .operations import CopyStore, Evict, KeepHistory, Restart, Split
-from .overlaps import Crash, Detach
+from .overlaps import Crash, CrashWithTable, Detach, DetachTable, LoadDuringBackfill
+from .table_changes import AddTable, CancelTableChange, ChangeTable, RemoveTable, RenameTable
+from .table_sources import (
+    DeleteFile,
+    DeltaLog,
+    PushRows,
+    ReplaceDay,
+    SyncTable,
+    UnfinishedExport,
+    WriteAgain,
+    WriteFile,
+)
 
+TABLE_ACTIONS = (
+    *(WriteFile, WriteAgain, DeleteFile, ReplaceDay, UnfinishedExport, DeltaLog, SyncTable, PushRows),
+    *(AddTable, ChangeTable, RenameTable, RemoveTable, CancelTableChange),
+    *(CrashWithTable, DetachTable, LoadDuringBackfill),
+)
 ACTIONS = (
     *(OnTime, Late, Repeat, Invalid, Replay, Midnight),
     *(Apply, ApplyOwnFile, Rebuild, Cancel, Import),
     *(Restart, Split, Evict, KeepHistory, CopyStore, Damage),
     *(Detach, Crash),
+    *TABLE_ACTIONS,
 )

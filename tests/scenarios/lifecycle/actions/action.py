@@ -18,6 +18,9 @@ class Action:
 
     # How many rules of the state machine it gets.
     weight = 1
+    # Whether the costly checks of views, and those of tables, follow it. Reads of both always do.
+    concerns_views = True
+    concerns_tables = True
 
     def __init_subclass__(cls):
         dataclasses.dataclass(cls, frozen=True, repr=False)

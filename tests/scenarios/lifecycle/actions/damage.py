@@ -8,6 +8,7 @@ from servers import WAIT
 
 from ..checks import check_as_happened, check_reads
 from ..deployment import until
+from ..tables.checks import check_table_history
 from ..world import Fault, require, said
 from .action import Action, choice
 
@@ -103,6 +104,7 @@ def observe(world, key):
 def training_error(world):
     try:
         check_as_happened(world)
+        check_table_history(world)
     except Fault as fault:
         if not fault.rule.endswith("fails"):
             raise

@@ -38,7 +38,11 @@ def send(world, event):
         require(("import" in receipt.warning) == (fate == "before_import"), f"push: {fate}", details)
 
 
-class OnTime(Action):
+class EventAction(Action):
+    concerns_tables = False
+
+
+class OnTime(EventAction):
     """Events of the last minutes, for one user after the other."""
 
     weight = 4
@@ -52,7 +56,7 @@ class OnTime(Action):
             send(world, world.model.new_event(USERS[(self.user + number) % len(USERS)], time))
 
 
-class Late(Action):
+class Late(EventAction):
     """An event from before the newest one of its user. Whether it is late depends on its partition, and on the import."""
 
     weight = 2
@@ -65,7 +69,7 @@ class Late(Action):
         send(world, model.new_event(user, newest - self.minutes * MINUTE))
 
 
-class Repeat(Action):
+class Repeat(EventAction):
     """A producer sends an event again: the last one if its id is still known, or else a new one."""
 
     def run(self, world):
@@ -77,7 +81,7 @@ class Repeat(Action):
         send(world, known[-1])
 
 
-class Invalid(Action):
+class Invalid(EventAction):
     """`push` refuses it. In Kafka, it becomes a dead letter."""
 
     flaw: str = choice("no JSON", "no time", "future")
@@ -100,7 +104,7 @@ class Invalid(Action):
         model.append(None, receipt.partition, "invalid")
 
 
-class Replay(Action):
+class Replay(EventAction):
     """`dlq replay` of the late events, and of those that arrived after their import."""
 
     weight = 2

@@ -4,7 +4,7 @@ import re
 
 from servers import WAIT
 
-from ..definitions import DAY
+from ..definitions import DAY, SOURCE
 from ..deployment import iso, until
 from ..model import USERS
 from ..world import require, said
@@ -97,8 +97,9 @@ class KeepHistory(Action):
 
 
 def history_files(deployment):
-    """The day, partition and first offset of each."""
-    names = (re.search(r"day=(.*)/(\d+)-(\d+)\.parquet$", str(it)) for it in deployment.objects().glob("history/*/*/*"))
+    """The day, partition and first offset of each file of events."""
+    paths = deployment.objects().glob(f"history/source={SOURCE}/*/*")
+    names = (re.search(r"day=(.*)/(\d+)-(\d+)\.parquet$", str(it)) for it in paths)
     return {(it[1], int(it[2]), int(it[3])) for it in names if it}
 
 

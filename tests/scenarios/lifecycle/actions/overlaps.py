@@ -9,6 +9,8 @@ from .action import Action, action_among, choice
 from .changes import Apply, Cancel, Import, Rebuild
 from .events import Late, OnTime, Replay
 from .operations import CopyStore, Split
+from .table_changes import AddTable, ChangeTable, RemoveTable, RenameTable
+from .table_sources import PushRows, ReplaceDay, SyncTable, WriteFile
 
 
 class Crash(Action):
@@ -59,3 +61,26 @@ class Detach(Action):
         self.then.run(world)
         end = world.settle()
         require(end != "cancelled", "backfill is cancelled", f"by {self.then}")
+
+
+class CrashWithTable(Crash):
+    """The node is killed during a load, or during a change of a table."""
+
+    weight = 1
+    during: Action = action_among(WriteFile, ReplaceDay, SyncTable, PushRows, ChangeTable, RenameTable, RemoveTable)
+    millis: int = choice(0, 5, 10, 20, 60, 120, 250, 500)
+
+
+class DetachTable(Detach):
+    """An action while the backfill of a table runs."""
+
+    weight = 1
+    change: Action = action_among(ChangeTable, ChangeTable, AddTable, RenameTable)
+    then: Action = action_among(OnTime, Cancel, Cancel, Split, CopyStore)
+
+
+class LoadDuringBackfill(Detach):
+    """A table is loaded while the backfill of a view runs. Only one file changes, because a loader may start then."""
+
+    weight = 1
+    then: Action = action_among(WriteFile, SyncTable, PushRows)

@@ -1,7 +1,7 @@
 """Features of a featuregrid cluster in services and notebooks.
 
 `Client` and `AsyncClient` read features and push events. `infer`, `training_set`, `evaluate`, `validate` and `plan` run
-the `featuregrid` program. `featuregrid.testing` has clients for tests.
+the `featuregrid` program. `export_table` writes the files of a table. `featuregrid.testing` has clients for tests.
 """
 
 import pkgutil
@@ -31,6 +31,7 @@ from .errors import (
     Unavailable,
     UnsupportedNode,
 )
+from .exports import export_table
 from .results import Identity, PushResult, Row, Rows, TableLoad
 from .training import evaluate, training_set
 
@@ -67,6 +68,7 @@ __all__ = [
     "UnsupportedNode",
     "dump",
     "evaluate",
+    "export_table",
     "infer",
     "plan",
     "training_set",

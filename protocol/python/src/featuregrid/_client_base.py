@@ -141,7 +141,7 @@ class ClientBase:
                 values[flag] = from_micros(to_micros(plain(time), name, zone)).isoformat()
         catalog = run_blocking(self._backend.fetch_catalog, seconds)
         with scratch_folder() as folder, progress_bar(progress, "reading the events", "records") as show:
-            paths = import_paths(events, catalog.source(source), catalog, zone, folder)
+            paths = import_paths(events, catalog.source(source), catalog, zone, folder, show)
             arguments = [*flags(**values), "--", source, *paths]
             return run_blocking(partial(self._backend.import_files, arguments, show), seconds)
 
@@ -169,7 +169,7 @@ class ClientBase:
                 optional_import("pyarrow")
                 from ._offline.events import write_table
 
-                reference = write_table(InputTable(reference, "reference"), folder)
+                reference = write_table(reference, "reference", None, folder)
             self._backend.run_command(["health", "reference"], [*selected, "--", os.fspath(reference)])
 
     def _clear_health_reference(self) -> None:

@@ -29,9 +29,9 @@ def plain(value: Any) -> Any:
     return value
 
 
-def convert_column(name: str, values: Iterable[Any], convert: Callable[[Any], T]) -> list[T]:
+def convert_column(name: str, values: Iterable[Any], convert: Callable[[Any], T], first_row: int = 0) -> list[T]:
     converted = []
-    for row, value in enumerate(values):
+    for row, value in enumerate(values, first_row):
         try:
             converted.append(convert(plain(value)))
         except InvalidRequest as error:

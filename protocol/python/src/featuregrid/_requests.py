@@ -9,7 +9,8 @@ from ._batch import Batch, Token
 from ._catalog import Catalog, Features, Selection
 from ._diagnostics import suggest
 from ._encoding import event_json, key_texts, plain, request_texts
-from ._tables import InputTable, library_of
+from ._streams import library_of
+from ._tables import InputTable
 from ._times import Duration, Time, to_micros, to_seconds
 from ._wire import GET_FEATURES, PUSH, Message
 from .errors import InvalidRequest

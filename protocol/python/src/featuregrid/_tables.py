@@ -5,6 +5,7 @@ from itertools import chain
 from typing import Any, Protocol, TypeAlias
 
 from ._diagnostics import nearest, optional_import, suggest
+from ._streams import is_stream, library_of, read_whole, unreadable
 from .errors import InvalidRequest
 
 
@@ -18,15 +19,11 @@ class Frame(Protocol):
 Table: TypeAlias = Frame | Sequence[Mapping[str, Any]]
 
 
-def library_of(data: object) -> str | None:
-    """The library that defines the class of `data` or one of its bases."""
-    packages = {kind.__module__.partition(".")[0].lstrip("_") for kind in type(data).__mro__}
-    return next((name for name in ("pandas", "polars", "duckdb", "pyarrow") if name in packages), None)
-
-
 class InputTable:
     has_schema = False
     """Whether it must have its columns even without rows."""
+    first_row = 0
+    """The number of its first row in messages. It is above 0 for a later part of a stream."""
 
     def __init__(self, data: Any, label: str, zone: str | None = None) -> None:
         self.label = label
@@ -42,15 +39,16 @@ class InputTable:
             names = list(dict.fromkeys(chain.from_iterable(data)))
         elif self.library in ("pandas", "polars") and len(getattr(data, "shape", ())) == 2:
             names = list(self.data.columns)
-        elif self.library not in ("pandas", "polars") and hasattr(data, "__arrow_c_stream__"):
+        elif is_stream(data):
             # A query may return its rows in another order each time, so it runs here and not again.
+            self.data = read_whole(data, label)
+            self.library = "duckdb" if self.library == "duckdb" else "pyarrow"
+            names = self.data.column_names
+        elif self.library == "pyarrow" and hasattr(data, "__arrow_c_stream__"):
             self.data = optional_import("pyarrow").table(data)
             names = self.data.column_names
         else:
-            raise InvalidRequest(
-                f"{label}: cannot read this {type(data).__name__}; "
-                "use a list of dicts, or a frame of pandas, Polars, DuckDB or Arrow"
-            )
+            raise unreadable(data, label)
         self.names = [name for name in names if isinstance(name, str)]
 
     def __len__(self) -> int:

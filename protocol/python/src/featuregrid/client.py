@@ -134,7 +134,8 @@ class Client(ClientBase):
 
         Args:
             source: Its name.
-            events: A frame, a list of dicts, or one or several files or folders, in any order.
+            events: A frame, a list of dicts, an Arrow stream, or one or several files or folders, also as `s3://` URLs.
+                The rows may be in any order. A stream is written to TMPDIR batch by batch.
             until: The events count before this time, and the topic from then on.
             append: Whether to add the time from the `until` of the last import to this one.
             start: Replaces only the time from here to `until`, like `--from`.

@@ -12,7 +12,7 @@ from ._definitions_text import DefinitionsText, WrittenDefinitions, read
 from ._diagnostics import optional_import
 from ._program import flags, run_program
 from ._scratch import scratch_folder
-from ._tables import InputTable, Table
+from ._tables import Table
 from ._wire import DESCRIBE
 from .client import Client
 from .definition_types import DefinitionsDict
@@ -48,7 +48,7 @@ def infer(
             optional_import("pyarrow")
             from ._offline.events import write_table
 
-            events = write_table(InputTable(events, "events", zone), folder)
+            events = write_table(events, "events", zone, folder)
         keys = key if key is None or isinstance(key, str) else ",".join(key)
         options = flags(key=keys, time=time, name=name, sample=sample)
         options += flags(zone=zone, decimal_mark=decimal_mark, date_order=date_order)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 from collections import Counter
+from collections.abc import Iterable
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypedDict, TypeVar, overload
 
@@ -32,6 +33,10 @@ class LazyFrame(Protocol):
     def collect_schema(self) -> Any: ...
 
     def collect(self) -> Any: ...
+
+
+class ArrowStream(Protocol):
+    def __arrow_c_stream__(self, requested_schema: Any = None) -> Any: ...
 
 
 class EvaluateOptions(TypedDict, total=False):
@@ -68,6 +73,12 @@ def training_set(
 ) -> SpineT: ...
 
 
+@overload
+def training_set(
+    definitions: Definitions, events: Any, spine: ArrowStream | Iterable[Any], **options: Unpack[TrainingOptions]
+) -> Any: ...
+
+
 def training_set(
     definitions: Definitions,
     events: Any,
@@ -98,16 +109,18 @@ def training_set(
     Args:
         definitions: A path, YAML text, a dict or a `Client`. A client stands for the version that served most rows
             if the spine is a frame with `control_index`, and else for the active one.
-        events: The event history (`s3://BUCKET/PREFIX`, `file:///FOLDER`), one or several files, or a frame; with
-            several sources, a dict of files or frames by source. A frame has a column for each field, the event time
+        events: The event history (`s3://BUCKET/PREFIX`, `file:///FOLDER`), one or several files, a frame or an Arrow
+            stream; with several sources, a dict of these by source. A frame has a column for each field, the event time
             and the event id, named as the field or as its path. Columns may be nested, and rows be in any
-            order. A frame with `payload` and `offset` holds records, as in docs/reference/files.md. A table is a
-            source too; in a list, `TABLE=PATH` after the event history replaces the history of that table.
+            order. A frame with `payload` and `offset` holds records, as in docs/reference/files.md. A stream is like a
+            frame, but is not held in memory. A table is a source too; in a list, `TABLE=PATH` or a last dict by table
+            after the event history replaces the history of that table.
         spine: A frame of pandas, Polars, DuckDB or Arrow, a list of dicts or a file, with join keys and times.
             Optional columns are request values, `known_at`, `token`, and `tokens` of `Rows.spine()`, which replaces
             the times. Views whose key is null have no value and no status. A number as a time is seconds,
             milliseconds, microseconds or nanoseconds, by its size. A `LazyFrame` is collected. For a file, the
-            result is a frame of pandas, or a table of Arrow if pandas is not installed.
+            result is a frame of pandas, or a table of Arrow if pandas is not installed. An Arrow stream is held in
+            memory, and the result is a table of Arrow.
         features: As in `Client.get`. Default: all views whose join keys the spine has, in order of name.
         known: "as-known" counts the events that a read saw at the time, "as-happened" all events before `as_of`.
         as_of_column: The column of the spine that has the times.
@@ -151,7 +164,7 @@ def training_set(
         definitions_file.write_text(loaded.text, encoding="utf-8")
         output = folder / "output.parquet"
         options += flags(output=output)
-        options += event_arguments(events, catalog, rows, known == "as-known", zone, folder)
+        options += event_arguments(events, catalog, rows, known == "as-known", zone, folder, show)
         if (of_spine := rows.arguments(folder)) is None:
             return added.add_to(rows, None)
         report = run_program("training-set", str(definitions_file), *of_spine, *options, on_line=partial(_show, show))
@@ -167,6 +180,12 @@ def evaluate(
 
 @overload
 def evaluate(definitions: Definitions, events: Any, spine: SpineT, **options: Unpack[EvaluateOptions]) -> SpineT: ...
+
+
+@overload
+def evaluate(
+    definitions: Definitions, events: Any, spine: ArrowStream | Iterable[Any], **options: Unpack[EvaluateOptions]
+) -> Any: ...
 
 
 def evaluate(definitions: Definitions, events: Any, spine: Any, **options: Unpack[EvaluateOptions]) -> Any:

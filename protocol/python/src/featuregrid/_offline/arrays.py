@@ -14,23 +14,33 @@ from ..errors import InvalidRequest
 
 TIMESTAMP = pa.timestamp("us", "UTC")
 
+_OTHER_LAYOUTS = (
+    *(pa.types.is_dictionary, pa.types.is_run_end_encoded, pa.types.is_string_view, pa.types.is_binary_view),
+    *(pa.types.is_list_view, pa.types.is_large_list_view),
+    # Arrow cannot write every such list that is null.
+    pa.types.is_fixed_size_list,
+)
+
 
 def key_array(table: InputTable, name: str) -> Any:
     array = _uniform(table, name)
     if array is not None and (pa.types.is_integer(array.type) or array.type in (pa.string(), pa.large_string())):
         return array.cast(pa.large_string())
-    return pa.array(convert_column(name, table.values(name), nullable_key_text), pa.large_string())
+    return pa.array(convert_column(name, table.values(name), nullable_key_text, table.first_row), pa.large_string())
 
 
 def time_array(table: InputTable, name: str, nullable: bool = False) -> Any:
     array = _timestamps(table, name)
     if array is None:
         micros = convert_column(
-            name, table.values(name), lambda it: None if it is None else to_micros(it, name, table.zone)
+            name,
+            table.values(name),
+            lambda it: None if it is None else to_micros(it, name, table.zone),
+            table.first_row,
         )
         array = pa.array(micros, TIMESTAMP)
     if array.null_count and not nullable:
-        row = pc.index(array.is_null(), True).as_py()
+        row = table.first_row + pc.index(array.is_null(), True).as_py()
         raise InvalidRequest(f"{table.label}: row {row}, column `{name}`: the time is null; fill or drop such rows")
     return array
 
@@ -51,9 +61,56 @@ def unchanged_array(table: InputTable, name: str) -> Any:
     array = _uniform(table, name)
     if array is None:
         raise InvalidRequest(f"{table.label}: column `{name}` has values of several types; convert them to one")
-    if pa.types.is_null(array.type) or pa.types.is_string_view(array.type):
+    if pa.types.is_null(array.type):
         return array.cast(pa.large_string())
     return array.cast(pa.decimal128(20)) if pa.types.is_uint64(array.type) else array
+
+
+def plain_array(array: Any) -> Any:
+    """The same values without dictionaries, runs, views and extensions. Arrow cannot sort or write all of those."""
+    kind = array.type
+    if _is_plain(kind):
+        return array
+    if isinstance(array, pa.ChunkedArray):
+        return pa.chunked_array([plain_array(chunk) for chunk in array.chunks or [pa.nulls(0, kind)]])
+    if isinstance(kind, pa.BaseExtensionType):
+        return _extension_values(array)
+    if pa.types.is_dictionary(kind):
+        return plain_array(array.dictionary).take(array.indices)
+    if pa.types.is_run_end_encoded(kind):
+        return plain_array(pc.call_function("run_end_decode", [array]))
+    if pa.types.is_string_view(kind) or pa.types.is_binary_view(kind):
+        return _view_values(array)
+    if pa.types.is_struct(kind):
+        members = [plain_array(member) for member in array.flatten()]
+        return pa.StructArray.from_arrays(members, [field.name for field in kind], mask=array.is_null())
+    ends = pc.call_function("cumulative_sum", [array.value_lengths().cast(pa.int64()).fill_null(0)])
+    offsets = pa.concat_arrays([pa.array([0], pa.int64()), ends])
+    return pa.LargeListArray.from_arrays(offsets, plain_array(array.flatten()), mask=array.is_null())
+
+
+def _is_plain(kind: Any) -> bool:
+    if isinstance(kind, pa.BaseExtensionType):
+        return bool(kind.extension_name == "arrow.uuid")
+    if pa.types.is_struct(kind):
+        return all(_is_plain(field.type) for field in kind)
+    if pa.types.is_list(kind) or pa.types.is_large_list(kind):
+        return _is_plain(kind.value_type)
+    return not any(has_type(kind) for has_type in _OTHER_LAYOUTS)
+
+
+def _view_values(array: Any) -> Any:
+    kind = pa.large_string() if pa.types.is_string_view(array.type) else pa.large_binary()
+    try:
+        return array.cast(kind)
+    except pa.ArrowNotImplementedError:
+        # The oldest supported releases of pyarrow lack this cast.
+        return pa.array(array.to_pylist(), kind)
+
+
+def _extension_values(array: Any) -> Any:
+    storage = plain_array(array.storage)
+    return storage.cast(pa.bool_()) if array.type.extension_name == "arrow.bool8" else storage
 
 
 def _timestamps(table: InputTable, name: str) -> Any:
@@ -76,8 +133,9 @@ def _uniform(table: InputTable, name: str) -> Any:
     """The column in Arrow; None if its values have no common type."""
     column = table.column(name)
     if isinstance(column, pa.ChunkedArray):
-        return column
+        return plain_array(column)
     try:
-        return column.to_arrow() if hasattr(column, "to_arrow") else pa.array(column, from_pandas=True)
+        array = column.to_arrow() if hasattr(column, "to_arrow") else pa.array(column, from_pandas=True)
     except (pa.ArrowException, OverflowError, TypeError):
         return None
+    return plain_array(array)

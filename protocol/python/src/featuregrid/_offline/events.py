@@ -1,19 +1,21 @@
-"""Turns the `events` argument into arguments of the program, and writes frames as Parquet."""
+"""Turns the `events` argument into arguments of the program, and writes frames and streams as Parquet."""
 
 import os
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Iterator, Mapping
+from contextlib import closing, suppress
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
 import pyarrow as pa
-import pyarrow.compute as pc
-import pyarrow.parquet as pq
 
 from .._catalog import Catalog, Field, Source
+from .._progress import ShowProgress
 from .._tables import InputTable
 from ..errors import InvalidRequest
 from .arrays import event_time_array, field_array, key_array, time_array, unchanged_array
+from .chunks import read_chunks, write_parquet
+from .sorting import sort_tables
 from .spine import Spine
 
 _RECORD_COLUMNS = (
@@ -23,47 +25,95 @@ _RECORD_COLUMNS = (
 
 
 def event_arguments(
-    events: Any, catalog: Catalog, spine: Spine, as_known: bool, zone: str | None, folder: Path
+    events: Any, catalog: Catalog, spine: Spine, as_known: bool, zone: str | None, folder: Path, show: ShowProgress
 ) -> list[str]:
-    if paths := paths_of(events):
-        return [f"--events={path}" for path in paths]
-    arguments = []
-    for name, content in events_by_source(events, catalog, spine).items():
+    arguments = [f"--events={path}" for path in paths_of(events)]
+    if arguments:
+        return arguments
+    if (
+        isinstance(events, list | tuple)
+        and len(events) > 1
+        and paths_of(events[:-1])
+        and isinstance(events[-1], Mapping)
+    ):
+        arguments = [f"--events={path}" for path in paths_of(events[:-1])]
+        by_source = {catalog.source(name).name: content for name, content in events[-1].items()}
+    else:
+        by_source = events_by_source(events, catalog, spine)
+    for name, content in by_source.items():
         paths = paths_of(content)
         if not paths:
-            table = InputTable(content, f"events of `{name}`", zone)
-            if as_known and not (has_records(table) or catalog.source(name).is_table):
-                _check_arrival_is_known(table, spine)
-            converted = convert_events(table, catalog.source(name), catalog, as_known)
             paths = [str(folder / f"events-{name}.parquet")]
-            pq.write_table(converted, paths[0])
+            with closing(read_chunks(content, label := f"events of `{name}`", zone, show)) as chunks:
+                tables = _for_training(chunks, catalog.source(name), catalog, spine, as_known, folder)
+                write_parquet(tables, paths[0], label)
         arguments += [f"--events={name}={path}" for path in paths]
     return arguments
 
 
 def convert_events(table: InputTable, source: Source, catalog: Catalog, as_known: bool) -> Any:
+    """The rows keep their order."""
     if has_records(table):
         return _records(table)
     return _all_columns(table) if source.is_table else _fields(table, source, catalog, as_known)
 
 
-def write_table(table: InputTable, folder: Path) -> Path:
-    pq.write_table(_all_columns(table), path := folder / f"{table.label}.parquet")
+def write_table(rows: Any, label: str, zone: str | None, folder: Path) -> Path:
+    path = folder / f"{label}.parquet"
+    with closing(read_chunks(rows, label, zone)) as chunks:
+        write_parquet(map(_all_columns, chunks), path, label)
     return path
 
 
-def import_paths(events: Any, source: Source, catalog: Catalog, zone: str | None, folder: Path) -> list[str]:
+def export_rows(rows: Any, zone: str | None, file: Any, show: ShowProgress) -> int:
+    """A table gets the same values as a training set to which the rows are passed."""
+    with closing(read_chunks(rows, "rows", zone, show)) as chunks:
+        first = next(chunks)
+        if not first.names:
+            raise InvalidRequest("rows: there is no column with a name; for no rows, pass `schema.empty_table()`")
+        return write_parquet(map(_all_columns, chain([first], chunks)), file, "rows")
+
+
+def import_paths(
+    events: Any, source: Source, catalog: Catalog, zone: str | None, folder: Path, show: ShowProgress
+) -> list[str]:
     if paths := paths_of(events):
         return paths
-    table = InputTable(events, "events", zone)
-    converted = _records(table) if has_records(table) else _fields(table, source, catalog, as_known=False)
+    path = folder / "events.parquet"
+    with closing(read_chunks(events, "events", zone, show)) as chunks:
+        first = next(chunks)
+        tables = (_for_import(chunk, source, catalog) for chunk in chain([first], chunks))
+        write_parquet(sort_tables(tables, ["offset"], folder) if has_records(first) else tables, path, "events")
+    return [str(path)]
+
+
+def _for_import(table: InputTable, source: Source, catalog: Catalog) -> Any:
+    if has_records(table):
+        return _records(table)
+    converted = _fields(table, source, catalog, as_known=False)
     # Later definitions may declare the other columns.
-    for name in () if has_records(table) else table.names:
+    for name in table.names:
         if name not in converted.column_names:
             with suppress(InvalidRequest):
                 converted = converted.append_column(name, unchanged_array(table, name))
-    pq.write_table(converted, path := folder / "events.parquet")
-    return [str(path)]
+    return converted
+
+
+def _for_training(
+    chunks: Iterator[InputTable], source: Source, catalog: Catalog, spine: Spine, as_known: bool, folder: Path
+) -> Iterator[Any]:
+    first = next(chunks)
+    tables = (convert_events(chunk, source, catalog, as_known) for chunk in chain([first], chunks))
+    if has_records(first):
+        return sort_tables(tables, ["offset"], folder)
+    if source.is_table or not as_known:
+        return tables
+    _check_arrival_is_known(first, spine)
+    # As known, the program reads rows as a log, in which events that are out of order are late.
+    converted = next(tables)
+    time = "event_timestamp" if _is_by_name(first, source) else _column_name(first, source.event_timestamp)
+    order = ["applied_at"] if pa.types.is_nested(converted[time].type) else ["applied_at", time]
+    return sort_tables(chain([converted], tables), order, folder)
 
 
 def has_records(table: InputTable) -> bool:
@@ -77,6 +127,11 @@ def _all_columns(table: InputTable) -> Any:
 def paths_of(events: Any) -> list[str]:
     items = events if isinstance(events, list | tuple) else [events]
     return [os.fspath(item) for item in items] if all(isinstance(item, str | os.PathLike) for item in items) else []
+
+
+def absolute_path(path: str) -> str:
+    """For a process with another working directory. A URL stays as it is."""
+    return path if "://" in path else os.path.abspath(path)
 
 
 def events_by_source(events: Any, catalog: Catalog, spine: Spine) -> dict[str, Any]:
@@ -107,17 +162,15 @@ def _check_arrival_is_known(table: InputTable, spine: Spine) -> None:
 
 
 def _records(table: InputTable) -> Any:
-    columns = {name: field_array(table, name) for name in _RECORD_COLUMNS if name in table.names}
-    return pa.table(columns).sort_by("offset")
+    return pa.table({name: field_array(table, name) for name in _RECORD_COLUMNS if name in table.names})
 
 
 def _fields(table: InputTable, source: Source, catalog: Catalog, as_known: bool) -> Any:
     """The columns that the source reads. Plain keys and times are converted as in reads; the program reads the rest."""
     keys = {key for view in catalog.views.values() if view.sources.get(view.name) is source for key in view.keys}
-    fields = [*source.fields.values(), *filter(None, [source.event_id]), source.event_timestamp]
-    is_by_name = all(field.name in table.names for field in fields)
+    is_by_name = _is_by_name(table, source)
     columns = {}
-    for field in fields:
+    for field in _fields_of(source):
         name = field.name if is_by_name else _column_name(table, field)
         if field.has_format or not (is_by_name or _holds_only(name, field)):
             columns[name] = unchanged_array(table, name)
@@ -127,13 +180,17 @@ def _fields(table: InputTable, source: Source, catalog: Catalog, as_known: bool)
             columns[name] = key_array(table, name)
         elif name not in columns:
             columns[name] = field_array(table, name)
-    if not as_known:
-        return pa.table(columns)
-    # As known, the program reads rows as a log, in which events that are out of order are late.
-    time = "event_timestamp" if is_by_name else _column_name(table, source.event_timestamp)
-    order = ["applied_at"] if pa.types.is_nested(columns[time].type) else ["applied_at", time]
-    columns["applied_at"] = time_array(table, "applied_at")
-    return pa.table(columns).sort_by([(pc.field(name), "ascending") for name in order])
+    if as_known:
+        columns["applied_at"] = time_array(table, "applied_at")
+    return pa.table(columns)
+
+
+def _fields_of(source: Source) -> list[Field]:
+    return [*source.fields.values(), *filter(None, [source.event_id]), source.event_timestamp]
+
+
+def _is_by_name(table: InputTable, source: Source) -> bool:
+    return all(field.name in table.names for field in _fields_of(source))
 
 
 def _holds_only(column: str, field: Field) -> bool:

@@ -14,7 +14,7 @@ from pyspark.sql import functions as F
 from pyspark.sql.pandas.types import from_arrow_type, to_arrow_schema
 from pyspark.sql.types import StructType
 
-from .._offline.events import convert_events, events_by_source, has_records, paths_of
+from .._offline.events import absolute_path, convert_events, events_by_source, has_records, paths_of
 from .._offline.output import AddedColumns
 from .._offline.spine import FrameSpine, SpineOptions
 from .._tables import InputTable
@@ -99,7 +99,7 @@ class SparkEvents:
                 continue
             by_source = item if is_list and isinstance(item, Mapping) else events_by_source(item, catalog, spine)
             for name, content in by_source.items():
-                paths = [os.path.abspath(path) for path in paths_of(content)]
+                paths = [absolute_path(path) for path in paths_of(content)]
                 self.arguments += [f"{catalog.source(name).name}={path}" for path in paths or ["-"]]
                 if not paths:
                     self.frames.append(self._frame(name, content, as_known))
@@ -108,8 +108,8 @@ class SparkEvents:
         """Executors have another working directory."""
         source, separator, path = argument.partition("=")
         if separator and source in self._catalog.sources:
-            return f"{source}={os.path.abspath(path)}"
-        return argument if "://" in argument else os.path.abspath(argument)
+            return f"{source}={absolute_path(path)}"
+        return absolute_path(argument)
 
     def _frame(self, name: str, frame: DataFrame, as_known: bool) -> EventFrame:
         source = self._catalog.source(name)

@@ -90,6 +90,10 @@ def test_records_of_a_stream_are_sorted_by_offset() -> None:
     assert counts(fg.evaluate(DEFINITIONS, records.to_reader(), SPINE, features="user_spend")) == [7, None, 5]
 
 
+def test_stream_gives_the_definitions_of_a_frame() -> None:
+    assert fg.infer(EVENTS.to_reader(1), key="user_id") == fg.infer(EVENTS, key="user_id")
+
+
 def test_async_client_imports_a_stream(tmp_path: Path) -> None:
     async def count(address: str) -> Any:
         async with fg.AsyncClient(address, timeout=PATIENCE) as grid:

@@ -3,7 +3,7 @@
 import weakref
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Any
+from typing import Any, Protocol, TypeAlias
 
 from ._diagnostics import optional_import, warn
 from .errors import InvalidRequest
@@ -15,6 +15,19 @@ _was_read_to_end: dict[int, bool] = {}
 """By the `id` of each stream that was opened and still exists."""
 _interrupted: deque[object] = deque(maxlen=16)
 """The last streams that were read in part and allow no weak reference, such as a `map`."""
+
+
+class ExportsStream(Protocol):
+    def __arrow_c_stream__(self, requested_schema: Any = None) -> Any: ...
+
+
+class Scannable(Protocol):
+    """A dataset or a scanner of pyarrow."""
+
+    def to_batches(self) -> Any: ...
+
+
+ArrowStream: TypeAlias = ExportsStream | Scannable | Iterable[Any]
 
 
 def library_of(data: object) -> str | None:

@@ -12,6 +12,7 @@ from ._definitions_text import DefinitionsText, WrittenDefinitions, read
 from ._diagnostics import optional_import
 from ._program import flags, run_program
 from ._scratch import scratch_folder
+from ._streams import ArrowStream
 from ._tables import Table
 from ._wire import DESCRIBE
 from .client import Client
@@ -23,7 +24,7 @@ Definitions: TypeAlias = WrittenDefinitions | Client
 
 
 def infer(
-    events: Table | str | os.PathLike[str],
+    events: Table | ArrowStream | str | os.PathLike[str],
     *,
     key: str | Sequence[str] | None = None,
     time: str | None = None,
@@ -36,7 +37,7 @@ def infer(
     """Returns first definitions for some events, as `featuregrid init` writes them: a source and a feature view.
 
     Args:
-        events: A frame, a list of dicts, a file or a folder.
+        events: A frame, a list of dicts, an Arrow stream, a file or a folder.
         key: The columns of the join keys. Default: the only one that is named like `user_id` and whose values repeat.
         time: The column of the event time. Default: the only one with times.
         name: That of the project and the source. Default: that of the file, or `events`.

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 from collections import Counter
-from collections.abc import Iterable
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypedDict, TypeVar, overload
 
@@ -16,6 +15,7 @@ from ._encoding import plain
 from ._program import flags, run_program
 from ._progress import ShowProgress, progress_bar
 from ._scratch import scratch_folder
+from ._streams import ArrowStream
 from ._tables import InputTable, Table
 from ._times import Duration
 from ._training_options import begin_waiting, program_flags, served_version, wait_flags
@@ -33,10 +33,6 @@ class LazyFrame(Protocol):
     def collect_schema(self) -> Any: ...
 
     def collect(self) -> Any: ...
-
-
-class ArrowStream(Protocol):
-    def __arrow_c_stream__(self, requested_schema: Any = None) -> Any: ...
 
 
 class EvaluateOptions(TypedDict, total=False):
@@ -75,7 +71,7 @@ def training_set(
 
 @overload
 def training_set(
-    definitions: Definitions, events: Any, spine: ArrowStream | Iterable[Any], **options: Unpack[TrainingOptions]
+    definitions: Definitions, events: Any, spine: ArrowStream, **options: Unpack[TrainingOptions]
 ) -> Any: ...
 
 
@@ -183,9 +179,7 @@ def evaluate(definitions: Definitions, events: Any, spine: SpineT, **options: Un
 
 
 @overload
-def evaluate(
-    definitions: Definitions, events: Any, spine: ArrowStream | Iterable[Any], **options: Unpack[EvaluateOptions]
-) -> Any: ...
+def evaluate(definitions: Definitions, events: Any, spine: ArrowStream, **options: Unpack[EvaluateOptions]) -> Any: ...
 
 
 def evaluate(definitions: Definitions, events: Any, spine: Any, **options: Unpack[EvaluateOptions]) -> Any:

@@ -2,7 +2,28 @@
 
 import pytest
 
-from .actions import Apply, ApplyOwnFile, Damage, Import, KeepHistory, Late, Midnight, OnTime, Rebuild, Replay, Restart
+from .actions import (
+    Apply,
+    ApplyOwnFile,
+    CancelTableChange,
+    ChangeTable,
+    Damage,
+    Import,
+    KeepHistory,
+    Late,
+    Midnight,
+    OnTime,
+    PushRows,
+    Rebuild,
+    RemoveTable,
+    RenameTable,
+    ReplaceDay,
+    Replay,
+    Restart,
+    SyncTable,
+    WriteAgain,
+    WriteFile,
+)
 
 FOUND = {
     "tokens_after_an_import": [OnTime(), Import()],
@@ -40,6 +61,19 @@ FOUND = {
         OnTime(),
         Import(mode="append", flaw="ends early", allow_gap=True),
         Import(mode="from", lag=3 * 3600, flaw="ends early", allow_gap=True),
+    ],
+    "tie_of_two_parts": [WriteFile(table="folder", part=1)],
+    "table_file_of_the_same_size_and_time": [WriteAgain(table="single", how="same size")],
+    "table_file_that_is_cut_inside_a_value": [WriteFile(table="single", flaw="cut value")],
+    "day_that_is_exported_again": [ReplaceDay(which=1, keys="12")],
+    "table_that_returns_with_a_shorter_file": [RemoveTable(table="single", then="shorten")],
+    "column_that_an_older_day_lacks": [ChangeTable()],
+    "mistyped_column_of_a_changed_table": [ChangeTable(what="typo")],
+    "renamed_table_of_a_topic": [PushRows(), RenameTable(table="topic")],
+    "accepted_file_after_a_cancelled_change": [
+        WriteFile(table="single", flaw="cut value"),
+        SyncTable(flag="accept"),
+        CancelTableChange(table="single"),
     ],
 }
 

@@ -56,6 +56,12 @@ class Action:
         raise NotImplementedError
 
 
+class ViewAction(Action):
+    """If it harms the history of a table, a later step finds that."""
+
+    concerns_tables = False
+
+
 def action_among(*actions):
     """An argument that is another action."""
     return dataclasses.field(default=actions[0](), metadata={"actions": actions})

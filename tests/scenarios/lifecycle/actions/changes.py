@@ -6,7 +6,7 @@ from ..definitions import DAY, HOUR, MINUTE, SOURCE, pick
 from ..deployment import iso, payload
 from ..model import USERS, Export
 from ..world import Backfill, require, said
-from .action import Action, choice
+from .action import Action, ViewAction, choice
 
 VERBS = ("add", "add", "change", "rename", "remove")
 SUBJECTS = ("feature", "feature", "view", "sink")
@@ -60,7 +60,7 @@ def edit(world, verb, subject, which):
     return definitions
 
 
-class Apply(Action):
+class Apply(ViewAction):
     weight = 5
     verb: str = choice(*VERBS, "undo")
     subject: str = choice(*SUBJECTS)
@@ -73,7 +73,7 @@ class Apply(Action):
         apply(world, definitions, *flags, *(["--from-now"] if self.from_now else []), from_now=self.from_now)
 
 
-class ApplyOwnFile(Action):
+class ApplyOwnFile(ViewAction):
     """The file with which the nodes start is edited and applied."""
 
     verb: str = choice(*VERBS)
@@ -84,7 +84,7 @@ class ApplyOwnFile(Action):
         apply(world, world.file, file=world.deployment.file)
 
 
-class Rebuild(Action):
+class Rebuild(ViewAction):
     which: int = choice(0, 1)
 
     def run(self, world, *flags):
@@ -104,7 +104,7 @@ class Cancel(Action):
         world.counts["cancel that ends a backfill"] += end == "cancelled"
 
 
-class Import(Action):
+class Import(ViewAction):
     """An export of the warehouse, which has the events of the topic, and some more in the same time.
 
     `hours` is the length of the export. `lag` is how far before the present it ends; with `--from`, how far before

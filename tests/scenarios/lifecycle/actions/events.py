@@ -10,7 +10,7 @@ from ..definitions import DAY, HOUR, MINUTE
 from ..deployment import iso, payload, until
 from ..model import USERS
 from ..world import Fault, require, said
-from .action import Action, choice, has_any
+from .action import Action, ViewAction, choice, has_any
 
 
 def send(world, event):
@@ -38,11 +38,7 @@ def send(world, event):
         require(("import" in receipt.warning) == (fate == "before_import"), f"push: {fate}", details)
 
 
-class EventAction(Action):
-    concerns_tables = False
-
-
-class OnTime(EventAction):
+class OnTime(ViewAction):
     """Events of the last minutes, for one user after the other."""
 
     weight = 4
@@ -56,7 +52,7 @@ class OnTime(EventAction):
             send(world, world.model.new_event(USERS[(self.user + number) % len(USERS)], time))
 
 
-class Late(EventAction):
+class Late(ViewAction):
     """An event from before the newest one of its user. Whether it is late depends on its partition, and on the import."""
 
     weight = 2
@@ -69,7 +65,7 @@ class Late(EventAction):
         send(world, model.new_event(user, newest - self.minutes * MINUTE))
 
 
-class Repeat(EventAction):
+class Repeat(ViewAction):
     """A producer sends an event again: the last one if its id is still known, or else a new one."""
 
     def run(self, world):
@@ -81,7 +77,7 @@ class Repeat(EventAction):
         send(world, known[-1])
 
 
-class Invalid(EventAction):
+class Invalid(ViewAction):
     """`push` refuses it. In Kafka, it becomes a dead letter."""
 
     flaw: str = choice("no JSON", "no time", "future")
@@ -104,7 +100,7 @@ class Invalid(EventAction):
         model.append(None, receipt.partition, "invalid")
 
 
-class Replay(EventAction):
+class Replay(ViewAction):
     """`dlq replay` of the late events, and of those that arrived after their import."""
 
     weight = 2

@@ -6,8 +6,9 @@ from dataclasses import replace
 from ..definitions import original, renamed
 from ..deployment import until
 from ..tables.definitions import KEYS, KINDS, Table
-from ..tables.reads import check_refusal, check_rows, sync
+from ..tables.reads import check_refusal, check_rows, lacks_marker, request_sync, sync
 from ..tables.refusals import in_order
+from ..tables.sources import SUCCESS
 from ..world import require, said
 from .action import Action, choice
 from .changes import apply
@@ -20,6 +21,8 @@ class TableAction(Action):
 
     So the steps of a sequence meet in few tables.
     """
+
+    concerns_views = False
 
     def run(self, world, *flags):
         kinds = next(it.metadata["values"] for it in dataclasses.fields(self) if it.name == "table")
@@ -69,6 +72,7 @@ def apply_table(world, name, table, *flags, without=None):
 
 
 class AddTable(Action):
+    concerns_views = False
     table: str = choice(*KINDS)
     has_extra: bool = choice(False, False, True)
     has_created: bool = choice(False, False, True)
@@ -142,13 +146,9 @@ class CancelTableChange(TableAction):
         done = world.command("apply", deployment.write("definitions.yaml", world.text(changed)), "--detach")
         require(done.returncode == 0, "apply: refusal is not due", said(done))
 
-        def is_staged():
-            states = {it.name: it for it in deployment.call("ListTables").tables}
-            return (
-                "unfinished" in states and "_SUCCESS" in states["unfinished"].reason and states[name].state == "ready"
-            )
-
-        until("the changed table is loaded, and the other one waits", is_staged)
+        until(f"the other table waits for {SUCCESS}", lambda: lacks_marker(deployment, "unfinished"))
+        refusal = request_sync(deployment, name)[1]
+        require(not refusal, "tables sync: refusal is not due", refusal)
         if self.restarts:
             deployment.stop(kill=True, everywhere=True)
             deployment.start()

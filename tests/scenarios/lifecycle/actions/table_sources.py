@@ -12,7 +12,7 @@ from ..definitions import DAY
 from ..deployment import until
 from ..tables.definitions import DATED, FOLDERS, KEYS, KINDS, OF_FILES
 from ..tables.files import File
-from ..tables.reads import check_rows, sync
+from ..tables.reads import check_rows, lacks_marker, sync
 from ..tables.refusals import DELTA_LOG, in_order
 from ..tables.sources import SUCCESS
 from ..world import require
@@ -51,11 +51,7 @@ def pick_file(world, table, which):
     return names[which % len(names)]
 
 
-class SourceAction(TableAction):
-    concerns_views = False
-
-
-class WriteFile(SourceAction):
+class WriteFile(TableAction):
     """A new file, or another one in the place of a file. `keys` has the numbers of its keys."""
 
     weight = 3
@@ -76,7 +72,7 @@ class WriteFile(SourceAction):
         load(world, name)
 
 
-class WriteAgain(SourceAction):
+class WriteAgain(TableAction):
     """A file gets the same bytes and a new time, other values with the same size and time, or all rows without a flaw."""
 
     weight = 2
@@ -105,7 +101,7 @@ class WriteAgain(SourceAction):
         load(world, name)
 
 
-class DeleteFile(SourceAction):
+class DeleteFile(TableAction):
     """A file, or with `has_folder` all those of its folder. The last files of a table stay."""
 
     weight = 2
@@ -121,7 +117,7 @@ class DeleteFile(SourceAction):
             load(world, name)
 
 
-class ReplaceDay(SourceAction):
+class ReplaceDay(TableAction):
     """All files of a folder give way to one with another name. `shift` moves the date of its rows, if they have one."""
 
     table: str = choice(*DATED)
@@ -144,7 +140,7 @@ def neighbours(world, table, file):
     return [it for it in in_order(world.tables.of(table)) if it.rpartition("/")[0] == file.rpartition("/")[0]]
 
 
-class UnfinishedExport(SourceAction):
+class UnfinishedExport(TableAction):
     """A file is newer than the marker of its folder. The table waits with its rows until the marker follows."""
 
     table: str = choice("folder")
@@ -162,7 +158,7 @@ class UnfinishedExport(SourceAction):
             # The request makes the loader look, and is never answered.
             with contextlib.suppress(grpc.RpcError):
                 deployment.call("SyncTable", table=name, timeout=NUDGE_SECONDS)
-            return any(it.name == name and SUCCESS in it.reason for it in deployment.call("ListTables").tables)
+            return lacks_marker(deployment, name)
 
         until(f"the table waits for {SUCCESS}", is_waiting)
         check_rows(world, name, "table read: unfinished export")
@@ -170,7 +166,7 @@ class UnfinishedExport(SourceAction):
         load(world, name)
 
 
-class DeltaLog(SourceAction):
+class DeltaLog(TableAction):
     """The log of a Delta table appears beside the files. Unless it `stays`, it is deleted after the refusal."""
 
     table: str = choice(*FOLDERS)
@@ -190,7 +186,7 @@ class DeltaLog(SourceAction):
         load(world, name)
 
 
-class SyncTable(SourceAction):
+class SyncTable(TableAction):
     weight = 2
     table: str = choice(*KINDS)
     flag: str = choice("compare", "accept", "accept", "prune", "prune")
@@ -209,7 +205,7 @@ class SyncTable(SourceAction):
             world.expect(is_counted, "tables sync: deleted rows", f"the model deletes {sorted(gone)}; {summary}")
 
 
-class PushRows(SourceAction):
+class PushRows(TableAction):
     """Rows or tombstones for a topic. `bad x` is rejected once the table declares that column."""
 
     weight = 2

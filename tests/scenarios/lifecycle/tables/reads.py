@@ -6,8 +6,11 @@ from datetime import datetime
 
 import grpc
 
+from python_package import import_package
+
 from ..world import Fault, require
 from .definitions import KEY, KEYS, Table
+from .sources import SUCCESS
 
 
 @dataclass(frozen=True)
@@ -53,7 +56,10 @@ def compare(rule, replies, loaded):
 
 def check_rows(world, name, rule="table read: wrong row"):
     loaded = world.tables.loaded[name]
-    replies = read(world.deployment.client, name, loaded.table)
+    try:
+        replies = read(world.deployment.client, name, loaded.table)
+    except import_package().Error as error:
+        raise Fault("table read: fails", error) from error
     compare(rule, replies, loaded)
     return replies
 
@@ -66,6 +72,10 @@ def request_sync(deployment, name, mode=None):
         if "source is refused" not in error.details():
             raise
         return None, error.details()
+
+
+def lacks_marker(deployment, name):
+    return any(it.name == name and SUCCESS in it.reason for it in deployment.call("ListTables").tables)
 
 
 def check_refusal(world, place, message, loaded):

@@ -6,7 +6,7 @@ from dataclasses import replace
 from ..definitions import original, renamed
 from ..deployment import until
 from ..tables.definitions import KEYS, KINDS, Table
-from ..tables.reads import check_refusal, check_rows, lacks_marker, request_sync, sync
+from ..tables.reads import check_refusal, check_rows, lacks_marker, summary_of, sync
 from ..tables.refusals import in_order
 from ..tables.sources import SUCCESS
 from ..world import require, said
@@ -138,8 +138,9 @@ class CancelTableChange(TableAction):
     def run_on(self, world, name, table):
         tables, deployment = world.tables, world.deployment
         changed = with_table(world, name, edited(world, table, self.what))
-        if tables.after(changed.tables)[name].refused:
+        if (staged := tables.after(changed.tables)[name]).refused:
             return
+        end = summary_of(deployment, name).log_end
         unfinished = Table("folder", "-unfinished")
         tables.write(unfinished, {"part-1": tables.new_file(unfinished, 0)}, is_complete=False)
         changed = replace(changed, tables=changed.tables | {"unfinished": unfinished})
@@ -147,8 +148,9 @@ class CancelTableChange(TableAction):
         require(done.returncode == 0, "apply: refusal is not due", said(done))
 
         until(f"the other table waits for {SUCCESS}", lambda: lacks_marker(deployment, "unfinished"))
-        refusal = request_sync(deployment, name)[1]
-        require(not refusal, "tables sync: refusal is not due", refusal)
+        # Nothing shows the end of a load that finds the same records.
+        if staged.table.path != table.path and staged.rows:
+            until("the rows of the other source are loaded", lambda: summary_of(deployment, name).log_end > end)
         if self.restarts:
             deployment.stop(kill=True, everywhere=True)
             deployment.start()

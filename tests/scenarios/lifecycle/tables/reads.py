@@ -74,6 +74,10 @@ def request_sync(deployment, name, mode=None):
         return None, error.details()
 
 
+def summary_of(deployment, name):
+    return next(it for it in deployment.call("ListTables").tables if it.name == name)
+
+
 def lacks_marker(deployment, name):
     return any(it.name == name and SUCCESS in it.reason for it in deployment.call("ListTables").tables)
 
@@ -112,7 +116,7 @@ def check_summary(world, name, summary):
     """`tables` shows the state, the stale rows and the warnings."""
     loaded = world.tables.loaded[name]
     if loaded.refused:
-        [summary] = [it for it in world.deployment.call("ListTables").tables if it.name == name]
+        summary = summary_of(world.deployment, name)
         check_refusal(world, "tables", summary.reason if summary.state == "refused" else None, loaded)
     elif summary and loaded.table.kind != "topic":
         details = f"{name} has {summary}"

@@ -75,6 +75,11 @@ FOUND = {
         SyncTable(flag="accept"),
         CancelTableChange(table="single"),
     ],
+    "accepted_day_after_a_cancelled_change": [
+        WriteFile(flaw="most rejected"),
+        SyncTable(flag="accept"),
+        CancelTableChange(),
+    ],
 }
 
 

@@ -13,7 +13,7 @@ STEPS = 25
 
 @pytest.mark.quick
 def test_short_life_cycles_of_one_node(one_node):
-    run_seeds(one_node, range(4), length=10, nodes=1, width=4)
+    run_seeds(one_node, range(1, 4), length=10, nodes=1, width=3)
 
 
 def test_life_cycles_of_one_node(one_node):

@@ -117,7 +117,7 @@ def check_new_cluster(world):
             if loaded.refused and not loaded.loads:
                 check_no_answer(cluster, name, loaded)
             else:
-                compare("new cluster: wrong row", read(cluster.client, name, loaded.table), loaded)
+                compare("new cluster: wrong row", cluster, name, loaded)
     world.counts["new cluster"] += 1
 
 

@@ -47,21 +47,21 @@ def read(client, name, table, **options):
     return replies
 
 
-def compare(rule, replies, loaded):
+def compare(rule, deployment, name, loaded):
+    """Returns the replies."""
+    try:
+        replies = read(deployment.client, name, loaded.table)
+    except import_package().Error as error:
+        raise Fault(f"{rule.split(':')[0]}: fails", error) from error
     for reply in replies:
         expected = loaded.at(reply.key, reply.time)
         details = f"{reply.name} has {reply.values} for {reply.key}, and the model {expected}"
         require(reply.values == expected or reply.key in loaded.doubtful_keys, rule, details)
+    return replies
 
 
 def check_rows(world, name, rule="table read: wrong row"):
-    loaded = world.tables.loaded[name]
-    try:
-        replies = read(world.deployment.client, name, loaded.table)
-    except import_package().Error as error:
-        raise Fault("table read: fails", error) from error
-    compare(rule, replies, loaded)
-    return replies
+    return compare(rule, world.deployment, name, world.tables.loaded[name])
 
 
 def request_sync(deployment, name, mode=None):

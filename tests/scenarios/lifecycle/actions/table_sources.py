@@ -187,6 +187,8 @@ class DeltaLog(TableAction):
 
 
 class SyncTable(TableAction):
+    """`--accept` goes to a refused table if there is one, and `--prune` to one with stale rows."""
+
     weight = 2
     table: str = choice(*KINDS)
     flag: str = choice("compare", "accept", "accept", "prune", "prune")
@@ -195,7 +197,13 @@ class SyncTable(TableAction):
         return [("tables sync", f"--{self.flag}")]
 
     def run_on(self, world, name, table):
-        before = world.tables.loaded[name]
+        tables = world.tables.loaded
+        due = {
+            "accept": [it for it in tables if tables[it].refused],
+            "prune": [it for it in tables if tables[it].stale],
+        }
+        name = next(iter(due.get(self.flag, [])), name)
+        before = tables[name]
         summary = load(world, name, self.flag)
         gone = before.rows.keys() - world.tables.loaded[name].rows.keys()
         world.counts[f"--{self.flag} that changes rows"] += before.rows != world.tables.loaded[name].rows

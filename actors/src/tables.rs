@@ -26,14 +26,14 @@ use std::sync::Arc;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::{Plan, SourcePlan, TablePlan, ViewPlan};
-use featuregrid_protocol::table_log::{SegmentHead, SourcePosition, StagedLoad};
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::table_log::{SegmentHead, SourcePosition};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub use self::check::{CheckedSource, SourceCheck};
 pub use self::ports::{FileShape, LoadError, LoaderPorts, RecordSort, TopicFingerprints, TopicOffsets, TopicState};
 pub use self::staging::TableStaging;
+pub use self::verdict::UNCLEAR_BACKSLASHES;
 
 /// Why a loader looks at its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -65,8 +65,8 @@ pub struct TableLoader {
     staging: Option<TableStaging>,
     /// That of the last segment, with the position that has been reached since.
     head: SegmentHead,
-    /// No version in the table log of an undated table has a later time.
-    newest_version: Timestamp,
+    /// How far the topic was followed before the comparison that is due, unless records may have been missed.
+    followed: SourcePosition,
     /// Whether this loader has been at the end of the source.
     is_running: bool,
     /// A hash of the state of the source when it was refused, and the reason.
@@ -87,15 +87,13 @@ impl TableLoader {
         let rules = if source.level >= FormatLevel::FOUR { source.loading_rules() } else { source.origin() };
         let rules = xxh3_64_with_seed(rules.as_bytes(), table.measures[0].id.0);
         let cursor = &mut head.cursor;
+        let mut followed = SourcePosition::Unknown;
         if std::mem::replace(&mut cursor.rules, rules) != rules || !staging::continues(&cursor.ledger, &plan, staging) {
-            cursor.position = SourcePosition::Unknown;
+            followed = std::mem::take(&mut cursor.position);
             cursor.expired_until = None;
         }
-        cursor.ledger.stage = staging.map(|TableStaging { index, .. }| {
-            cursor.ledger.stage.filter(|stage| stage.index == index).unwrap_or(StagedLoad { index, end: None })
-        });
-        let newest_version = head.load_time;
-        Self { source: table.source, plan, ranges, staging, head, newest_version, is_running: false, refusal: None }
+        staging::enter(&mut cursor.ledger, &plan, staging);
+        Self { source: table.source, plan, ranges, staging, head, followed, is_running: false, refusal: None }
     }
 
     /// Appends what the source has now and the table log lacks.

@@ -66,6 +66,12 @@ impl Timestamp {
         cycle::split(Self(micros)).map(|_| Self(micros))
     }
 
+    /// The end of 9999 in a zone west of Greenwich becomes [`Self::LATEST`], as it does in a text.
+    #[must_use]
+    pub fn within_last_year(self) -> Self {
+        if self > Self::LATEST && self - Self::LATEST <= Span::seconds(86_400) { Self::LATEST } else { self }
+    }
+
     /// Parses RFC 3339 (`2026-01-01T12:00:00.000001+02:00`), truncating to microseconds.
     pub fn parse(text: &str) -> Result<Self, TimeError> {
         if let Some(timestamp) = utc::parse(text.as_bytes()) {

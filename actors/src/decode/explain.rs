@@ -132,6 +132,16 @@ impl RecordDecoder {
     pub fn explain_implausible_time(&self) -> Option<String> {
         let time = self.last_event_time();
         let when = self.implausibility().filter(|_| time != Timestamp::MIN)?;
+        let advice = self.plausible_time_field().map_or_else(
+            || "name that unit in `type`".to_owned(),
+            |field| format!("write, for example, event_timestamp: {field}"),
+        );
+        Some(format!("event_timestamp: {time} is {when}; if it is a number in another unit, {advice}"))
+    }
+
+    /// For an implausible event time, the declaration of its field with which the same number is a plausible one.
+    pub(crate) fn plausible_time_field(&self) -> Option<String> {
+        let time = self.implausibility().map(|_| self.last_event_time())?;
         let field = &self.source_plan().event_timestamp;
         let count_in = |unit: TimeUnit| {
             let [zero, one] = [0, 1].map(|count| unit.timestamp(count).unwrap_or_default());
@@ -139,14 +149,8 @@ impl RecordDecoder {
         };
         let fixed = field.rules.unit.or((field.rules.reading == ReadingVersion::One).then_some(TimeUnit::Millis));
         let was_used = |unit: &TimeUnit| *unit == fixed.unwrap_or(TimeUnit::of_size(count_in(*unit).into()));
-        let mut counts = TimeUnit::ALL.into_iter().filter(was_used).map(count_in);
-        let advice = match counts.find_map(epoch::plausible_settings) {
-            Some(settings) => {
-                format!("write, for example, event_timestamp: {{ {}, {settings} }}", field.place_settings())
-            }
-            None => "name that unit in `type`".to_owned(),
-        };
-        Some(format!("event_timestamp: {time} is {when}; if it is a number in another unit, {advice}"))
+        let settings = TimeUnit::ALL.into_iter().filter(was_used).map(count_in).find_map(epoch::plausible_settings)?;
+        Some(format!("{{ {}, {settings} }}", field.place_settings()))
     }
 
     /// The rows of an undated table may count from 1970 on.

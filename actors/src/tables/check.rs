@@ -58,8 +58,8 @@ impl<'p, S: RecordSort> SourceCheck<'p, S> {
         let name = |place: &u32| files[*place as usize].name.as_str();
         let found = search.ties.by_order.iter().take(super::files::TIE_WARNINGS_MAX);
         let tied = found.map(|(winner, loser)| ties::warning(source, "", name(winner), name(loser)));
-        let open = files.iter().rev().find_map(|file| verdict::open_end(&file.name, &file.facts));
-        let warnings = open.into_iter().chain(tied).collect();
+        let mut warnings = verdict::warnings("", files.iter().rev().map(|file| (&file.name, &file.facts)));
+        warnings.extend(tied);
         Ok(CheckedSource { warnings, earlier_winners: search.earlier_winners })
     }
 }

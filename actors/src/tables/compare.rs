@@ -37,6 +37,8 @@ pub(super) struct SourceComparison<S> {
     pub(super) missing: u64,
     /// The rows that stay because the source has only rejected records for them.
     last_good: u64,
+    /// The time from which the changes count, if it is not that of the load.
+    pub(super) since: Option<Timestamp>,
 }
 
 /// The records of one key that count.
@@ -80,7 +82,7 @@ impl TableLoader {
             stored: VecDeque::new(),
             dates_back: cursor.first_load.is_none() && !cursor.has_deletion,
             prunes,
-            found: SourceComparison { changes: ports.sort()?, report, rows: 0, missing: 0, last_good: 0 },
+            found: SourceComparison { changes: ports.sort()?, report, rows: 0, missing: 0, last_good: 0, since: None },
         };
         merge.visit(source)?;
         merge.find(None)?;
@@ -91,18 +93,21 @@ impl TableLoader {
     pub(super) fn write_comparison<'a, P: LoaderPorts>(
         &'a mut self,
         ports: &'a P,
-        SourceComparison { changes, report, rows, missing, last_good }: SourceComparison<P::Sort>,
+        SourceComparison { changes, report, rows, missing, last_good, since }: SourceComparison<P::Sort>,
         mode: LoadMode,
     ) -> Result<SegmentWriter<'a, P>, LoadError> {
         self.check_missing(missing, rows, mode)?;
         let mut writer = SegmentWriter::new(ports, self);
         writer.cursor.position = SourcePosition::Unknown;
+        writer.cursor.ledger.versions.newest = since;
         changes.finish(|order, item| {
             if order == MISSING && missing == 0 {
                 return Ok(());
             }
             writer.cursor.has_deletion |= order != RECORDS;
-            writer.push(TableRecord::take(&mut ByteReader(item))?)
+            let mut record = TableRecord::take(&mut ByteReader(item))?;
+            since.inspect(|time| record.add_header(RecordHeaders::FIRST_TIMESTAMP, time.to_string()));
+            writer.push(record)
         })?;
         writer.cursor.ledger.report = Some(LoadReport { deleted: report.deleted + missing, ..report });
         writer.cursor.ledger.stale_rows = last_good;
@@ -147,6 +152,9 @@ impl<P: LoaderPorts> KeyVisitor for Merge<'_, P> {
         }
         let stored = self.find(Some(key))?;
         self.found.report.loaded += u64::from(dead.is_none());
+        if usable.iter().any(|row| row.origin == SpooledRecord::FOLLOWED_NEXT) {
+            return Ok(());
+        }
         match usable.into_iter().max_by_key(|last| (last.time, last.origin)) {
             Some(last) if last.effect.checksum() == stored => {}
             Some(last) if last.effect == RowEffect::Delete => self.delete(&last.record)?,

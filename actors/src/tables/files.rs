@@ -213,8 +213,8 @@ pub(super) fn note_findings(ledger: &mut TableLedger, source: &SourcePlan, files
         let file = path_below(origin, name);
         format!("{rejected} of {rows} rows are rejected, the last in {file}; `featuregrid dlq ls` shows why")
     });
-    let open = loaded.clone().find_map(|(name, entry)| verdict::open_end(&path_below(origin, name), &entry.facts));
+    let doubts = verdict::warnings(origin, loaded.clone().map(|(name, entry)| (name, &entry.facts)));
     let tied =
         loaded.filter_map(|(name, entry)| Some(ties::warning(source, origin, name, names.get(&entry.ties_with?)?)));
-    ledger.warnings = empty.into_iter().chain(rejections).chain(open).chain(tied.take(TIE_WARNINGS_MAX)).collect();
+    ledger.warnings = empty.into_iter().chain(rejections).chain(doubts).chain(tied.take(TIE_WARNINGS_MAX)).collect();
 }

@@ -62,6 +62,8 @@ pub struct FileShape {
     pub has_schema: bool,
     /// Whether its last line has an end; `None` if it has no lines.
     pub has_line_end: Option<bool>,
+    /// Whether it is CSV of Spark with backslashes that may or may not be escapes.
+    pub has_unclear_backslashes: bool,
 }
 
 /// A stable sort by a number, which need not fit into memory.

@@ -39,7 +39,7 @@ pub(super) struct SpooledRecord {
     /// Canonical key bytes. Only those of a dead letter may be empty.
     pub(super) key: Vec<u8>,
     pub(super) effect: RowEffect,
-    /// The number of its partition, the place of its file in their order, or [`Self::OF_LOG`].
+    /// The number of its partition, the place of its file in their order, or one of the constants.
     pub(super) origin: u32,
     /// When a dated row comes into force, or the timestamp in a topic. Otherwise it is [`Timestamp::MIN`].
     pub(super) time: Timestamp,
@@ -61,6 +61,9 @@ pub(super) fn record_bytes(record: &TableRecord) -> Vec<u8> {
 impl SpooledRecord {
     /// The origin of a record that the table log has already.
     pub(super) const OF_LOG: u32 = u32::MAX;
+
+    /// That of a record of a topic which the loader follows after the comparison.
+    pub(super) const FOLLOWED_NEXT: u32 = u32::MAX - 1;
 
     pub(super) fn key_order(&self) -> u64 {
         KeyHash::of(&self.key).0

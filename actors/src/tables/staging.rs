@@ -3,7 +3,7 @@
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, ViewId};
 use featuregrid_protocol::plan::{Plan, RecordFormat, SourcePlan};
-use featuregrid_protocol::table_log::TableLedger;
+use featuregrid_protocol::table_log::{StagedLoad, TableLedger};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TableStaging {
@@ -49,5 +49,21 @@ pub(super) fn continues(ledger: &TableLedger, plan: &Plan, staging: Option<Table
             plan.backfills.switched.contains(&stage.index) && ledger.report.is_none_or(|report| report.rejected == 0)
         }
         (None, None) => true,
+    }
+}
+
+/// Ends the stage of the ledger, unless it is that of `staging`, and begins the next one. A stage that has not switched
+/// leaves no trace in the files.
+pub(super) fn enter(ledger: &mut TableLedger, plan: &Plan, staging: Option<TableStaging>) {
+    let index = staging.map(|staging| staging.index);
+    if let Some(ended) = ledger.stage.take_if(|stage| Some(stage.index) != index) {
+        let served = std::mem::take(&mut ledger.served_files);
+        if !plan.backfills.switched.contains(&ended.index) {
+            ledger.files = served;
+        }
+    }
+    if let Some(index) = index.filter(|_| ledger.stage.is_none()) {
+        ledger.stage = Some(StagedLoad { index, end: None });
+        ledger.served_files = ledger.files.clone();
     }
 }

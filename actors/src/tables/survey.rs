@@ -33,6 +33,8 @@ pub(super) struct SurveyedFile {
     pub(super) shape: Option<FileShape>,
     /// Why its first rejected row is rejected.
     pub(super) first_problem: Option<String>,
+    /// If the timestamp of its first row looks like a number in another unit, the field that would read it.
+    pub(super) plausible_time_field: Option<String>,
     /// Why it is not loaded.
     pub(super) obstacle: Option<LoadError>,
 }
@@ -76,6 +78,7 @@ impl<S: RecordSort> FileSurvey<S> {
     ) -> Result<(), E> {
         let mut facts = FileFacts::default();
         self.decoder.first_problem = None;
+        let mut plausible_time_field = None;
         let shape = read(&mut |record| {
             let row = self.decoder.decode(record, place as u32);
             facts.rows += 1;
@@ -85,15 +88,22 @@ impl<S: RecordSort> FileSurvey<S> {
             };
             match row.effect {
                 RowEffect::Nothing => facts.rejected += 1,
-                _ if self.is_dated => facts.times.extend(TimeRange::at(row.time)),
+                _ if self.is_dated => {
+                    if facts.times.is_empty() {
+                        plausible_time_field = self.decoder.plausible_time_field();
+                    }
+                    facts.times.extend(TimeRange::at(row.time));
+                }
                 _ => {}
             }
             self.push(&row)
         })?;
-        let FileShape { has_schema, has_line_end, .. } = shape;
+        let FileShape { has_schema, has_line_end, has_unclear_backslashes, .. } = shape;
         let file = &mut self.files[place];
-        file.facts = FileFacts { lacking: shape.lacking.clone(), has_schema, has_line_end, ..facts };
+        file.facts =
+            FileFacts { lacking: shape.lacking.clone(), has_schema, has_line_end, has_unclear_backslashes, ..facts };
         file.shape = Some(shape);
+        file.plausible_time_field = plausible_time_field;
         file.first_problem = self.decoder.first_problem.take();
         Ok(())
     }

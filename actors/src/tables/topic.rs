@@ -7,7 +7,7 @@ use featuregrid_protocol::table_log::{LoadReport, SourcePosition};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::ports::{LoadError, LoaderPorts, RecordSort, TopicFingerprints, TopicOffsets, TopicState};
-use super::spool::RowEffect;
+use super::spool::{RowEffect, SpooledRecord};
 use super::trial::{VersionDecoder, copy_record};
 use super::version_clock::VersionClock;
 use super::writer::SegmentWriter;
@@ -21,61 +21,89 @@ const RETRY_AFTER: Span = Span::seconds(60);
 /// Compaction may replace a record by one beyond the end at which a reading began. So the new records are read too.
 const READINGS_MAX: usize = 3;
 
+/// The parts of [`SourcePosition::Topic`] from which a load continues.
+#[derive(Clone)]
+struct TopicCursor {
+    next: TopicOffsets,
+    last: TopicFingerprints,
+    at_end: Timestamp,
+}
+
 impl TableLoader {
     pub(super) fn load_topic(&mut self, ports: &impl LoaderPorts, mode: LoadMode) -> Result<(), LoadError> {
         let now = ports.now();
         let topic = ports.topic()?;
-        if let SourcePosition::Topic { id, next, last, at_end } = self.head.cursor.position.clone()
-            && mode < LoadMode::Compare
-            && id == topic.id
-            && next.iter().all(|(number, next)| topic.ends.get(number).is_some_and(|end| next <= end))
+        if mode < LoadMode::Compare
+            && let Some(from) = self.continuation(&self.head.cursor.position, &topic, now)
         {
-            let may_lack = |this: &Self, now| next != topic.ends && this.may_lack_tombstones(&topic, now - at_end);
-            if !may_lack(self, now) {
-                match self.follow(ports, &topic, (&next, last, at_end), now) {
-                    Ok(()) if may_lack(self, ports.now()) => {}
-                    Err(LoadError::RecordsLost) => {}
-                    followed => return followed,
-                }
+            match self.follow(ports, &topic, &from, now) {
+                Ok(()) if self.may_lack_tombstones(&topic, &from, ports.now()) => {}
+                Err(LoadError::RecordsLost) => {}
+                followed => return followed,
             }
+            self.head.cursor.position = SourcePosition::Unknown;
         }
         // Whatever becomes of the comparison, the next load must not go on without one.
-        self.head.cursor.position = SourcePosition::Unknown;
-        let compared =
-            self.unless_refused((now.floor(RETRY_AFTER).0 as u64, mode), |this| this.compare_topic(ports, mode));
-        self.newest_version = self.head.load_time;
-        compared
+        if let position @ SourcePosition::Topic { .. } = std::mem::take(&mut self.head.cursor.position) {
+            self.followed = position;
+        }
+        let has_rows = self.head.cursor.first_load.is_some() && !self.starts_over();
+        let followed = self.continuation(&self.followed, &topic, now).filter(|_| has_rows);
+        if followed.is_none() {
+            self.followed = SourcePosition::Unknown;
+        }
+        let state = now.floor(RETRY_AFTER).0 as u64;
+        self.unless_refused((state, mode), |this| this.compare_topic(ports, mode, followed.as_ref()))?;
+        match std::mem::take(&mut self.followed) {
+            SourcePosition::Topic { .. } => self.load_topic(ports, LoadMode::Requested),
+            _ => Ok(()),
+        }
     }
 
-    /// Whether compaction may have removed a tombstone that was written during this absence (trace T2).
-    fn may_lack_tombstones(&self, topic: &TopicState, absence: Span) -> bool {
+    /// `None` unless the topic can be followed from this position.
+    fn continuation(&self, position: &SourcePosition, topic: &TopicState, now: Timestamp) -> Option<TopicCursor> {
+        let SourcePosition::Topic { id, next, last, at_end } = position.clone() else { return None };
+        let is_within = next.iter().all(|(number, next)| topic.ends.get(number).is_some_and(|end| next <= end));
+        Some(TopicCursor { next, last, at_end })
+            .filter(|from| id == topic.id && is_within && !self.may_lack_tombstones(topic, from, now))
+    }
+
+    /// Whether compaction may have removed a tombstone that was written since the loader was at the end (trace T2).
+    fn may_lack_tombstones(&self, topic: &TopicState, from: &TopicCursor, now: Timestamp) -> bool {
         let least = if self.is_running { ABSENCE_ALLOWED } else { Span(0) };
-        topic.tombstone_retention.is_some_and(|retention| absence > least.max(Span(retention.0 / 2)))
+        from.next != topic.ends
+            && topic.tombstone_retention.is_some_and(|retention| now - from.at_end > least.max(Span(retention.0 / 2)))
             && !enabled(Mutation::T2NeverCompares)
+    }
+
+    fn version_clock(&self, from: &TopicCursor, now: Timestamp) -> VersionClock {
+        VersionClock::new(self.head.cursor.ledger.versions.newest.unwrap_or(self.head.load_time), from.at_end, now)
     }
 
     fn follow(
         &mut self,
         ports: &impl LoaderPorts,
         TopicState { id, ends, .. }: &TopicState,
-        (from, mut last, at_end): (&TopicOffsets, TopicFingerprints, Timestamp),
+        from: &TopicCursor,
         now: Timestamp,
     ) -> Result<(), LoadError> {
+        let mut clock = self.version_clock(from, ports.now());
+        let TopicCursor { next: from, mut last, at_end } = from.clone();
         let plan = Arc::clone(&self.plan);
         let source = self.source;
         // Most loads find no record.
         let mut decoder = None;
         let mut report = LoadReport { time: now, ..LoadReport::default() };
         let is_undated = table_of(self.source_plan()).dated.is_none();
-        let mut clock = VersionClock::new(self.newest_version, at_end, ports.now());
         let mut writer = SegmentWriter::new(ports, self);
         // A new partition is read from its beginning.
         let next: TopicOffsets = ends.keys().map(|number| (*number, from.get(number).copied().unwrap_or(0))).collect();
         writer.cursor.position = SourcePosition::Topic { id: *id, next: next.clone(), last: last.clone(), at_end };
-        let read = ports.read_topic((&next, &last.clone()), ends, &mut |number, record| {
+        ports.read_topic((&next, &last.clone()), ends, &mut |number, record| {
             let mut copy = copy_record(record);
             if is_undated {
                 copy.add_header(RecordHeaders::FIRST_TIMESTAMP, clock.time(number, record.log_timestamp).to_string());
+                writer.cursor.ledger.versions.newest = Some(clock.newest());
             }
             let row =
                 decoder.get_or_insert_with(|| VersionDecoder::new(&plan, source, now)).decode_of_topic(ports, copy)?;
@@ -92,20 +120,24 @@ impl TableLoader {
                 last.extend(read);
             }
             Ok(())
-        });
+        })?;
         writer.cursor.position = SourcePosition::Topic { id: *id, next: ends.clone(), last, at_end: now };
         if decoder.is_some() {
             report.loaded = report.changed + report.deleted;
             writer.cursor.ledger.report = Some(report);
             writer.cursor.ledger.warnings = warnings(&report);
         }
-        let written = read.and_then(|()| writer.finish_unless_empty());
-        // Also after a failure, which may have left some segments.
-        self.newest_version = self.newest_version.max(clock.newest().min(self.head.load_time));
-        written
+        writer.finish_unless_empty()
     }
 
-    fn compare_topic(&mut self, ports: &impl LoaderPorts, mode: LoadMode) -> Result<(), LoadError> {
+    /// It leaves out the keys that have records after `followed`. These are followed next, so that each version gets
+    /// its own time (trace T21).
+    fn compare_topic(
+        &mut self,
+        ports: &impl LoaderPorts,
+        mode: LoadMode,
+        followed: Option<&TopicCursor>,
+    ) -> Result<(), LoadError> {
         let at_end = ports.now();
         let mut next = ports.earliest_offsets()?;
         let first = ports.topic()?;
@@ -124,7 +156,12 @@ impl TableLoader {
             ports.read_topic((&next, &last.clone()), &ends, &mut |number, record| {
                 last.extend(record.fingerprint().map(|read| (number, read)));
                 let mut row = decoder.decode_of_topic(ports, copy_record(record))?;
-                row.origin = number;
+                let is_later =
+                    followed.is_some_and(|it| it.next.get(&number).is_none_or(|next| record.offset >= *next));
+                if is_later && row.effect == RowEffect::Nothing {
+                    return Ok(());
+                }
+                row.origin = if is_later { SpooledRecord::FOLLOWED_NEXT } else { number };
                 row.time = record.log_timestamp;
                 rows.push(row.key_order(), &row.to_bytes())
             })?;
@@ -146,7 +183,9 @@ impl TableLoader {
         let deletes_all = mode == LoadMode::Accept || self.starts_over() || enabled(Mutation::T17RetentionDeletes);
         let retained_rows = (has_lost_records && !deletes_all).then(|| std::mem::take(&mut comparison.missing));
         let warnings = warnings(&comparison.report);
+        comparison.since = followed.map(|from| self.version_clock(from, at_end).newest());
         let mut writer = self.write_comparison(ports, comparison, mode)?;
+        let TopicCursor { next, last, at_end } = followed.cloned().unwrap_or(TopicCursor { next, last, at_end });
         writer.cursor.position = SourcePosition::Topic { id: first.id, next, last, at_end };
         writer.cursor.retained_rows = retained_rows;
         writer.cursor.ledger.stale_rows = 0;

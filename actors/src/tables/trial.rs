@@ -80,6 +80,11 @@ impl VersionDecoder {
         Ok(row)
     }
 
+    /// See [`RecordDecoder::plausible_time_field`].
+    pub(super) fn plausible_time_field(&self) -> Option<String> {
+        self.decoder.plausible_time_field()
+    }
+
     fn next<'r>(&self, record: &'r TableRecord) -> RawRecord<'r> {
         RawRecord { offset: self.decoder.position().next, log_timestamp: self.now, ..record.into() }
     }

@@ -1,12 +1,16 @@
 //! Refuses the files of a table that look cut off or wrong. Loads and training sets share these rules.
 
 use featuregrid_protocol::plan::SourcePlan;
-use featuregrid_protocol::table_log::FileFacts;
+use featuregrid_protocol::table_log::{FileFacts, TimeRange};
+use featuregrid_protocol::time::epoch;
 
 use super::ports::LoadError;
 use super::survey::SurveyedFile;
 use super::table_of;
 use crate::listing::path_below;
+
+/// For a part of Spark that fits both readings of CSV.
+pub const UNCLEAR_BACKSLASHES: &str = r#"`\\` inside quotes is read as two backslashes, but Spark writes one like that by default; export it with the option escape=", or as Parquet"#;
 
 /// Whether a person can overrule the doubts about a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +37,7 @@ impl FileJudge<'_> {
         files.sort_by_key(|file| Some(file.facts.times).filter(|it| !it.is_empty()).map_or(i64::MAX, |it| it.newest.0));
         self.check_columns(&mut files);
         self.check_line_ends(&mut files);
+        files.iter_mut().for_each(|file| self.check_times(file));
         match table_of(self.source).dated {
             Some(_) => files.chunks_mut(1).for_each(|file| self.check_rejected(file)),
             None => self.check_rejected(&mut files),
@@ -75,6 +80,16 @@ impl FileJudge<'_> {
         }
     }
 
+    /// A day such as `20260114` is a time of 1970, unless the field has a pattern.
+    fn check_times(&self, file: &mut SurveyedFile) {
+        let TimeRange { oldest, newest } = file.facts.times;
+        let when = epoch::implausibility(oldest).filter(|when| epoch::implausibility(newest) == Some(*when));
+        if let Some((when, field)) = when.zip(file.plausible_time_field.as_ref()).filter(|_| self.doubts(file)) {
+            let advice = self.advice(&format!("write, for example, timestamp: {field}"));
+            self.refuse(file, &format!("all its times are {when}, and look like numbers in another unit; {advice}"));
+        }
+    }
+
     /// Applies `max_rejected` to the rows of these files together.
     fn check_rejected(&self, files: &mut [&mut SurveyedFile]) {
         let rows: u64 = files.iter().map(|file| file.facts.rows).sum();
@@ -114,11 +129,20 @@ impl FileJudge<'_> {
     }
 }
 
-/// The warning for a CSV file that is loaded although it may be cut inside its last value. Cut JSON does not parse.
-pub(super) fn open_end(file: &str, facts: &FileFacts) -> Option<String> {
-    (facts.has_schema && facts.rows > 0 && facts.has_line_end == Some(false)).then(|| {
+/// The warnings for CSV files that are loaded although a value may be wrong. Each names the first file that has its cause.
+pub(super) fn warnings<'f>(
+    origin: &str,
+    files: impl Iterator<Item = (&'f String, &'f FileFacts)> + Clone,
+) -> Vec<String> {
+    let first = |has: fn(&FileFacts) -> bool| {
+        files.clone().find(|(_, facts)| has(facts)).map(|(name, _)| path_below(origin, name))
+    };
+    // JSON that is cut does not parse.
+    let open = first(|facts| facts.has_schema && facts.rows > 0 && facts.has_line_end == Some(false)).map(|file| {
         format!("the last line of {file} has no line end, so its last value may be cut off; add one if it is whole")
-    })
+    });
+    let unclear = first(|facts| facts.has_unclear_backslashes).map(|file| format!("{file}: {UNCLEAR_BACKSLASHES}"));
+    open.into_iter().chain(unclear).collect()
 }
 
 /// The first refusal, or else the first reason to wait.

@@ -26,8 +26,9 @@ impl VersionClock {
         *last
     }
 
+    /// No version so far has a later time.
     pub(super) fn newest(&self) -> Timestamp {
-        self.last.values().copied().max().unwrap_or(Timestamp::MIN)
+        self.last.values().copied().fold(self.earliest, Timestamp::max)
     }
 }
 

@@ -31,6 +31,9 @@ pub(crate) use self::log_record::{FileRecord, LogColumn};
 pub(crate) use self::visitor::{RecordVisitor, RowOfBlock};
 use crate::input::{self, ExpectedRows, FileRows, InputFile, ParquetTable, ParquetTypes};
 
+/// What kcat writes beside each [`LogColumn`].
+const KCAT_COLUMNS: [&str; 4] = ["topic", "ts", "tstype", "broker"];
+
 /// A file and the default source of its records.
 pub(crate) struct EventFile<'p> {
     input: InputFile,
@@ -62,14 +65,24 @@ impl<'p> EventFile<'p> {
         input::open(self.path(), &expected)
     }
 
+    /// For the file of a table, which may have columns `offset` and `payload` of its own. It is recognized by the others.
     pub(crate) fn has_log_records(&self, rows: &mut FileRows) -> anyhow::Result<bool> {
-        let columns = match rows {
-            FileRows::Json(rows) => return Ok(rows.peek()?.is_some_and(|first| json::is_log_record(self, first))),
+        let has = |columns: &[String], name: &str| input::names::find(columns.iter(), name).is_some();
+        let is_log =
+            |columns: &[String]| [LogColumn::Payload, LogColumn::Offset].iter().all(|it| has(columns, it.name()));
+        let columns: Vec<String> = match rows {
+            FileRows::Json(rows) => match rows.peek()? {
+                Some(first) if json::is_log_record(self, first) => input::members(first)?.into_keys().collect(),
+                _ => return Ok(false),
+            },
             FileRows::Csv(table) => table.names.clone(),
             FileRows::Parquet(table) => table.schema().fields().iter().map(|field| field.name().clone()).collect(),
         };
-        let has = |column: LogColumn| input::names::find(columns.iter(), column.name()).is_some();
-        Ok(has(LogColumn::Payload) && has(LogColumn::Offset))
+        let is_of_log = |name: &str| LogColumn::ALL.iter().any(|it| it.name() == name) || KCAT_COLUMNS.contains(&name);
+        // The event history has the declared columns too.
+        let has_rows = self.source.columns().into_iter().any(|name| !is_of_log(name) && has(&columns, name))
+            && !has(&columns, LogColumn::LogTimestamp.name());
+        Ok(!has_rows && (matches!(rows, FileRows::Json(_)) || is_log(&columns)))
     }
 
     pub(crate) fn read_rows(self, rows: FileRows, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {

@@ -71,7 +71,9 @@ pub enum ReadError {
     #[error("the definitions changed during the read; try again")]
     Redefined,
     /// The first load of a table has not ended, or the replica lacks it.
-    #[error("table `{table}` is being loaded, with about {records} records so far; see `featuregrid tables`")]
+    #[error(
+        "table `{table}` is being loaded, with about {records} records so far; see `featuregrid tables`, which tells if its source is missing or refused"
+    )]
     Loading { table: String, records: u64 },
     /// Only the node that a client calls returns it.
     #[error(

@@ -13,7 +13,7 @@ use featuregrid_kafka::{KafkaCluster, KafkaLog, SourceTopics, missing_topics};
 use featuregrid_object_store::settings::S3Options;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::SourceId;
-use featuregrid_protocol::plan::{Plan, ViewPlan};
+use featuregrid_protocol::plan::{Plan, SourcePlan, ViewPlan};
 use parking_lot::Mutex;
 
 pub(crate) use self::files::FileSource;
@@ -71,19 +71,18 @@ impl TableSources {
     }
 }
 
-/// The embedded log has partitions for each source, not for each topic. So a renamed table shares those of the last
-/// table before it that has records of its topic, or else those of the first one.
+/// The embedded log has partitions for each source, not for each topic. So a table without records of its own, such as
+/// a renamed one, shares those of the last table of its topic that has any, or else those of the first one.
 fn embedded_source(log: &dyn EventLog, plan: &Plan, table: SourceId) -> Result<SourceId, LogError> {
     let own = &plan.sources[usize::from(table.0)];
-    let shares_topic = |other: &SourceId| {
-        let other = &plan.sources[usize::from(other.0)];
-        own.level >= FormatLevel::FOUR && other.table.is_some() && other.files().is_none() && other.topic == own.topic
-    };
-    let mut sharing = (0..=table.0).map(SourceId).filter(shares_topic);
-    let first = sharing.next().unwrap_or(table);
+    let shares_topic =
+        |other: &SourcePlan| other.table.is_some() && other.files().is_none() && other.topic == own.topic;
+    let sharing = (0..).map(SourceId).zip(&plan.sources).filter(|(_, other)| shares_topic(other));
+    let sharing: Vec<SourceId> = sharing.map(|(id, _)| id).filter(|_| own.level >= FormatLevel::FOUR).collect();
     let ends = log.ends(&log.partitions()?)?;
-    let has_records = |source: &SourceId| ends.0.iter().any(|(it, end)| it.source() == *source && *end > 0);
-    Ok(sharing.rfind(has_records).unwrap_or(first))
+    let has_records = |source: &&SourceId| ends.0.iter().any(|(it, end)| it.source() == **source && *end > 0);
+    let filled = sharing.iter().chain([&table]).rfind(has_records);
+    Ok(*filled.or(sharing.first()).unwrap_or(&table))
 }
 
 /// Why a table cannot be added.

@@ -302,3 +302,8 @@ def test_export_shows_its_progress_on_request(tmp_path: Path, capsys: pytest.Cap
     assert capsys.readouterr().err == ""
     fg.export_table(ROWS.to_reader(), tmp_path, progress=True)
     assert "reading the rows" in capsys.readouterr().err
+
+
+def test_named_index_of_a_frame_is_exported(tmp_path: Path) -> None:
+    fg.export_table(ROWS.to_pandas().set_index("k"), tmp_path)
+    assert pq.read_table(tmp_path / FILES[1]).to_pylist() == ROWS.to_pylist()

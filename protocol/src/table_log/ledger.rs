@@ -19,6 +19,8 @@ pub struct TableLedger {
     /// Set in the segments that were written for a backfill.
     pub stage: Option<StagedLoad>,
     pub files: BTreeMap<PathHash, LoadedFile>,
+    /// During a stage, `files` as they were before it.
+    pub served_files: BTreeMap<PathHash, LoadedFile>,
     pub versions: LoggedVersions,
 }
 
@@ -93,6 +95,8 @@ pub struct FileFacts {
     pub has_schema: bool,
     /// Whether its last line has an end; `None` if it has no lines.
     pub has_line_end: Option<bool>,
+    /// Whether it is CSV of Spark with backslashes that may or may not be escapes.
+    pub has_unclear_backslashes: bool,
 }
 
 /// What tells the loader of a dated table how much of its table log it must read.
@@ -100,6 +104,7 @@ pub struct FileFacts {
 pub struct LoggedVersions {
     /// For some offsets, the time of the newest version before them.
     pub newest_before: BTreeMap<Offset, Timestamp>,
+    /// An undated table has it too, unless its newest version has the time of a load.
     pub newest: Option<Timestamp>,
     pub newest_withdrawn: Option<Timestamp>,
     /// The versions whose file the ledger does not have: it is gone for long, or was loaded below level 4.

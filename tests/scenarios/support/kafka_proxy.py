@@ -39,6 +39,7 @@ class KafkaProxy:
         self.newest_versions = {PRODUCE: 7, 1: 15, DESCRIBE_CONFIGS: 1}
         self.loses_appends = False
         self.lost_appends = 0
+        self.loses_settings = False
         self.loses_acknowledgements = False
         # Error code and offset of the next replies to appends.
         self.append_replies = []
@@ -71,7 +72,7 @@ class KafkaProxy:
                 kinds[correlation] = kind
                 if kind == PRODUCE and self.loses_appends:
                     self.lost_appends += 1
-                else:
+                elif not (kind == DESCRIBE_CONFIGS and self.loses_settings):
                     send(broker, request)
             shut_down(broker)
         self.clients.discard(client)

@@ -150,6 +150,8 @@ fn time_advice(value: &DecodedField<'_>, rules: &FieldRules) -> Option<String> {
     let text = value.text().filter(|text| !text.is_empty())?;
     Some(if value.timestamp(rules, FormatLevel::NEWEST).is_some_and(|time| time > Timestamp::LATEST_OF_LEVEL_THREE) {
         "the last day of 9999 needs `featuregrid upgrade`".to_owned()
+    } else if text.strip_suffix("us").is_some_and(|micros| micros.parse::<i64>().is_ok()) {
+        "it lies outside of the years up to 9999, as `infinity` does; export null or 9999-12-31 instead".to_owned()
     } else if let Some(pattern) = &rules.pattern {
         format!("it does not match the pattern {pattern:?}")
     } else if let Some(number) = number::shortest(&text) {

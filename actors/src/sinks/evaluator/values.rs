@@ -11,7 +11,7 @@ use featuregrid_protocol::plan::{ReadableView, RequestValue, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::{RawRequestValue, TypedRequestColumns, TypedRequestValue};
 use featuregrid_protocol::sinks::SinkRecord;
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{Value, ValueStatus};
 use serde_json::json;
 
@@ -27,6 +27,21 @@ impl SinkEvaluator {
         Self::fill_keys(&mut values, &self.sink.views[0], &key);
         values[self.sink.columns - 1] = Value::Int(time.0.into());
         SinkRecord { id, key, values, at: time, index: self.plan.index, ..SinkRecord::default() }
+    }
+
+    /// When a view of another entity is read. The sink's own views may have moved the record to a later time, which
+    /// would show rows of a table that came after the event.
+    #[must_use]
+    pub fn lookup_time(&self, view: &SinkView, record: &SinkRecord) -> Timestamp {
+        let has_table = || self.plan.stored_views(view.view).any(|view| view.table.is_some());
+        match record.values[self.sink.columns - 1] {
+            Value::Int(time)
+                if record.event.is_some() && !record.is_correction && !self.sink.is_cache() && has_table() =>
+            {
+                Timestamp(time as i64) + Span::TICK
+            }
+            _ => record.at,
+        }
     }
 
     pub fn fill_keys(values: &mut [Value], view: &SinkView, key: &[u8]) {

@@ -74,12 +74,15 @@ impl<'a> TableCell<'a> {
                 let bytes = array.as_fixed_size_binary().value(row);
                 bytes.try_into().map_or(Self::Bytes(bytes), Self::uuid)
             }
-            DataType::Timestamp(unit, _) => Self::Time(match unit {
-                TimeUnit::Second => time(value!(TimestampSecondType), 1_000_000),
-                TimeUnit::Millisecond => time(value!(TimestampMillisecondType), 1_000),
-                TimeUnit::Microsecond => Timestamp(value!(TimestampMicrosecondType)),
-                TimeUnit::Nanosecond => Timestamp(value!(TimestampNanosecondType).div_euclid(1_000)),
-            }),
+            DataType::Timestamp(unit, _) => Self::Time(
+                match unit {
+                    TimeUnit::Second => time(value!(TimestampSecondType), 1_000_000),
+                    TimeUnit::Millisecond => time(value!(TimestampMillisecondType), 1_000),
+                    TimeUnit::Microsecond => Timestamp(value!(TimestampMicrosecondType)),
+                    TimeUnit::Nanosecond => Timestamp(value!(TimestampNanosecondType).div_euclid(1_000)),
+                }
+                .within_last_year(),
+            ),
             DataType::Date32 => Self::Date(time(value!(Date32Type).into(), DAY_MICROS)),
             DataType::Date64 => Self::Date(time(value!(Date64Type), 1_000)),
             DataType::Time32(TimeUnit::Second) => Self::time_of_day(time(value!(Time32SecondType).into(), 1_000_000)),

@@ -16,6 +16,7 @@ use anyhow::{Context, bail, ensure};
 use arrow_array::builder::StringBuilder;
 use arrow_array::{ArrayRef, StringArray};
 use csv::{ByteRecord, Reader, ReaderBuilder, Terminator};
+use featuregrid_actors::tables::UNCLEAR_BACKSLASHES;
 use featuregrid_protocol::limits::FILE_LINE_BYTES_MAX;
 
 use self::backslashes::StandardQuotes;
@@ -172,7 +173,10 @@ impl CsvTable {
 
     /// What the user should know about the rows that were read.
     pub(crate) fn warning(&self) -> Option<String> {
-        (self.encoding == CsvEncoding::Windows1252).then(|| "it is not UTF-8, and is read as Windows-1252".to_owned())
+        let encoding =
+            (self.encoding == CsvEncoding::Windows1252).then_some("it is not UTF-8, and is read as Windows-1252");
+        let backslashes = self.signs.has_unclear_backslashes.get().then_some(UNCLEAR_BACKSLASHES);
+        encoding.into_iter().chain(backslashes).map(str::to_owned).reduce(|one, other| format!("{one}; {other}"))
     }
 
     /// Reads the next row. Returns false at the end of the file.
@@ -251,6 +255,9 @@ impl CsvTable {
     fn next_batch(&mut self) -> anyhow::Result<Option<TableBatch>> {
         let (mut columns, numbers) =
             self.next_rows().with_context(|| RowLocation::Line(&self.path, self.line).to_string())?;
+        let (text, _) = self.parser.get_ref().input.get_ref().get_ref();
+        let is_of_spark = self.path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"part-"));
+        self.signs.has_unclear_backslashes.set(text.is_unclear && is_of_spark);
         self.rewriter.rewrite(&mut columns, |row| RowLocation::Line(&self.path, numbers[row]))?;
         let columns = columns.into_iter().map(|column| Arc::new(column) as ArrayRef).collect();
         Ok((!numbers.is_empty()).then_some(TableBatch { columns, numbers }))

@@ -86,7 +86,11 @@ impl<'a> RowConverter<'a> {
         if signs.has_nul.get() {
             bail!("{}: the text has NUL characters, as after a crash of its writer; export it again", path());
         }
-        Ok(FileShape { has_line_end: signs.has_line_end.get(), ..shape? })
+        Ok(FileShape {
+            has_line_end: signs.has_line_end.get(),
+            has_unclear_backslashes: signs.has_unclear_backslashes.get(),
+            ..shape?
+        })
     }
 
     fn read_json(

@@ -10,6 +10,8 @@ pub(super) struct TextSigns {
     /// `None` for an empty text.
     pub(super) has_line_end: Cell<Option<bool>>,
     pub(super) has_nul: Cell<bool>,
+    /// Whether it is a part of Spark in which both readings of backslashes fit.
+    pub(super) has_unclear_backslashes: Cell<bool>,
 }
 
 pub(super) struct WatchedText<R> {

@@ -127,7 +127,7 @@ async fn join(
     outcomes: &mut [&mut TriggerOutcome],
 ) -> Result<(), ReadError> {
     let records = outcomes.iter().enumerate().filter_map(|(at, outcome)| Some((at, with_keys(view, outcome)?)));
-    let mut open: Vec<_> = records.map(|(at, record)| (at, AsOf::At(record.at))).collect();
+    let mut open: Vec<_> = records.map(|(at, record)| (at, AsOf::At(evaluator.lookup_time(view, record)))).collect();
     // A second round repeats the reads that were rounded down.
     while !open.is_empty() {
         let (places, times): (Vec<_>, Vec<_>) = std::mem::take(&mut open).into_iter().unzip();
@@ -137,8 +137,9 @@ async fn join(
         let readings = read(router, evaluator, view, tables, &records.collect::<Vec<_>>(), &times).await?;
         for (at, JoinedReading { reading, reads, out_of_range }) in places.into_iter().zip(readings) {
             let TriggerOutcome::Record(record) = &mut *outcomes[at] else { continue };
-            if reads.iter().any(|(_, time, _)| *time < record.at) {
-                open.push((at, AsOf::At(including_time(record.at))));
+            let wanted = evaluator.lookup_time(view, record);
+            if reads.iter().any(|(_, time, _)| *time < wanted) {
+                open.push((at, AsOf::At(including_time(wanted))));
             } else if SinkEvaluator::fill(record, &view.current, reading).is_some() {
                 reads.iter().for_each(|(read, time, token)| evaluator.add_token(record, *read, *time, token));
             } else {

@@ -73,13 +73,22 @@ pub(super) struct StandardQuotes<R> {
     state: CellState,
     /// `None` before the first backslash inside quotes.
     has_escapes: Option<bool>,
+    /// Set if both readings have fitted all that was read ahead.
+    pub(super) is_unclear: bool,
     /// What was read ahead, in its final form.
     output: Cursor<Vec<u8>>,
 }
 
 impl<R: BufRead> StandardQuotes<R> {
     pub(super) fn new(input: R, separator: u8) -> Self {
-        Self { input, separator, state: CellState::Start, has_escapes: None, output: Cursor::default() }
+        Self {
+            input,
+            separator,
+            state: CellState::Start,
+            has_escapes: None,
+            is_unclear: false,
+            output: Cursor::default(),
+        }
     }
 
     /// Passes on the text up to the first backslash inside quotes.
@@ -105,15 +114,15 @@ impl<R: BufRead> StandardQuotes<R> {
         let mut trial = DialectTrial::new(self.separator);
         let mut ahead = Vec::new();
         let mut verdict = None;
-        while verdict.is_none() && ahead.len() < LOOKAHEAD_BYTES_MAX {
+        let mut has_ended = false;
+        while verdict.is_none() && !has_ended && ahead.len() < LOOKAHEAD_BYTES_MAX {
             let piece = self.take_piece()?;
-            verdict = match piece[..] {
-                // The last row may lack its line end.
-                [] => trial.take(b'\n').or(Some(false)),
-                _ => piece.iter().find_map(|byte| trial.take(*byte)),
-            };
+            has_ended = piece.is_empty();
+            // The last row may lack its line end.
+            verdict = if has_ended { trial.take(b'\n') } else { piece.iter().find_map(|byte| trial.take(*byte)) };
             ahead.extend(piece);
         }
+        self.is_unclear = verdict.is_none() && !trial.has_escaped_quote;
         self.has_escapes = verdict.or(Some(false));
         self.output = Cursor::new(if verdict == Some(true) { self.rewritten(&ahead) } else { ahead });
         Ok(())

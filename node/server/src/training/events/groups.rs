@@ -62,10 +62,10 @@ pub(crate) fn list(
             if replaced.contains(&id) || !plan.views.iter().any(|view| view.source == id) {
                 continue;
             }
-            if listing.of_source(&source.name).next().is_none() {
+            let from = scope.earliest_needed(id).unwrap_or(Timestamp::MIN);
+            if from < Timestamp::MAX && listing.of_source(&source.name).next().is_none() {
                 bail!("{} has no event history of `{}`; {NO_HISTORY_ADVICE}", reader.place(), source.name);
             }
-            let from = scope.earliest_needed(id).unwrap_or(Timestamp::MIN);
             if let Some(import) = runtime.block_on(open_import(&**store, source))? {
                 let all = &import.index.files;
                 let first = import.index.split_at(from - source.id_retention()).0.len();

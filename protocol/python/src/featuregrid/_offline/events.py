@@ -11,6 +11,7 @@ import pyarrow as pa
 
 from .._catalog import Catalog, Field, Source
 from .._progress import ShowProgress
+from .._streams import library_of
 from .._tables import InputTable
 from ..errors import InvalidRequest
 from .arrays import event_time_array, field_array, key_array, time_array, unchanged_array
@@ -67,6 +68,9 @@ def write_table(rows: Any, label: str, zone: str | None, folder: Path) -> Path:
 
 def export_rows(rows: Any, zone: str | None, file: Any, show: ShowProgress) -> int:
     """A table gets the same values as a training set to which the rows are passed."""
+    if library_of(rows) == "pandas" and rows.ndim == 2:
+        indexed = [name for name in rows.index.names if isinstance(name, str) and name not in rows.columns]
+        rows = rows.reset_index(indexed) if indexed else rows
     with closing(read_chunks(rows, "rows", zone, show)) as chunks:
         first = next(chunks)
         if not first.names:

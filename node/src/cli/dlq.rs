@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use clap::Subcommand;
 use featuregrid_base::say;
+use featuregrid_base::terminal::escaped;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::SinkDeadLetterFilter;
 use featuregrid_protocol::wire::v1::{DeadLetter, DeadLetterFilter, ListDeadLettersRequest, ReplayDeadLettersRequest};
@@ -18,6 +19,8 @@ use super::sinks;
 
 /// Maximum number of records in table output.
 const TABLE_ROWS: u64 = 1000;
+/// The dead letters that are explained below a table.
+const CAUSES_SHOWN: usize = 3;
 /// Bytes of a payload that a table shows.
 const EXCERPT: usize = 60;
 
@@ -104,22 +107,33 @@ async fn list(arguments: &DlqArguments) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let mut rows = Vec::new();
-    for_each_dead_letter(arguments, limit, |dead_letter| match arguments.output {
-        OutputFormat::Json => say!("{}", as_json(&dead_letter)),
-        OutputFormat::Table => rows.push(vec![
+    let mut causes = Vec::new();
+    for_each_dead_letter(arguments, limit, |dead_letter| {
+        if arguments.output == OutputFormat::Json {
+            return say!("{}", as_json(&dead_letter));
+        }
+        let DeadLetter { source, partition, offset, explanation, .. } = &dead_letter;
+        if causes.len() < CAUSES_SHOWN && !explanation.is_empty() {
+            causes.push(format!("{source} {partition}, offset {offset}: {}", escaped(explanation)));
+        }
+        rows.push(vec![
             format!("{} {}", dead_letter.source, dead_letter.partition),
             dead_letter.offset.to_string(),
             dead_letter.reason.clone(),
             appended_at(&dead_letter).unwrap_or_else(|| "-".to_owned()),
             if dead_letter.replayed { "yes" } else { "" }.to_owned(),
             excerpt(&dead_letter),
-        ]),
+        ]);
     })
     .await?;
     if arguments.output == OutputFormat::Table {
         table(&["partition", "offset", "reason", "appended", "replayed", "payload"], &rows);
         if rows.len() as u64 == limit {
             note_limit();
+        }
+        causes.iter().for_each(|cause| eprintln!("{cause}"));
+        if rows.len() > causes.len() {
+            eprintln!("`featuregrid dlq show --partition N --offset N` explains any of them");
         }
     }
     Ok(ExitCode::SUCCESS)

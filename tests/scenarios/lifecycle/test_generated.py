@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from .actions import ACTIONS
+from .actions import ACTIONS, AddTable, CancelTableChange, Crash, OnTime, Split
 from .generator import Mixed, MostlyTables, generate
 from .soak import Ledger, chosen_seeds, run_seeds
 
@@ -26,6 +26,12 @@ def test_life_cycles_of_tables(one_node):
 
 def test_life_cycles_of_three_nodes(three_nodes):
     run_seeds(three_nodes, range(1000, 1002), length=15, nodes=3, width=2)
+
+
+def test_three_nodes_have_a_digest_after_a_table_that_never_loaded(three_nodes):
+    steps = [OnTime(count=3), AddTable(table="folder"), CancelTableChange(table="folder")]
+    outcome = three_nodes.run([*steps, Crash(during=Split(), millis=60), OnTime()])
+    assert not outcome.fault, outcome
 
 
 def test_a_seed_always_has_the_same_steps_and_few_seeds_have_all_actions():

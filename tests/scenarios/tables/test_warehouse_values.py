@@ -33,7 +33,7 @@ def test_end_of_9999_west_of_greenwich_is_a_value_in_parquet_and_infinity_is_exp
     t = FileTable(servers, {"t": stream.getvalue().to_pybytes()}, fields="v: { path: v, type: timestamp }")
     t.sync()
     assert t.train(["a"]).rows == [{"v": "9999-12-31T23:59:59.999999Z"}]
-    assert "as `infinity` does" in t.node.command("dlq", "ls").stdout
+    assert "as `infinity` does" in t.node.command("dlq", "ls").stderr
 
 
 def test_day_in_digits_needs_a_pattern(servers):
@@ -75,7 +75,7 @@ def test_single_file_without_a_last_line_end_is_loaded_with_a_warning(servers):
 def test_key_that_is_not_of_its_type_is_a_dead_letter_with_a_hint(servers):
     t = FileTable(servers, {"t": "k,v\n0010,1\n11,2\n9.5,3\n"})
     t.apply(t.definitions.read_text().replace(f"k: k, {VALUE}", f"k: {{ path: k, type: int }}, {VALUE}"))
-    assert t.sync()["last_load"]["rejected"] == 1 and "declare type: text" in t.node.command("dlq", "ls").stdout
+    assert t.sync()["last_load"]["rejected"] == 1 and "declare type: text" in t.node.command("dlq", "ls").stderr
     t.assert_rows({"10": 1, "9.5": None})
     t.apply(of_topic("u", key="{ from: key, type: int }"))
     for key, hint in [('{"id":7}', "name the member with `path`"), ('"8"', "JSON quotes"), ("\x01*", "binary")]:

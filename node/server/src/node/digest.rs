@@ -54,7 +54,9 @@ async fn attempt(node: &Node) -> Option<NodeDigest> {
         for range in &ranges {
             let shown = node.router.pages(view, *range).await?;
             let at = offsets(&shown.positions);
-            if v.get_or_insert_with(|| at.clone()) != &at {
+            let first = v.get_or_insert_with(|| at.clone());
+            // Only some replicas may list a partition without records, such as that of a table before its first load.
+            if !(first.covers(&at) && at.covers(first)) {
                 return None;
             }
             for page in &shown.pages {

@@ -62,7 +62,15 @@ impl DialectTrial {
             return Some(false);
         }
         let ends_row = spark == CellState::Start && byte != self.separator;
-        (ends_row && (self.is_malformed || standard == CellState::Quoted)).then_some(true)
+        (ends_row && self.is_malformed).then_some(true)
+    }
+
+    /// At the end of the text or of the lookahead. A quote that the standard reading has not closed by then is a fault.
+    fn finish(&mut self, has_ended: bool) -> Option<bool> {
+        // The last row may lack its line end.
+        let verdict = if has_ended { self.take(b'\n') } else { None };
+        let fits_spark = !has_ended || self.spark == CellState::Start;
+        verdict.or(self.has_escaped_quote.then_some(fits_spark && self.standard == CellState::Quoted))
     }
 }
 
@@ -118,11 +126,11 @@ impl<R: BufRead> StandardQuotes<R> {
         while verdict.is_none() && !has_ended && ahead.len() < LOOKAHEAD_BYTES_MAX {
             let piece = self.take_piece()?;
             has_ended = piece.is_empty();
-            // The last row may lack its line end.
-            verdict = if has_ended { trial.take(b'\n') } else { piece.iter().find_map(|byte| trial.take(*byte)) };
+            verdict = piece.iter().find_map(|byte| trial.take(*byte));
             ahead.extend(piece);
         }
-        self.is_unclear = verdict.is_none() && !trial.has_escaped_quote;
+        let verdict = verdict.or_else(|| trial.finish(has_ended));
+        self.is_unclear = verdict.is_none();
         self.has_escapes = verdict.or(Some(false));
         self.output = Cursor::new(if verdict == Some(true) { self.rewritten(&ahead) } else { ahead });
         Ok(())

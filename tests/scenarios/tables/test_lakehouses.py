@@ -17,7 +17,7 @@ import pytest
 from lakehouses import install, start_postgres
 from manual_pages import section
 from python_package import import_package
-from servers import PROGRAM, WAIT, featuregrid, run, until
+from servers import PROGRAM, WAIT, featuregrid, run
 from shop_tables import column, day
 
 GUIDE = "docs/use/lakehouses.md"
@@ -232,7 +232,8 @@ def test_each_folder_is_refused_when_it_is_named_directly(reader, servers, kind)
             done = featuregrid(*words, check=False)
             messages[command, name] = done.stderr if done.returncode == 1 else f"exit code {done.returncode}"
         new = servers.node("--definitions", table, "--ranges", 2).ready()
-        until("the first load has ended", lambda: new.json("tables", check=False)[0]["tables"][0]["state"] != "loading")
+        # It returns when the first load has ended, also with a refusal.
+        new.command("tables", "sync", "users", *WAIT, check=False)
         [summary] = new.json("tables", check=False)[0]["tables"]
         messages["table", name] = str(summary) if summary["state"] == "refused" else summary["state"]
         new.kill()

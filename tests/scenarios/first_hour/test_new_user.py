@@ -67,7 +67,9 @@ def test_four_commands_and_the_python_lines_run_in_an_empty_folder(servers, prog
     done = run("bash", "-euc", "\n".join(script), PYTHON_LINES, cwd=folder, env=env)
     with_values, compared = map(int, done.stdout.splitlines()[-1].split())
     assert compared >= 1000 and with_values > 700 and (folder / "table.parquet").exists()
-    assert "of records" in done.stderr and "warning" not in done.stderr.lower()
+    # The file ends before --until, so only the imports warn, about delayed events.
+    warnings = [line for line in done.stderr.splitlines() if "warning" in line.lower()]
+    assert "of records" in done.stderr and all("may lack delayed events" in line for line in warnings), warnings
     assert [line for line in json_lines((folder / "node.log").read_text()) if line["level"] != "INFO"] == []
 
 

@@ -62,6 +62,11 @@ FOUND = {
         Import(mode="append", flaw="ends early", allow_gap=True),
         Import(mode="from", lag=3 * 3600, flaw="ends early", allow_gap=True),
     ],
+    "sync_waits_for_the_files_beside_a_refused_one": [
+        WriteFile(day=-2, keys="123", flaw="most rejected", format="json"),
+        Midnight(),
+        WriteFile(part=1),
+    ],
     "tie_of_two_parts": [WriteFile(table="folder", part=1)],
     "table_file_of_the_same_size_and_time": [WriteAgain(table="single", how="same size")],
     "table_file_that_is_cut_inside_a_value": [WriteFile(table="single", flaw="cut value")],

@@ -118,7 +118,12 @@ impl NodeTables {
             self.context.ingest.plans.format_level().require(FormatLevel::FOUR, "pruning a table")?;
         }
         let synced = async {
-            let end = self.load(table, mode, deadline).await?;
+            let loaded = self.load(table, mode, deadline).await;
+            // A refused file holds up no other, so that load may have appended rows too.
+            let end = match &loaded {
+                Ok(end) => *end,
+                Err(_) => self.context.table_logs.of(table).refresh().await.map_or(0, |last| last.end),
+            };
             let is_reached = |(_, reply)| ready(reply == TableReply::Reached);
             while !self.ask_all(TableRequest::Reach(table, end), Instant::now() + REPLY_TIMEOUT).all(is_reached).await {
                 if let Some(why) = self.halted(table) {
@@ -126,7 +131,7 @@ impl NodeTables {
                 }
                 tokio::time::sleep(CHECK_INTERVAL).await;
             }
-            Ok(())
+            loaded.map(drop)
         };
         // Leaves time to ask for the state.
         let margin = REPLY_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()) / 4);

@@ -34,7 +34,9 @@ class Restart(Action):
 
 class Split(Action):
     def run(self, world):
-        world.ranges = min(2 * world.ranges, RANGES_MAX)
+        # Each range has an index of its own. Those of more ranges would fill the budget of `Evict`, and pause the node.
+        most = max(world.ranges, RANGES_MAX // 2) if "--memory-budget" in world.deployment.settings else RANGES_MAX
+        world.ranges = min(2 * world.ranges, most)
         done = world.command("ranges", "split", "--to", world.ranges, *WAIT)
         is_excused = world.backfill and "backfill" in done.stderr
         require(done.returncode == 0 or is_excused, "split: refusal is not due", said(done))

@@ -67,9 +67,10 @@ def test_four_commands_and_the_python_lines_run_in_an_empty_folder(servers, prog
     done = run("bash", "-euc", "\n".join(script), PYTHON_LINES, cwd=folder, env=env)
     with_values, compared = map(int, done.stdout.splitlines()[-1].split())
     assert compared >= 1000 and with_values > 700 and (folder / "table.parquet").exists()
-    # The file ends before --until, so only the imports warn, about delayed events.
+    # Both imports end with the file, and the second one replaces the first without `complete`.
+    due = ("the files end at", "the files begin at", "this import replaces the earlier one")
     warnings = [line for line in done.stderr.splitlines() if "warning" in line.lower()]
-    assert "of records" in done.stderr and all("may lack delayed events" in line for line in warnings), warnings
+    assert "of records" in done.stderr and all(any(it in line for it in due) for line in warnings), warnings
     assert [line for line in json_lines((folder / "node.log").read_text()) if line["level"] != "INFO"] == []
 
 
